@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use semel_broker_authn::Authenticator;
 use semel_broker_grpc::{AuthenticationApi, ENVELOPE_BYTES, Gate, GrpcApi};
 use semel_broker_messaging::MessagingApi;
+use semel_broker_mirror::MirrorApi;
 use semel_broker_ops::Operations;
 use semel_broker_replication::{Leader, Replication, Uncopied};
 use semel_metadata::{
@@ -58,6 +59,7 @@ impl Limits {
 pub struct FrontDoor {
     api: Arc<GrpcApi>,
     pub(crate) messaging: MessagingApi,
+    pub(crate) mirrors: MirrorApi,
     leader: Arc<Gate<Leader>>,
     authentication: AuthenticationApi,
 }
@@ -81,6 +83,7 @@ impl FrontDoor {
         Self {
             api: Arc::new(GrpcApi::new(limits.message_bytes_max, limits.produce_bytes_max)),
             messaging: MessagingApi::new(limits.message_bytes_max, limits.produce_bytes_max),
+            mirrors: MirrorApi::default(),
             leader: Arc::default(),
             authentication: AuthenticationApi::default(),
         }
@@ -92,7 +95,7 @@ impl FrontDoor {
         let gate = self.leader.clone();
         let replication = Replication { closed: gate.closed(), leader: Arc::new(move || gate.get()) };
         self.api
-            .add_to(self.messaging.add_to(self.authentication.add_to(server)))
+            .add_to(self.messaging.add_to(self.mirrors.add_to(self.authentication.add_to(server))))
             .add_service(Uncopied::new(replication, REPLICATION_BYTES_MAX))
     }
 
@@ -110,7 +113,7 @@ impl FrontDoor {
     pub(crate) async fn close(&self) {
         // First, as its calls end by way of the other services.
         self.messaging.close().await;
-        tokio::join!(self.api.gate.close(), self.leader.close());
+        tokio::join!(self.api.gate.close(), self.leader.close(), self.mirrors.gate.close());
     }
 }
 

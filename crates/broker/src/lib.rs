@@ -29,6 +29,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use semel_broker_health::{HealthCheck, monitor};
 use semel_broker_membership::Membership;
+use semel_broker_mirror::Mirrors;
 use semel_broker_ops::Operations;
 use semel_controller_client::ControllerClient;
 use semel_identity::tls;
@@ -156,6 +157,15 @@ impl Broker {
             &layers.stop,
             layers.stop.clone().run_until_cancelled_owned(resuming),
         );
+        let mirrors = Mirrors::new(
+            membership.clone(),
+            partitions.clone(),
+            operations.clone(),
+            clock.clone(),
+            &registry,
+        );
+        door.mirrors.gate.open(mirrors.clone());
+        tasks.spawn_critical("mirrors", &layers.stop, mirrors.run(layers.stop.clone()));
         let failure_delay = membership.settings.duration(CONNECTION_FAILED_AUTHENTICATION_DELAY_MS);
         door.open_logins(logins.clone(), failure_delay);
         door.open(operations, layers.leader.clone());

@@ -42,6 +42,7 @@ pub struct Registry {
     header: Option<(&'static str, HeaderSource)>,
     ca_file: Option<Arc<Path>>,
     timeout: Duration,
+    is_importing: bool,
 }
 
 type HeaderSource = Arc<dyn Fn() -> Option<String> + Send + Sync>;
@@ -109,6 +110,7 @@ impl Registry {
             header: None,
             ca_file: ca_file.map(Arc::from),
             timeout: TIMEOUT,
+            is_importing: false,
         })
     }
 
@@ -148,6 +150,12 @@ impl Registry {
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self { timeout, ..self.clone() }
+    }
+
+    /// A copy whose writes Semel's registry handles as in `IMPORT` mode, whatever its mode is.
+    #[must_use]
+    pub fn importing(&self) -> Self {
+        Self { is_importing: true, ..self.clone() }
     }
 
     /// Whether a request could cross a network unencrypted.
@@ -204,7 +212,12 @@ impl Registry {
             status if status.is_success() => Ok((url.to_owned(), response.into_body())),
             status => Err(Error::from_response(url, status, response.body())),
         };
-        let (url, body) = Box::pin(self.fail_over(method, path, body, successful)).await?;
+        let mut path = path.to_owned();
+        if self.is_importing && method != Method::GET {
+            path.push(if path.contains('?') { '&' } else { '?' });
+            path.push_str("semelImport=true");
+        }
+        let (url, body) = Box::pin(self.fail_over(method, &path, body, successful)).await?;
         let parsed = if body.len() <= INLINE_BYTES_MAX {
             serde_json::from_slice(&body)
         } else {

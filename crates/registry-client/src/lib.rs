@@ -11,8 +11,10 @@ mod calls;
 mod codec;
 mod error;
 mod http;
+pub mod import;
 mod migrate;
 mod resolve;
+mod retry;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -24,4 +26,5 @@ pub use error::{Error, ErrorKind};
 pub use http::{Authorization, Registry};
 pub use migrate::StoredVersion;
 pub use resolve::Resolved;
+pub use retry::retry;
 pub use text::{Change, DiffLine, diff, pretty};

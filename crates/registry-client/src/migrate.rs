@@ -4,7 +4,7 @@ use hyper::Method;
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 use serde_json::{Value, json};
 
-use crate::{Error, Registry, SchemaVersion, calls::segment, optional};
+use crate::{Error, Registry, SchemaVersion, SubjectVersion, calls::segment, optional};
 
 /// Only Semel's registry has these resources.
 const HIGHEST_ID: &str = "/semel/highest-id";
@@ -23,6 +23,13 @@ pub struct StoredVersion {
     pub deleted: bool,
 }
 
+impl StoredVersion {
+    /// Its subject and number.
+    pub fn name(&self) -> SubjectVersion {
+        SubjectVersion { subject: self.version.subject.clone(), version: self.version.version }
+    }
+}
+
 impl Registry {
     /// Reads a version, even if it is soft-deleted.
     pub async fn export(&self, subject: &str, version: i32) -> Result<StoredVersion, Error> {
@@ -33,6 +40,14 @@ impl Registry {
     pub async fn import(&self, stored: &StoredVersion) -> Result<(), Error> {
         let path = format!("/subjects/{}/versions", segment(&stored.version.subject)?);
         self.send::<IgnoredAny>(Method::POST, &path, stored).await.map(drop)
+    }
+
+    /// Like [`import`](Self::import), with only the fields that other registries know.
+    pub async fn import_plain(&self, version: &SchemaVersion) -> Result<(), Error> {
+        let path = format!("/subjects/{}/versions", segment(&version.subject)?);
+        let mut body = json!(version.definition);
+        (body["id"], body["version"]) = (version.id.into(), version.version.into());
+        self.send::<IgnoredAny>(Method::POST, &path, &body).await.map(drop)
     }
 
     /// The highest id ever assigned, if the registry reports it. Others than Semel's do so only along with a `known` id.

@@ -97,7 +97,7 @@ impl Handler<'_> {
         let refuse = |problem: &str| {
             Err(Error::NotPermitted(format!("Cannot import permanently deleted id {id}: {problem}")))
         };
-        if self.state.effective_mode(None) != Mode::Import {
+        if self.write_mode(None)? != Mode::Import {
             return refuse("the registry is not in IMPORT mode");
         }
         match self.state.agrees_with(retired) {

@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::{
-    BATCH_BYTES_MAX, RESPONSE_BYTES_MAX, Record, Request, Response, Rights, State, Subject,
+    Access, BATCH_BYTES_MAX, RESPONSE_BYTES_MAX, Record, Request, Response, Rights, State, Subject,
     error::{Error, Result},
     parser::Parser,
     rest::{Operation, Query, VersionSelector},
@@ -105,8 +105,20 @@ impl Handler<'_> {
         self.state.latest(subject, deleted).ok_or_else(|| Error::SubjectNotFound(subject.clone()))
     }
 
+    /// Overriding the mode needs the same rights as changing it.
+    fn write_mode(&self, subject: Option<&Subject>) -> Result<Mode> {
+        if !self.query.import {
+            return Ok(self.state.effective_mode(subject));
+        }
+        self.require(Access::WriteConfig, None)?;
+        if self.state.mode(subject).is_some() {
+            self.require(Access::WriteConfig, subject)?;
+        }
+        Ok(Mode::Import)
+    }
+
     fn require_writable(&self, subject: Option<&Subject>) -> Result<()> {
-        match self.state.effective_mode(subject) {
+        match self.write_mode(subject)? {
             Mode::Readwrite | Mode::Import => Ok(()),
             Mode::Readonly | Mode::ReadonlyOverride => {
                 Err(Error::NotPermitted(format!("{} is in read-only mode", scope_name(subject))))

@@ -29,7 +29,7 @@ impl Handler<'_> {
                 .map(|version| self.unchanged(version))
                 .ok_or(denied);
         }
-        let importing = self.state.effective_mode(Some(subject)) == Mode::Import;
+        let importing = self.write_mode(Some(subject))? == Mode::Import;
         if importing && let Some(id) = body.id {
             return self.import(subject, id, body);
         }

@@ -13,6 +13,8 @@ pub(crate) struct Query {
     pub verbose: bool,
     pub default_to_global: bool,
     pub force: bool,
+    /// `IMPORT` mode for this request alone, so that a client that dies leaves no mode behind.
+    pub import: bool,
     pub fetch_max_id: bool,
     pub serialized: bool,
     pub subject_prefix: String,
@@ -60,6 +62,7 @@ impl Query {
             "verbose" => self.verbose = flag()?,
             "defaultToGlobal" => self.default_to_global = flag()?,
             "force" => self.force = flag()?,
+            "semelImport" => self.import = flag()?,
             "fetchMaxId" => self.fetch_max_id = flag()?,
             "subjectPrefix" => self.subject_prefix = unqualified()?.into(),
             "contextPrefix" => self.context_prefix = value.into(),

@@ -45,6 +45,8 @@ fn a_caller_sees_its_own_schemas_and_what_they_reference() {
         DELETE /config => !40301
         DELETE /mode => !40301
         PUT /mode/mine-value?force=true {"mode":"IMPORT"} => !40301
+        POST /subjects/mine-value/versions?semelImport=true {$int,"id":99} => !40301
+        DELETE /subjects/mine-value?semelImport=true => !40301
         PUT /semel/highest-id {"id":99} => !40301"#,
     );
     assert_eq!(registry.call_as(&Owner("mine"), "POST /subjects/A/versions", &shared)["id"], 1);

@@ -1,0 +1,285 @@
+//! Reads the groups of either cluster, with their offsets.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use semel_kafka_client::{Cluster, Target};
+use semel_kafka_wire::{
+    ApiKey, ErrorCode,
+    messages::{
+        ListGroupsRequest,
+        describe_share_group_offsets::{
+            DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
+        },
+        offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup},
+    },
+};
+use semel_metadata::{CoordinatorKind, mirror::Mirror};
+use semel_mirror::catalog::{offsets::Committed, selection::Selection};
+use semel_model::Offset;
+
+use super::{
+    BATCH, Side,
+    coordinators::{Coordinators, Route, unless},
+    metadata_of, mirrored_names, together,
+};
+use crate::node::Node;
+
+/// By topic and partition.
+pub(super) type Offsets = BTreeMap<(String, i32), Committed>;
+
+/// The selected groups of one side that have offsets on mirrored topics.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Groups {
+    pub(crate) offsets: BTreeMap<String, Offsets>,
+    /// With offsets in an open transaction, or unreadable at the moment.
+    pub(crate) unstable: Vec<String>,
+    /// With members.
+    pub(crate) active: Vec<String>,
+    /// Those that the mirror's user may not describe, whatever they read.
+    pub(super) denied: Vec<String>,
+    pub(super) share_groups: BTreeSet<String>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Listed {
+    /// `classic`, `consumer`, `streams` or `share`; empty before Kafka 3.8.
+    pub(super) group_type: String,
+    pub(super) is_share: bool,
+    pub(super) has_members: bool,
+}
+
+/// All offsets of one group.
+#[derive(Debug, Default)]
+pub(super) struct GroupOffsets {
+    pub(super) route: Route,
+    pub(super) offsets: Offsets,
+    /// The topics with an offset that could not be read.
+    pub(super) failed: BTreeMap<String, ErrorCode>,
+}
+
+type Fetched = BTreeMap<String, Result<GroupOffsets, ErrorCode>>;
+
+impl Groups {
+    /// The groups whose offsets have changed, appeared or disappeared.
+    pub(crate) fn moved_since(&self, earlier: &Self) -> Vec<String> {
+        let ids: BTreeSet<_> = self.offsets.keys().chain(earlier.offsets.keys()).collect();
+        ids.into_iter().filter(|&id| self.offsets.get(id) != earlier.offsets.get(id)).cloned().collect()
+    }
+}
+
+/// Errors: the list of groups may be incomplete.
+pub(crate) async fn read_groups(
+    node: &Node,
+    cluster: &Cluster,
+    side: Side,
+    name: &str,
+    mirror: &Mirror,
+) -> Result<Groups, String> {
+    let (coordinators, selection) = (Coordinators { node, cluster, side }, Selection::of(&mirror.spec)?);
+    let leaders = coordinators.offsets_leaders().await?;
+    let listed = coordinators.list_groups().await?;
+    if leaders.is_some() && leaders != coordinators.offsets_leaders().await? {
+        return Err("a group coordinator of the source moved while its groups were listed".to_owned());
+    }
+    // Where an offline coordinator cannot be seen, asking for the groups that were copied earlier reveals it.
+    let mut known = BTreeMap::new();
+    if side == Side::Source && leaders.is_none() {
+        known = Coordinators { side: Side::Here, ..coordinators }.list_groups().await?;
+        known.retain(|id, group| !group.is_share && !listed.contains_key(id));
+    }
+    let wanted = Vec::from_iter(
+        listed
+            .iter()
+            .chain(&known)
+            .filter(|(id, _)| selection.has_group(id))
+            .map(|(id, group)| (id.as_str(), group.is_share)),
+    );
+    let fetched = coordinators.fetch_offsets(&wanted, true).await?;
+    let (image, mut groups) = (node.image(), Groups::default());
+    let mirrored = mirrored_names(&image, name);
+    for (id, result) in fetched {
+        let group = listed.get(&id);
+        match result {
+            Err(ErrorCode::GroupAuthorizationFailed) => groups.denied.extend(group.map(|_| id)),
+            Err(_) => groups.unstable.push(id),
+            Ok(GroupOffsets { mut offsets, failed, .. }) => {
+                if failed.keys().any(|topic| mirrored.contains(topic.as_str())) {
+                    groups.unstable.push(id.clone());
+                }
+                offsets.retain(|(topic, _), _| mirrored.contains(topic.as_str()));
+                if !offsets.is_empty() {
+                    groups.active.extend(group.filter(|group| group.has_members).map(|_| id.clone()));
+                    groups.share_groups.extend(group.filter(|group| group.is_share).map(|_| id.clone()));
+                    groups.offsets.insert(id, offsets);
+                }
+            }
+        }
+    }
+    Ok(groups)
+}
+
+impl Coordinators<'_> {
+    pub(super) async fn list_groups(self) -> Result<BTreeMap<String, Listed>, String> {
+        let mut groups = BTreeMap::new();
+        for list in self.call_all(0..=5, ListGroupsRequest::default()).await? {
+            let listed = unless(list.error_code, list.groups)
+                .map_err(|code| format!("cannot list the groups {}: {code}", self.side))?;
+            for one in listed {
+                let group = Listed {
+                    group_type: one.group_type.to_ascii_lowercase(),
+                    is_share: one.group_type.eq_ignore_ascii_case("share"),
+                    // If the state is not reported, members show when a commit is refused.
+                    has_members: !["", "Empty", "Dead"]
+                        .iter()
+                        .any(|state| one.group_state.eq_ignore_ascii_case(state)),
+                };
+                groups.insert(one.group_id.to_string(), group);
+            }
+        }
+        Ok(groups)
+    }
+
+    /// A result for each group, which is given with whether it is a share group.
+    pub(super) async fn fetch_offsets(
+        self,
+        groups: &[(&str, bool)],
+        require_stable: bool,
+    ) -> Result<Fetched, String> {
+        let ids = Vec::from_iter(groups.iter().map(|(id, _)| *id));
+        let routes = self.locate(CoordinatorKind::Group, &ids).await?;
+        let (mut results, mut by_route) = (Fetched::new(), BTreeMap::<_, Vec<&str>>::new());
+        for (&(id, is_share), route) in groups.iter().zip(routes) {
+            // It stays an error unless a response has the group.
+            results.insert(id.to_owned(), route.and(Err(ErrorCode::UnknownServerError)));
+            if let Ok(route) = route {
+                by_route.entry((route, is_share)).or_default().push(id);
+            }
+        }
+        let size = if self.supports(ApiKey::OffsetFetch, 8).await? { BATCH } else { 1 };
+        let mut calls = Vec::new();
+        for (&(route, is_share), ids) in &by_route {
+            for ids in ids.chunks(size) {
+                calls.push(async move {
+                    match (is_share, size) {
+                        (true, _) => self.fetch_shares(route, ids).await,
+                        (false, 1) => self.fetch_one(route, ids[0], require_stable).await,
+                        (false, _) => self.fetch_several(route, ids, require_stable).await,
+                    }
+                });
+            }
+        }
+        for fetched in together(self.requests_max(), calls).await {
+            for (id, result) in fetched? {
+                results.entry(id).and_modify(|slot| *slot = result);
+            }
+        }
+        Ok(results)
+    }
+
+    /// The partitions of the source's offsets topic, unless it is hidden. Errors: one is offline, so no broker lists its groups.
+    async fn offsets_leaders(self) -> Result<Option<Vec<Target>>, String> {
+        if self.side == Side::Here {
+            return Ok(None);
+        }
+        let names = [CoordinatorKind::Group.topic().to_owned()];
+        let topic = metadata_of(self.cluster, Some(&names)).await?.topics.remove(&names[0]);
+        let partitions = topic
+            .filter(|topic| matches!(topic.error, ErrorCode::None | ErrorCode::UnknownTopicOrPartition))
+            .map(|topic| topic.partitions);
+        match partitions.iter().flatten().find(|one| one.leader < 0) {
+            Some(one) => Err(format!(
+                "cannot list the groups at the source: {}-{} has no leader",
+                one.topic, one.partition
+            )),
+            None => Ok(partitions),
+        }
+    }
+
+    async fn fetch_one(self, route: Route, id: &str, require_stable: bool) -> Result<Fetched, String> {
+        let request =
+            OffsetFetchRequest { group_id: id.into(), topics: None, require_stable, ..Default::default() };
+        let response = self.call(route, id, 7..=7, request).await?;
+        let rows = response.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().map(|one| {
+                (
+                    topic.name.as_str(),
+                    one.partition_index,
+                    one.committed_offset,
+                    one.metadata.as_deref(),
+                    one.error_code,
+                )
+            })
+        });
+        Ok([(id.to_owned(), gather(route, response.error_code, rows))].into())
+    }
+
+    async fn fetch_several(
+        self,
+        route: Route,
+        ids: &[&str],
+        require_stable: bool,
+    ) -> Result<Fetched, String> {
+        let groups = Vec::from_iter(ids.iter().map(|&id| OffsetFetchRequestGroup {
+            group_id: id.into(),
+            topics: None,
+            ..Default::default()
+        }));
+        let response = self
+            .call(route, ids[0], 8..=9, OffsetFetchRequest { groups, require_stable, ..Default::default() })
+            .await?;
+        let groups = response.groups.iter().map(|group| {
+            let rows = group.topics.iter().flat_map(|topic| {
+                topic.partitions.iter().map(|one| {
+                    (
+                        topic.name.as_str(),
+                        one.partition_index,
+                        one.committed_offset,
+                        one.metadata.as_deref(),
+                        one.error_code,
+                    )
+                })
+            });
+            (group.group_id.to_string(), gather(route, group.error_code, rows))
+        });
+        Ok(groups.collect())
+    }
+
+    async fn fetch_shares(self, route: Route, ids: &[&str]) -> Result<Fetched, String> {
+        if !self.supports(ApiKey::DescribeShareGroupOffsets, 0).await? {
+            return Ok(ids.iter().map(|&id| (id.to_owned(), Err(ErrorCode::UnsupportedVersion))).collect());
+        }
+        let groups = Vec::from_iter(
+            ids.iter().map(|&id| DescribeShareGroupOffsetsRequestGroup { group_id: id.into(), topics: None }),
+        );
+        let response = self.call(route, ids[0], 0..=0, DescribeShareGroupOffsetsRequest { groups }).await?;
+        let groups = response.groups.iter().map(|group| {
+            let rows = group.topics.iter().flat_map(|topic| {
+                topic.partitions.iter().map(|one| {
+                    (topic.topic_name.as_str(), one.partition_index, one.start_offset, None, one.error_code)
+                })
+            });
+            (group.group_id.to_string(), gather(route, group.error_code, rows))
+        });
+        Ok(groups.collect())
+    }
+}
+
+/// A row is a topic, a partition, an offset, its metadata and an error.
+fn gather<'a>(
+    route: Route,
+    error: ErrorCode,
+    rows: impl Iterator<Item = (&'a str, i32, i64, Option<&'a str>, ErrorCode)>,
+) -> Result<GroupOffsets, ErrorCode> {
+    let mut group = GroupOffsets { route, ..GroupOffsets::default() };
+    for (topic, partition, offset, metadata, error) in rows {
+        if !error.is_none() {
+            group.failed.insert(topic.to_owned(), error);
+        } else if offset >= 0 {
+            let metadata = metadata.unwrap_or_default().to_owned();
+            group
+                .offsets
+                .insert((topic.to_owned(), partition), Committed { offset: Offset(offset), metadata });
+        }
+    }
+    if error == ErrorCode::GroupIdNotFound { Ok(group) } else { unless(error, group) }
+}

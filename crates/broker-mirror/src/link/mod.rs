@@ -1,0 +1,54 @@
+//! One connection to a broker of the source, and one job for the partitions that it leads.
+
+mod back;
+mod compare;
+mod copy;
+mod round;
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use semel_kafka_client::{Cluster, Error};
+use semel_mirror::Job;
+use tokio::time::sleep;
+
+use self::round::Link;
+pub(crate) use self::round::{Key, Shared};
+
+const RECONNECT_AFTER: std::ops::Range<Duration> = Duration::from_millis(100)..Duration::from_secs(2);
+
+/// Runs until it is dropped.
+pub(crate) async fn run(shared: Arc<Shared>, source: Arc<Cluster>, key: Key) {
+    static CONNECTIONS: AtomicU64 = AtomicU64::new(0);
+    let mut pause = RECONNECT_AFTER.start;
+    loop {
+        let mut link = Link::new(&shared, key, CONNECTIONS.fetch_add(1, Ordering::Relaxed));
+        let Err(error) = serve(&mut link, &source, &mut pause).await;
+        link.fail_all(&error);
+        sleep(pause).await;
+        pause = (pause * 2).min(RECONNECT_AFTER.end);
+    }
+}
+
+async fn serve(
+    link: &mut Link<'_>,
+    source: &Cluster,
+    pause: &mut Duration,
+) -> Result<std::convert::Infallible, Error> {
+    let mut connection = source.connect(link.key.broker).await?;
+    let (mut unreplicated, mut polled_at) = (Vec::new(), Duration::ZERO);
+    loop {
+        let rest = match link.key {
+            Key { job: Job::Compare, .. } => compare::round(link, &mut connection).await?,
+            Key { is_back: true, .. } => back::round(link, &mut connection, &mut polled_at).await?,
+            Key { is_back: false, .. } => copy::round(link, &mut connection, &mut unreplicated).await?,
+        };
+        *pause = RECONNECT_AFTER.start;
+        link.rest(rest).await;
+    }
+}

@@ -1,0 +1,106 @@
+//! The mirrors of one broker.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use parking_lot::Mutex;
+use semel_broker_membership::Membership;
+use semel_broker_ops::Operations;
+use semel_broker_replicas::Partitions;
+use semel_env::Clock;
+use semel_kafka_client::Cluster;
+use semel_metrics::Registry;
+use semel_runtime::critical;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
+
+use crate::{
+    metrics::Metrics,
+    node::Node,
+    supervisor::{self, Handle},
+    worker::Worker,
+};
+
+/// Runs the mirrors that the metadata lists.
+pub struct Mirrors {
+    pub(crate) node: Arc<Node>,
+    running: Mutex<BTreeMap<Arc<str>, Running>>,
+}
+
+struct Running {
+    source: Arc<Cluster>,
+    worker: (Arc<Worker>, AbortOnDropHandle<()>),
+    supervisor: Option<(Handle, AbortOnDropHandle<()>)>,
+}
+
+impl Mirrors {
+    /// Nothing is copied before [`run`](Self::run).
+    #[must_use]
+    pub fn new(
+        membership: Arc<Membership>,
+        partitions: Arc<Partitions>,
+        ops: Operations,
+        clock: Arc<dyn Clock>,
+        registry: &Registry,
+    ) -> Arc<Self> {
+        let node = Node {
+            membership,
+            partitions,
+            ops,
+            clock,
+            metrics: Metrics::new(registry),
+            channels: Mutex::default(),
+        };
+        let mirrors = Arc::new(Self { node: Arc::new(node), running: Mutex::default() });
+        let scraped = Arc::downgrade(&mirrors);
+        registry.on_scrape(move || {
+            let Some(mirrors) = scraped.upgrade() else { return };
+            let totals =
+                |name: &str| mirrors.worker(name).map(|worker| *worker.totals.lock()).unwrap_or_default();
+            mirrors.node.metrics.update(&mirrors.node.image(), totals);
+        });
+        mirrors
+    }
+
+    /// Follows the metadata until `stop`.
+    pub async fn run(self: Arc<Self>, stop: CancellationToken) {
+        let mut applied = self.node.membership.metadata.follow();
+        applied.mark_changed();
+        while let Some(Ok(())) = stop.run_until_cancelled(applied.changed()).await {
+            self.follow();
+        }
+        self.running.lock().clear();
+    }
+
+    pub(crate) fn worker(&self, name: &str) -> Option<Arc<Worker>> {
+        Some(self.running.lock().get(name)?.worker.0.clone())
+    }
+
+    pub(crate) fn supervisor(&self, name: &str) -> Option<Handle> {
+        Some(self.running.lock().get(name)?.supervisor.as_ref()?.0.clone())
+    }
+
+    fn follow(&self) {
+        let (node, image, mut running) = (&self.node, self.node.image(), self.running.lock());
+        running.retain(|name, _| image.mirror(name).is_some());
+        for (name, mirror) in image.mirrors() {
+            let endpoint = node.endpoint(&mirror.spec, Some(&mirror.source_cluster_id));
+            let mut one =
+                running.remove(name).filter(|one| *one.source.endpoint() == endpoint).unwrap_or_else(|| {
+                    let (source, worker) =
+                        (Arc::new(Cluster::new(endpoint)), Arc::new(Worker::new(node.clone(), name.clone())));
+                    let task = spawn("mirror worker", worker.clone().run(source.clone()));
+                    Running { source, worker: (worker, task), supervisor: None }
+                });
+            if image.mirror_supervisor() != Some(node.membership.id) {
+                one.supervisor = None;
+            } else if one.supervisor.is_none() {
+                let (handle, task) = supervisor::new(node.clone(), name.clone(), one.source.clone());
+                one.supervisor = Some((handle, spawn("mirror supervisor", task)));
+            }
+            running.insert(name.clone(), one);
+        }
+    }
+}
+
+fn spawn(name: &'static str, task: impl Future<Output = ()> + Send + 'static) -> AbortOnDropHandle<()> {
+    AbortOnDropHandle::new(tokio::spawn(critical::task(name, Box::pin(task))))
+}

@@ -1,0 +1,155 @@
+//! The passes between two registries in one direction, and their pace.
+
+use std::time::Duration;
+
+use semel_mirror::catalog::some_of;
+use semel_registry_client::Error;
+use tokio::{task::spawn_blocking, time::Instant};
+
+use super::{
+    changes::{Change, Changes},
+    connect::{Addresses, explain},
+    view::RegistryView,
+    write,
+};
+use crate::catalog::Side;
+
+/// Without a new id, the pause after a pass is this many times as long as its reads took, within the bounds below.
+const PAUSE_FACTOR: u32 = 30;
+const PAUSE_MIN: Duration = Duration::from_secs(10);
+const PAUSE_MAX: Duration = Duration::from_secs(300);
+/// Versions, then settings that only showed once their subjects existed, then a comparison that finds nothing.
+const ROUNDS_MAX: usize = 3;
+const WITHOUT_SCHEMAS: &str = "to go on without schemas, run `semel mirror alter NAME --schema-registry ''`";
+
+pub(super) struct Session {
+    pub(super) source: RegistryView,
+    pub(super) here: RegistryView,
+    /// Of the last pass.
+    pub(super) result: Result<usize, String>,
+    is_back: bool,
+    /// Whether no subject of the source can have been left in `IMPORT` mode.
+    are_modes_restored: bool,
+    next_pass: Instant,
+    /// As last logged.
+    unsupported: Vec<String>,
+}
+
+impl Session {
+    pub(super) fn new(addresses: &Addresses, to: Side) -> Result<Self, String> {
+        Ok(Self {
+            source: RegistryView::new(addresses.client(Side::Source)?),
+            here: RegistryView::new(addresses.client(Side::Here)?),
+            result: Ok(0),
+            is_back: matches!(to, Side::Source),
+            are_modes_restored: false,
+            next_pass: Instant::now(),
+            unsupported: Vec::new(),
+        })
+    }
+
+    pub(super) async fn pass(&mut self, is_final: bool) {
+        let origin = if self.is_back { &self.here } else { &self.source };
+        if is_final || Instant::now() >= self.next_pass || origin.has_new_ids().await {
+            self.result = self.sync(is_final).await;
+        }
+    }
+
+    pub(super) async fn read_versions(&mut self) -> Result<(), String> {
+        both(tokio::join!(Box::pin(self.source.refresh_versions()), Box::pin(self.here.refresh_versions())))?;
+        if self.here.is_semel {
+            return Ok(());
+        }
+        Err(format!(
+            "schemas can be copied only to Semel's registry, and semel.schema.registry.url is {}",
+            self.here.registry
+        ))
+    }
+
+    pub(super) async fn read_configs(&mut self, is_final: bool) -> Result<(), String> {
+        let source =
+            async { if self.is_back { Ok(()) } else { self.source.refresh_configs(is_final).await } };
+        both(tokio::join!(source, self.here.refresh_configs(is_final)))
+    }
+
+    pub(super) async fn compare(&self) -> Result<Changes, String> {
+        let (source, here) = (self.source.snapshot.clone(), self.here.snapshot.clone());
+        let (removed, is_semel, is_back) = (self.source.removed.clone(), self.source.is_semel, self.is_back);
+        let compare = move || {
+            if is_back {
+                Changes::back(here, source, is_semel)
+            } else {
+                Changes::forward(source, &removed, here)
+            }
+        };
+        spawn_blocking(compare).await.map_err(|error| format!("cannot compare the schemas: {error}"))
+    }
+
+    async fn sync(&mut self, is_final: bool) -> Result<usize, String> {
+        let began = Instant::now();
+        self.next_pass = began;
+        self.read_versions().await?;
+        self.next_pass += (began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
+        self.read_configs(is_final).await?;
+        if self.is_back && !self.source.is_semel && !self.are_modes_restored {
+            let subjects = Vec::from_iter(self.here.subjects());
+            write::leave_import_mode(&self.source.registry, subjects)
+                .await
+                .map_err(|error| explain(Side::Source, &error))?;
+            self.are_modes_restored = true;
+        }
+        for _ in 0..ROUNDS_MAX {
+            let Changes { writes, in_sync, conflicts, unsupported } = self.compare().await?;
+            if unsupported != self.unsupported && !unsupported.is_empty() {
+                tracing::warn!(
+                    features = some_of(unsupported.iter()),
+                    "a mirror leaves out features of a schema registry"
+                );
+            }
+            self.unsupported = unsupported;
+            if !writes.is_empty() {
+                self.write(writes).await?;
+            } else if conflicts.is_empty() {
+                return Ok(in_sync);
+            } else {
+                return Err(format!("{}; {WITHOUT_SCHEMAS}", describe_conflicts(&conflicts, self.is_back)));
+            }
+        }
+        Err("the schema registries still differ after copying; check whether something else changes them"
+            .to_owned())
+    }
+
+    async fn write(&mut self, writes: Vec<Change>) -> Result<(), String> {
+        if !self.is_back {
+            let failed = |error| explain(Side::Here, &error);
+            write::apply(&mut self.here, writes).await.map_err(failed)?;
+            self.here.refresh_versions().await.map_err(failed)?;
+            return self.here.refresh_configs(false).await.map_err(failed);
+        }
+        if let Err(error) = write::apply(&mut self.source, writes).await {
+            self.are_modes_restored = false;
+            return Err(format!(
+                "cannot copy schemas back to {}; allow writes and IMPORT mode there, or register the schemas there with the same ids; {WITHOUT_SCHEMAS}",
+                explain(Side::Source, &error)
+            ));
+        }
+        self.source.refresh_versions().await.map_err(|error| explain(Side::Source, &error))
+    }
+}
+
+pub(super) fn describe_conflicts(conflicts: &[String], is_back: bool) -> String {
+    let (target, for_ids) = if is_back {
+        ("the source's", "")
+    } else {
+        ("this cluster's", ", or use an empty registry if an id is taken")
+    };
+    format!(
+        "cannot copy schemas to {target} registry: {}; delete a conflicting version permanently in one registry{for_ids}",
+        some_of(conflicts.iter().map(|conflict| format!("{conflict:.300}")))
+    )
+}
+
+fn both((source, here): (Result<(), Error>, Result<(), Error>)) -> Result<(), String> {
+    source.map_err(|error| explain(Side::Source, &error))?;
+    here.map_err(|error| explain(Side::Here, &error))
+}

@@ -1,0 +1,113 @@
+//! What a supervisor remembers, and how it looks at the source.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use semel_kafka_client::{Cluster, Metadata, Position, TopicMetadata};
+use semel_metadata::ClusterImage;
+use semel_mirror::{Report, proof::SourceEnd};
+use semel_model::{Offset, PartitionIndex, TopicId, TopicPartition};
+use semel_proto::mirror_v1::Copied;
+
+use crate::{catalog::GroupCopier, node::Node, schemas::SchemaCopier};
+
+/// The outcome of the last round.
+#[derive(Clone, Default)]
+pub(crate) struct Status {
+    pub(crate) problems: Vec<String>,
+    pub(crate) copied: Copied,
+}
+
+/// Times are monotonic.
+pub(super) struct Supervisor {
+    pub(super) node: Arc<Node>,
+    pub(super) name: Arc<str>,
+    pub(super) source: Arc<Cluster>,
+    pub(super) status: Arc<Mutex<Status>>,
+    pub(super) groups: GroupCopier,
+    pub(super) schemas: SchemaCopier,
+    /// Since when the source has not had each topic under its id.
+    pub(super) missing_since: BTreeMap<TopicId, Duration>,
+    /// Since when problems have gone unrecorded.
+    pub(super) failing_since: Option<Duration>,
+    pub(super) checkpointed_at: Duration,
+}
+
+impl Supervisor {
+    pub(super) fn new(node: Arc<Node>, name: Arc<str>, source: Arc<Cluster>) -> Self {
+        Self {
+            checkpointed_at: node.clock.monotonic(),
+            node,
+            name,
+            source,
+            status: Arc::default(),
+            groups: GroupCopier::default(),
+            schemas: SchemaCopier::default(),
+            missing_since: BTreeMap::new(),
+            failing_since: None,
+        }
+    }
+
+    pub(super) async fn mirrored_metadata(&self, image: &ClusterImage) -> Result<Metadata, String> {
+        let names: Vec<_> =
+            image.topics_of_mirror(&self.name).map(|(topic, _)| topic.name.to_string()).collect();
+        self.source.metadata(Some(&names)).await.map_err(|error| error.to_string())
+    }
+
+    /// Of every partition whose leader answers, also those that only the source has.
+    pub(super) async fn source_ends(
+        &self,
+        image: &ClusterImage,
+        metadata: &Metadata,
+    ) -> BTreeMap<TopicPartition, SourceEnd> {
+        let (mut ids, mut targets) = (Vec::new(), Vec::new());
+        for (topic, mirrored) in image.topics_of_mirror(&self.name) {
+            for target in same_topic(metadata, topic.name.as_str(), mirrored.source_id)
+                .iter()
+                .flat_map(|same| &same.partitions)
+            {
+                ids.push((
+                    TopicPartition { topic: topic.id, partition: PartitionIndex(target.partition) },
+                    target.leader_epoch,
+                ));
+                targets.push(target.clone());
+            }
+        }
+        let stable = self.source.list_offsets(&targets, Position::LastStable).await;
+        let ends = self.source.list_offsets(&targets, Position::HighWatermark).await;
+        let all = ids.into_iter().zip(stable.into_iter().zip(ends));
+        all.filter_map(|((id, leader_epoch), (stable, end))| {
+            Some((id, SourceEnd { stable: stable.ok()?, end: end.ok()?, leader_epoch }))
+        })
+        .collect()
+    }
+
+    /// Up to where each partition is the same in both clusters, so that a group's offset means the same. Stopped topics are left out.
+    pub(super) fn common_ends(
+        &self,
+        image: &ClusterImage,
+        reports: &BTreeMap<TopicPartition, Report>,
+    ) -> BTreeMap<(String, i32), Offset> {
+        let mut ends = BTreeMap::new();
+        for (topic, mirrored) in
+            image.topics_of_mirror(&self.name).filter(|(_, mirrored)| mirrored.stopped.is_none())
+        {
+            for (id, _) in topic.iter() {
+                let copied = reports
+                    .get(&id)
+                    .and_then(|report| Some(report.local.bounds.end.min(report.progress.source_end?.0)));
+                let end = copied.or(mirrored.cut_offsets.get(id.partition.0 as usize).copied());
+                ends.extend(end.map(|end| ((topic.name.to_string(), id.partition.0), end)));
+            }
+        }
+        ends
+    }
+}
+
+/// The source's topic, unless it has been replaced.
+pub(super) fn same_topic<'a>(metadata: &'a Metadata, name: &str, id: TopicId) -> Option<&'a TopicMetadata> {
+    metadata
+        .topics
+        .get(name)
+        .filter(|topic| !topic.partitions.is_empty() && [topic.id, TopicId::ZERO].contains(&id))
+}

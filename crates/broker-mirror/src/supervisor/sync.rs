@@ -1,0 +1,328 @@
+//! A supervisor's regular round.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use semel_kafka_client::{Metadata, Position, To};
+use semel_kafka_wire::{
+    ErrorCode,
+    messages::{CreatePartitionsRequest, create_partitions::CreatePartitionsTopic},
+};
+use semel_metadata::{
+    ClusterImage,
+    mirror::{Mirror, MirrorChange, Phase, SourceTopic},
+};
+use semel_mirror::proof;
+use semel_model::{Offset, TopicId};
+
+use super::state::{Supervisor, same_topic};
+use crate::{
+    catalog::{self, CopyMode, Side},
+    reports::Reports,
+};
+
+/// A broker that has just started may not know a topic yet.
+const MISSING_FOR: Duration = Duration::from_secs(5);
+const TROUBLE_AFTER: Duration = Duration::from_secs(20);
+const CHECKPOINT_EVERY: Duration = Duration::from_secs(15);
+const TOPICS_PER_REQUEST: usize = 100;
+
+impl Supervisor {
+    pub(super) async fn sync(&mut self) {
+        let image = self.node.image();
+        let Some(mirror) = image.mirror(&self.name) else { return };
+        let mut problems = Vec::new();
+        let reports = Reports::gather(&self.node, &image, &self.name).await;
+        match mirror.phase {
+            Phase::Promoting | Phase::RollingBack => problems.extend(self.reopen(mirror).await.err()),
+            Phase::Forcing | Phase::RolledBack => {}
+            _ if mirror.spec.paused => {}
+            Phase::Copying | Phase::CopyingBack => {
+                problems.extend(self.checkpoint(&image, mirror, &reports).await.err());
+                match self.sync_topics(mirror).await {
+                    Ok(of_topics) => problems
+                        .extend([of_topics, self.sync_others(&image, mirror, &reports).await].concat()),
+                    Err(why) => problems.push(why),
+                }
+            }
+            Phase::Promoted => problems.extend(self.watch(&image, mirror, &reports).await.err()),
+        }
+        problems.dedup();
+        // After the cutover the source may be switched off.
+        let is_needed = mirror.phase != Phase::Promoted && !mirror.spec.paused;
+        let trouble = problems
+            .first()
+            .cloned()
+            .or_else(|| reports.errors(&image).into_iter().next())
+            .filter(|_| is_needed);
+        self.status.lock().problems = problems;
+        self.record_trouble(mirror, trouble).await;
+    }
+
+    /// Undoes the last step of a move that has failed, or whose supervisor has.
+    pub(super) async fn reopen(&self, mirror: &Mirror) -> Result<(), String> {
+        let phase = match mirror.phase {
+            Phase::Promoting => Phase::Copying,
+            Phase::RollingBack => Phase::CopyingBack,
+            _ => return Ok(()),
+        };
+        self.node.change(&self.name, mirror.revision, MirrorChange::Enter(phase)).await.map(drop)
+    }
+
+    /// Gives the side that is copied to the other's topics and partitions. Returns the problems of single topics.
+    pub(super) async fn sync_topics(&mut self, mirror: &Mirror) -> Result<Vec<String>, String> {
+        let image = self.node.image();
+        let metadata = self.source.metadata(None).await.map_err(|error| error.to_string())?;
+        self.stop_missing(&image, mirror, &metadata).await?;
+        if !mirror.phase.precedes_cutover() {
+            return self.widen_source(&image, &metadata).await;
+        }
+        let (mut topics, mut problems) =
+            catalog::topics(&self.node, &self.source, &self.name, mirror, &metadata).await?;
+        topics.retain(|topic| !self.has(&image, topic));
+        for some in topics.chunks(TOPICS_PER_REQUEST) {
+            problems.extend(
+                self.node
+                    .change(&self.name, mirror.revision, MirrorChange::SyncTopics(some.to_vec()))
+                    .await?
+                    .refusals,
+            );
+        }
+        Ok(problems)
+    }
+
+    fn has(&self, image: &ClusterImage, wanted: &SourceTopic) -> bool {
+        let topic =
+            image.topic_by_name(&wanted.name).filter(|topic| topic.partition_count() >= wanted.partitions);
+        topic.and_then(|topic| image.mirrored(topic.id)).is_some_and(|copy| {
+            copy.mirror.as_ref() == Some(&self.name)
+                && copy.source_id == wanted.id
+                && copy.configs == wanted.configs
+        })
+    }
+
+    pub(super) async fn sync_acls(&self, mirror: &Mirror) -> Result<(), String> {
+        if !mirror.phase.precedes_cutover() {
+            return Ok(());
+        }
+        let (wanted, image) =
+            (catalog::acls(&self.node, &self.source, &self.name, mirror).await?, self.node.image());
+        let count = wanted.len() as i32;
+        let owners: Vec<_> = image.mirrors().map(|(_, other)| &other.acls).collect();
+        let is_settled = |acl| {
+            image.acls().contains(acl)
+                && (mirror.acls.binary_search(acl).is_ok()
+                    || owners.iter().all(|acls| acls.binary_search(acl).is_err()))
+        };
+        if !wanted.iter().all(is_settled) || mirror.acls.iter().any(|acl| wanted.binary_search(acl).is_err())
+        {
+            self.node.change(&self.name, mirror.revision, MirrorChange::SyncAcls(wanted)).await?;
+        }
+        self.status.lock().copied.acls = count;
+        Ok(())
+    }
+
+    pub(super) async fn sync_schemas(&mut self, mirror: &Mirror, is_final: bool) -> Result<(), String> {
+        let to = if mirror.phase.precedes_cutover() { Side::Here } else { Side::Source };
+        let count = self.schemas.copy(&self.node, &self.source, mirror, to, is_final).await?;
+        self.status.lock().copied.schemas = count as i32;
+        Ok(())
+    }
+
+    async fn sync_others(&mut self, image: &ClusterImage, mirror: &Mirror, reports: &Reports) -> Vec<String> {
+        let outcomes = [
+            self.sync_groups(image, mirror, reports).await,
+            self.sync_acls(mirror).await,
+            self.sync_schemas(mirror, false).await,
+        ];
+        outcomes.into_iter().filter_map(Result::err).collect()
+    }
+
+    /// Also after the cutover, for consumers that come over later.
+    async fn sync_groups(
+        &mut self,
+        image: &ClusterImage,
+        mirror: &Mirror,
+        reports: &Reports,
+    ) -> Result<(), String> {
+        let groups = catalog::read_groups(&self.node, &self.source, Side::Source, &self.name, mirror).await?;
+        let (ends, is_final) =
+            (self.common_ends(image, &reports.partitions), !mirror.phase.precedes_cutover());
+        let mode = if is_final { CopyMode::ChangesOnly } else { CopyMode::Follow };
+        let copied = self.groups.copy(&self.node, &self.source, Side::Here, &groups, &ends, mode).await?;
+        if !is_final {
+            self.status.lock().copied.groups = copied.in_sync as i32;
+        }
+        Ok(())
+    }
+
+    async fn watch(
+        &mut self,
+        image: &ClusterImage,
+        mirror: &Mirror,
+        reports: &Reports,
+    ) -> Result<(), String> {
+        if mirror.alarm.is_some() {
+            return Ok(());
+        }
+        let metadata = self.mirrored_metadata(image).await?;
+        let grown = proof::alarm(image, &self.name, &self.source_ends(image, &metadata).await);
+        match grown.or(self.recreated(image, &metadata).await) {
+            Some(alarm) => {
+                self.node.change(&self.name, mirror.revision, MirrorChange::Alarm(alarm.clone())).await?;
+                tracing::error!(mirror = &*self.name, "{alarm}");
+                Ok(())
+            }
+            None if mirror.is_forced => Ok(()),
+            None => self.sync_groups(image, mirror, reports).await,
+        }
+    }
+
+    /// A forgotten producer creates a topic again after it was deleted in the source.
+    async fn recreated(&self, image: &ClusterImage, metadata: &Metadata) -> Option<String> {
+        let mut targets = Vec::new();
+        for (topic, mirrored) in image.topics_of_mirror(&self.name) {
+            let other = metadata
+                .topics
+                .get(topic.name.as_str())
+                .filter(|other| ![other.id, TopicId::ZERO].contains(&mirrored.source_id));
+            targets.extend(other.into_iter().flat_map(|other| other.partitions.clone()));
+        }
+        let ends = self.source.list_offsets(&targets, Position::HighWatermark).await;
+        let (target, _) =
+            targets.iter().zip(ends).find(|(_, end)| end.as_ref().is_ok_and(|end| *end > Offset::ZERO))?;
+        Some(format!(
+            "the source has records that were not there at the cutover: topic {} was created again",
+            target.topic
+        ))
+    }
+
+    /// Stops the topics that the source has deleted or replaced. The copy may be all that is left of them.
+    async fn stop_missing(
+        &mut self,
+        image: &ClusterImage,
+        mirror: &Mirror,
+        listed: &Metadata,
+    ) -> Result<(), String> {
+        let running = image.topics_of_mirror(&self.name).filter(|(_, mirrored)| mirrored.stopped.is_none());
+        let missing: Vec<_> = running
+            .filter(|(topic, mirrored)| same_topic(listed, topic.name.as_str(), mirrored.source_id).is_none())
+            .collect();
+        let earlier = std::mem::take(&mut self.missing_since);
+        if missing.is_empty() {
+            return Ok(());
+        }
+        // A list also leaves out what the user may not see.
+        let (named, now, mut since) =
+            (self.mirrored_metadata(image).await?, self.node.clock.monotonic(), BTreeMap::new());
+        for (topic, mirrored) in missing {
+            let reason = match named.topics.get(topic.name.as_str()) {
+                Some(found) if found.error == ErrorCode::UnknownTopicOrPartition => {
+                    "the topic was deleted in the source"
+                }
+                Some(found) if ![mirrored.source_id, TopicId::ZERO].contains(&found.id) => {
+                    "the topic was deleted and recreated in the source"
+                }
+                _ => continue,
+            };
+            let first = *since.entry(topic.id).or_insert(earlier.get(&topic.id).copied().unwrap_or(now));
+            let partition = topic.iter().next().map(|(id, state)| (id, state.leader_epoch));
+            if let Some(partition) = partition.filter(|_| now >= first + MISSING_FOR) {
+                self.node.stop_topic(&self.name, mirror, partition, reason.to_owned()).await;
+            }
+        }
+        self.missing_since = since;
+        Ok(())
+    }
+
+    async fn widen_source(&self, image: &ClusterImage, metadata: &Metadata) -> Result<Vec<String>, String> {
+        let (mut topics, mut problems) = (Vec::new(), Vec::new());
+        for (topic, mirrored) in image.topics_of_mirror(&self.name) {
+            let Some(count) = same_topic(metadata, topic.name.as_str(), mirrored.source_id)
+                .map(|same| same.partitions.len())
+            else {
+                continue;
+            };
+            if count < topic.partitions.len() {
+                topics.push(CreatePartitionsTopic {
+                    name: topic.name.to_string().into(),
+                    count: topic.partition_count(),
+                    assignments: None,
+                });
+            } else if count > topic.partitions.len() {
+                problems.push(format!(
+                    "topic {} has {count} partitions in the source: add them here too",
+                    topic.name
+                ));
+            }
+        }
+        if !topics.is_empty() {
+            let request = CreatePartitionsRequest { topics, timeout_ms: 10_000, validate_only: false };
+            let (response, _) = self
+                .source
+                .call(To::Controller, 0..=3, |_| request.clone())
+                .await
+                .map_err(|error| error.to_string())?;
+            let refused = response.results.iter().filter(|result| result.error_code != ErrorCode::None);
+            problems.extend(refused.map(|one| {
+                format!(
+                    "cannot add partitions to topic {} in the source: {}",
+                    one.name,
+                    one.error_code.name()
+                )
+            }));
+        }
+        Ok(problems)
+    }
+
+    async fn checkpoint(
+        &mut self,
+        image: &ClusterImage,
+        mirror: &Mirror,
+        reports: &Reports,
+    ) -> Result<(), String> {
+        let now = self.node.clock.monotonic();
+        if now < self.checkpointed_at + CHECKPOINT_EVERY {
+            return Ok(());
+        }
+        self.checkpointed_at = now;
+        let mut positions = Vec::new();
+        for (topic, mirrored) in image.topics_of_mirror(&self.name) {
+            let reported = || {
+                topic
+                    .iter()
+                    .filter_map(|(id, _)| Some(proof::position(id, reports.partitions.get(&id)?, None)))
+            };
+            let offsets = |progress: semel_metadata::mirror::Progress| {
+                (progress.compared, progress.source_end.map(|(end, _)| end))
+            };
+            if mirrored.needs_recheck
+                || reported().any(|one| {
+                    offsets(one.progress) != offsets(mirrored.progress_of(one.partition.partition))
+                })
+            {
+                positions.extend(reported());
+            }
+        }
+        if !positions.is_empty() {
+            self.node.change(&self.name, mirror.revision, MirrorChange::Checkpoint(positions)).await?;
+        }
+        Ok(())
+    }
+
+    /// Puts a lasting problem into the metadata, where every broker's health check sees it.
+    async fn record_trouble(&mut self, mirror: &Mirror, trouble: Option<String>) {
+        let now = self.node.clock.monotonic();
+        self.failing_since = trouble.as_ref().map(|_| self.failing_since.unwrap_or(now));
+        if trouble == mirror.trouble || self.failing_since.is_some_and(|since| now < since + TROUBLE_AFTER) {
+            return;
+        }
+        if self
+            .node
+            .change(&self.name, mirror.revision, MirrorChange::Trouble(trouble.unwrap_or_default()))
+            .await
+            .is_ok()
+        {
+            self.failing_since = None;
+        }
+    }
+}

@@ -1,0 +1,242 @@
+//! Comparing what `read_committed` consumers get from both clusters. It follows the copy, so a cutover has only the tail left.
+//!
+//! The two sides compact at different times. Their tables are equal if every record that only one side has is followed by another
+//! record with its key. So only those records are remembered, and only until that other record comes.
+
+use std::{collections::BTreeMap, ops::Range, time::Duration};
+
+use semel_model::Offset;
+use semel_record::{Batch, Record, TimestampType};
+use sha2::{Digest as _, Sha256};
+
+use crate::{Fault, Read, batches::Walk, fault::Suspicion};
+
+/// A comparison whose two reads are under way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Ticket {
+    /// Where to read both logs.
+    pub offset: Offset,
+    pass: u64,
+}
+
+/// What may differ.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Rules {
+    pub(crate) is_compacted: bool,
+    /// The source is the copy, and may have stamped the records with its own time.
+    pub(crate) is_back: bool,
+    /// From here on this cluster has kept every tombstone.
+    pub(crate) tombstones_from: Offset,
+    /// Further unmatched records take another pass.
+    pub(crate) unmatched_max: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Difference {
+    OnlyInSource,
+    OnlyHere,
+    Content,
+}
+
+#[derive(Debug)]
+pub(crate) struct Comparer {
+    /// Nothing below needs a comparison.
+    floor: Offset,
+    next: Ticket,
+    /// What earlier leaders copied after the checkpoint. A hole there may have held a tombstone for an earlier record.
+    inherited: Range<Offset>,
+    /// By the hash of their keys.
+    unmatched: BTreeMap<[u8; 16], (Offset, Difference)>,
+    /// From the first unmatched record to the offset by which each must have been replaced.
+    unsettled: Option<Range<Offset>>,
+    /// The first record for which `unmatched` had no room.
+    overflow: Option<Offset>,
+    suspicion: Suspicion,
+}
+
+impl Comparer {
+    pub(crate) fn new(floor: Offset, inherited: Range<Offset>) -> Self {
+        Self {
+            floor,
+            next: Ticket { offset: inherited.start.max(floor), pass: 0 },
+            inherited: if inherited.start > floor { inherited } else { floor..floor },
+            unmatched: BTreeMap::new(),
+            unsettled: None,
+            overflow: None,
+            suspicion: Suspicion::default(),
+        }
+    }
+
+    pub(crate) fn compared(&self) -> Offset {
+        self.unsettled.as_ref().map_or(self.next.offset, |range| range.start)
+    }
+
+    pub(crate) const fn ticket(&self) -> Ticket {
+        self.next
+    }
+
+    pub(crate) fn restart(&mut self) {
+        self.inherited = self.floor..self.floor;
+        self.rewind(self.floor);
+    }
+
+    pub(crate) fn rewind(&mut self, to: Offset) {
+        self.go_to(to.min(self.compared()));
+    }
+
+    /// One side has deleted everything below `start`.
+    pub(crate) fn skip_to(&mut self, start: Offset) {
+        self.floor = self.floor.max(start);
+        if self.next.offset < start {
+            self.go_to(start);
+        }
+    }
+
+    fn go_to(&mut self, offset: Offset) {
+        self.next = Ticket { offset: offset.max(self.floor), pass: self.next.pass + 1 };
+        (self.unmatched, self.unsettled, self.overflow) = (BTreeMap::new(), None, None);
+    }
+
+    pub(crate) fn compare(
+        &mut self,
+        ticket: Ticket,
+        source: &Read,
+        here: &Read,
+        rules: Rules,
+        now: Duration,
+    ) -> Result<(), Fault> {
+        if ticket != self.next {
+            return Ok(());
+        }
+        let reach = |read: &Read| match read.is_exhausted && rules.is_compacted {
+            true => read.bounds.stable,
+            false => read.next_offset().min(read.bounds.stable),
+        };
+        let range = ticket.offset..reach(source).min(reach(here)).max(ticket.offset);
+        if rules.is_compacted && here.has_holes_in(&self.inherited) {
+            self.restart();
+            return Ok(());
+        }
+        let found = self.walk(&range, source, here, rules).inspect_err(|_| self.rewind(range.start))?;
+        if let Some((offset, difference)) = found {
+            self.rewind(offset);
+            return Err(self.suspicion.raise(offset, now, describe(offset, difference, rules)));
+        }
+        self.next.offset = range.end;
+        if self
+            .unsettled
+            .take_if(|unsettled| self.unmatched.is_empty() || range.end >= unsettled.end)
+            .is_some()
+        {
+            let start = source.bounds.start.max(here.bounds.start);
+            let first = self.unmatched.values().copied().filter(|(offset, _)| *offset >= start).min();
+            self.go_to(first.map(|(offset, _)| offset).or(self.overflow).unwrap_or(range.end));
+            if let Some((offset, difference)) = first {
+                return Err(self.suspicion.raise(offset, now, describe(offset, difference, rules)));
+            }
+        }
+        self.suspicion.clear_below(self.compared());
+        Ok(())
+    }
+
+    /// The first difference that compaction cannot explain.
+    fn walk(
+        &mut self,
+        range: &Range<Offset>,
+        source: &Read,
+        here: &Read,
+        rules: Rules,
+    ) -> Result<Option<(Offset, Difference)>, Fault> {
+        let is_stamped =
+            |batch: &Batch| batch.header.attributes.timestamp_type() == TimestampType::LogAppendTime;
+        let ignores_time = rules.is_back && source.batches.iter().any(is_stamped);
+        // Compaction only considers stable records.
+        let replaced_by = source.bounds.stable.max(here.bounds.stable);
+        let (mut theirs, mut ours) =
+            (Walk::new(source.committed()?, range.start), Walk::new(here.committed()?, range.start));
+        while let offset = theirs.position().min(ours.position())
+            && offset < range.end
+        {
+            if self.unmatched.is_empty()
+                && theirs.batch().zip(ours.batch()).is_some_and(|(one, other)| are_identical(one, other))
+            {
+                theirs.skip_batch();
+                ours.skip_batch();
+                continue;
+            }
+            if theirs.position() == offset && theirs.enter()? || ours.position() == offset && ours.enter()? {
+                continue;
+            }
+            let (record, difference) = match (theirs.take(offset)?, ours.take(offset)?) {
+                (Some(theirs), Some(ours)) => {
+                    let timestamp = if ignores_time { ours.timestamp } else { theirs.timestamp };
+                    if (Record { timestamp, ..theirs }) != ours {
+                        return Ok(Some((offset, Difference::Content)));
+                    }
+                    if let Some(key) = ours.key.filter(|_| !self.unmatched.is_empty()) {
+                        self.unmatched.remove(&hash(&key));
+                    }
+                    continue;
+                }
+                (Some(record), None) => (record, Difference::OnlyInSource),
+                (None, Some(record)) => (record, Difference::OnlyHere),
+                (None, None) => continue,
+            };
+            if !rules.is_compacted {
+                return Ok(Some((offset, difference)));
+            }
+            self.note_unmatched(offset..replaced_by, &record, difference, rules);
+        }
+        Ok(None)
+    }
+
+    fn note_unmatched(
+        &mut self,
+        Range { start: offset, end }: Range<Offset>,
+        record: &Record,
+        difference: Difference,
+        rules: Rules,
+    ) {
+        // Compaction drops a record without a key.
+        let Some(key) = record.key.as_deref().map(hash) else { return };
+        let follows_own_value = self.unmatched.remove(&key).is_some_and(|(_, earlier)| earlier == difference);
+        let may_have_expired =
+            difference == Difference::OnlyHere || offset < rules.tombstones_from || follows_own_value;
+        if record.value.is_none() && may_have_expired || self.overflow.is_some() {
+            return;
+        }
+        if self.unmatched.len() >= rules.unmatched_max.max(1) {
+            self.overflow = Some(offset);
+            return;
+        }
+        self.unmatched.insert(key, (offset, difference));
+        self.unsettled.get_or_insert(offset..end).end = end;
+    }
+}
+
+/// Only the leader epoch may differ.
+fn are_identical(one: &Batch, other: &Batch) -> bool {
+    one.header.base_offset == other.header.base_offset && one.bytes[16..] == other.bytes[16..]
+}
+
+fn hash(key: &[u8]) -> [u8; 16] {
+    let digest = Sha256::digest(key);
+    std::array::from_fn(|at| digest[at])
+}
+
+fn describe(offset: Offset, difference: Difference, rules: Rules) -> String {
+    match difference {
+        Difference::Content => format!("the record at offset {offset} differs between the clusters"),
+        Difference::OnlyInSource => {
+            format!("the source has a committed record at offset {offset}, and this cluster does not")
+        }
+        Difference::OnlyHere if rules.is_compacted && !rules.is_back => {
+            format!(
+                "the source no longer has the key of offset {offset}: it may have compacted a tombstone away before it was copied"
+            )
+        }
+        Difference::OnlyHere => {
+            format!("this cluster has a committed record at offset {offset}, and the source does not")
+        }
+    }
+}

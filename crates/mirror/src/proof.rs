@@ -1,0 +1,201 @@
+//! When a mirror's topics may move.
+//!
+//! Partitions are read one after the other. But ends only grow, so if two observations agree, there was a moment between them at which
+//! every partition had that end and no open transaction. The topics move if the copy is exactly that state. The last observation is made
+//! after the logs here were closed to appends, and the controller checks that nothing has changed since.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use semel_metadata::{ClusterImage, mirror::Position};
+use semel_model::{LeaderEpoch, Offset, TopicPartition};
+
+use crate::Report;
+
+const EXAMPLES_MAX: usize = 3;
+
+/// A partition in the source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SourceEnd {
+    /// The last stable offset.
+    pub stable: Offset,
+    /// The high watermark.
+    pub end: Offset,
+    /// Of the leader that said so.
+    pub leader_epoch: LeaderEpoch,
+}
+
+/// One look at both clusters, by this cluster's partitions.
+#[derive(Clone, Debug, Default)]
+pub struct Observation {
+    /// Of the source's leaders that answered.
+    pub source: BTreeMap<TopicPartition, SourceEnd>,
+    /// Of this cluster's.
+    pub reports: BTreeMap<TopicPartition, Report>,
+}
+
+/// Why a partition cannot move yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Obstacle {
+    NoSourceLeader,
+    NoLeader,
+    Written,
+    OpenTransaction,
+    Lag,
+    Unreplicated,
+    Uncompared,
+    Unconfirmed,
+}
+
+/// What is in the way, with the partitions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Obstacles(BTreeMap<Obstacle, Vec<String>>);
+
+impl Obstacles {
+    /// Whether the proof needs a new first observation.
+    #[must_use]
+    pub fn are_final(&self) -> bool {
+        self.0.keys().any(|obstacle| *obstacle <= Obstacle::OpenTransaction)
+    }
+
+    /// One line for each kind, to follow "waiting for".
+    #[must_use]
+    pub fn lines(&self) -> Vec<String> {
+        let what = |obstacle| match obstacle {
+            Obstacle::NoSourceLeader => "a steady leader in the source",
+            Obstacle::NoLeader => "a steady leader in this cluster",
+            Obstacle::Written => "writers to stop",
+            Obstacle::OpenTransaction => "open transactions to end",
+            Obstacle::Lag => "the copy to catch up",
+            Obstacle::Unreplicated => "replication in this cluster",
+            Obstacle::Uncompared => "the comparison to finish",
+            Obstacle::Unconfirmed => "a fresh look at the source",
+        };
+        let shown =
+            self.0.iter().filter(|(obstacle, _)| **obstacle != Obstacle::Unconfirmed || !self.are_final());
+        shown.map(|(obstacle, partitions)| format!("{}: {}", what(*obstacle), examples(partitions))).collect()
+    }
+}
+
+/// The first few, and how many more there are.
+#[must_use]
+pub fn examples(all: &[String]) -> String {
+    match all.split_at(all.len().min(EXAMPLES_MAX)) {
+        (first, []) => first.join(", "),
+        (first, rest) => format!("{} and {} more", first.join(", "), rest.len()),
+    }
+}
+
+/// The positions at which the mirror `name` may move. `later` was begun `elapsed` after `first` was complete.
+pub fn prove(
+    image: &ClusterImage,
+    name: &str,
+    first: &Observation,
+    later: &Observation,
+    elapsed: Duration,
+) -> Result<Vec<Position>, Obstacles> {
+    let is_back = image.mirror(name).is_some_and(|mirror| !mirror.phase.precedes_cutover());
+    positions(image, name, later, |id, report| {
+        let sources = first.source.get(&id).zip(later.source.get(&id));
+        let (before, source) = sources
+            .filter(|(one, other)| one.leader_epoch == other.leader_epoch)
+            .ok_or(Obstacle::NoSourceLeader)?;
+        let local = &report.local;
+        let ((stable_before, end_before), end) = if is_back {
+            let before = first.reports.get(&id).filter(|before| before.leader_epoch == report.leader_epoch);
+            let before = &before.ok_or(Obstacle::NoLeader)?.local;
+            (
+                (before.open.first().map_or(before.log_end, |open| open.first_offset), before.log_end),
+                local.log_end,
+            )
+        } else {
+            ((before.stable, before.end), source.end)
+        };
+        let checks = [
+            (end_before == end, Obstacle::Written),
+            (stable_before == end, Obstacle::OpenTransaction),
+            (source.stable == end && source.end == end && local.log_end == end, Obstacle::Lag),
+            (local.open.is_empty(), Obstacle::OpenTransaction),
+            (local.bounds.stable == end, Obstacle::Unreplicated),
+            (report.progress.compared == end, Obstacle::Uncompared),
+            (report.confirmed_ago.is_some_and(|ago| ago <= elapsed), Obstacle::Unconfirmed),
+        ];
+        checks.into_iter().try_for_each(|(holds, obstacle)| if holds { Ok(()) } else { Err(obstacle) })
+    })
+}
+
+/// The positions for a forced cutover, which only needs the logs here to be replicated and, if `is_last`, without open transactions.
+pub fn force(
+    image: &ClusterImage,
+    name: &str,
+    observed: &Observation,
+    is_last: bool,
+) -> Result<Vec<Position>, Obstacles> {
+    positions(image, name, observed, |_, Report { local, .. }| match local.bounds.end == local.log_end {
+        false => Err(Obstacle::Unreplicated),
+        true if is_last && !local.open.is_empty() => Err(Obstacle::OpenTransaction),
+        true => Ok(()),
+    })
+}
+
+/// A partition as the controller stores it.
+#[must_use]
+pub fn position(partition: TopicPartition, report: &Report, source: Option<&SourceEnd>) -> Position {
+    Position {
+        partition,
+        leader_epoch: report.leader_epoch,
+        source_leader_epoch: source.map_or(LeaderEpoch::NONE, |source| source.leader_epoch),
+        end: report.local.log_end,
+        progress: report.progress,
+    }
+}
+
+/// The alarm for a promoted mirror, if the source has records that it did not have at the cutover.
+#[must_use]
+pub fn alarm(
+    image: &ClusterImage,
+    name: &str,
+    source: &BTreeMap<TopicPartition, SourceEnd>,
+) -> Option<String> {
+    let topics: BTreeMap<_, _> =
+        image.topics_of_mirror(name).map(|(topic, mirrored)| (topic.id, (topic, mirrored))).collect();
+    let grown = source.iter().filter_map(|(id, SourceEnd { end, .. })| {
+        let (topic, mirrored) = topics.get(&id.topic)?;
+        let known = mirrored
+            .progress_of(id.partition)
+            .source_end
+            .map_or(mirrored.cut_of(id.partition), |(end, _)| end);
+        (*end > known).then(|| format!("{}-{} from offset {known}", topic.name, id.partition))
+    });
+    let grown: Vec<_> = grown.collect();
+    (!grown.is_empty())
+        .then(|| format!("the source has records that were not there at the cutover: {}", examples(&grown)))
+}
+
+fn positions(
+    image: &ClusterImage,
+    name: &str,
+    observed: &Observation,
+    check: impl Fn(TopicPartition, &Report) -> Result<(), Obstacle>,
+) -> Result<Vec<Position>, Obstacles> {
+    let (mut positions, mut obstacles) = (Vec::new(), Obstacles::default());
+    for (topic, _) in image.topics_of_mirror(name) {
+        for (id, state) in topic.iter() {
+            let report = observed.reports.get(&id).filter(|report| report.leader_epoch == state.leader_epoch);
+            match report.ok_or(Obstacle::NoLeader).and_then(|report| check(id, report).map(|()| report)) {
+                Ok(report) => positions.push(position(id, report, observed.source.get(&id))),
+                Err(obstacle) => {
+                    let why = report
+                        .and_then(|report| report.error.as_ref())
+                        .map(|why| format!(" ({why})"))
+                        .unwrap_or_default();
+                    obstacles
+                        .0
+                        .entry(obstacle)
+                        .or_default()
+                        .push(format!("{}-{}{why}", topic.name, id.partition));
+                }
+            }
+        }
+    }
+    if obstacles.0.is_empty() { Ok(positions) } else { Err(obstacles) }
+}

@@ -1,0 +1,129 @@
+//! Each condition of a move, broken alone.
+
+use std::sync::Arc;
+
+use semel_metadata::{
+    ClusterImage, PartitionState, Record,
+    mirror::{Mirror, MirrorSpec, Phase},
+};
+use semel_model::{BrokerId, MetadataIndex, PartitionEpoch, TopicName, TopicPartition};
+
+use super::*;
+use crate::proof::{Observation, SourceEnd, alarm, force, prove};
+
+const ID: TopicPartition = TopicPartition { topic: TopicId::from_bytes([7; 16]), partition: INDEX };
+const ELAPSED: Duration = Duration::from_secs(2);
+
+fn image(pair: &Pair, phase: Phase) -> ClusterImage {
+    let mirror = Mirror {
+        spec: MirrorSpec::default(),
+        source_cluster_id: "source".to_owned(),
+        phase,
+        revision: MetadataIndex(1),
+        is_forced: false,
+        trouble: None,
+        alarm: None,
+        acls: Vec::new(),
+        evidence: Vec::new(),
+    };
+    let state = PartitionState {
+        partition: ID,
+        replicas: [BrokerId(1)].into(),
+        isr: [BrokerId(1)].into(),
+        leader: Some(BrokerId(1)),
+        leader_epoch: LeaderEpoch(pair.here.leader_epoch),
+        partition_epoch: PartitionEpoch(0),
+        adding_replicas: [].into(),
+        removing_replicas: [].into(),
+        elr: [].into(),
+    };
+    let mut image = ClusterImage::new();
+    for record in [
+        Record::Mirror("m".into(), Some(Arc::new(mirror))),
+        Record::TopicCreated { name: TopicName::new("t").unwrap(), id: ID.topic },
+        Record::PartitionState(state),
+        Record::MirroredTopic(ID.topic, Arc::new(pair.topic.clone())),
+    ] {
+        image.apply(MetadataIndex(1), &record);
+    }
+    image
+}
+
+fn observe(pair: &Pair) -> Observation {
+    let bounds = pair.source.local().bounds;
+    let source = SourceEnd {
+        stable: bounds.stable,
+        end: bounds.end,
+        leader_epoch: LeaderEpoch(pair.source.leader_epoch),
+    };
+    Observation { source: [(ID, source)].into(), reports: [(ID, pair.report())].into() }
+}
+
+/// The verdict if `meanwhile` happens between the two observations.
+fn verdict(pair: &mut Pair, meanwhile: impl FnOnce(&mut Pair)) -> String {
+    let first = observe(pair);
+    meanwhile(pair);
+    let phase = if pair.topic.cut_offsets.is_empty() { Phase::Copying } else { Phase::CopyingBack };
+    match prove(&image(pair, phase), "m", &first, &observe(pair), ELAPSED) {
+        Ok(positions) => format!("moves at {}", positions[0].end),
+        Err(obstacles) => obstacles.lines().concat(),
+    }
+}
+
+#[test]
+fn a_cutover_needs_every_condition() {
+    let pair = &mut Pair::new(false, "a=1");
+    assert_eq!(verdict(pair, |pair| pair.source.write("1:b=2")), "writers to stop: t-0");
+    assert_eq!(verdict(pair, Pair::round), "open transactions to end: t-0");
+    pair.source.write("1+");
+    assert_eq!(verdict(pair, |_| {}), "the copy to catch up: t-0");
+    assert_eq!(verdict(pair, Pair::copy), "the comparison to finish: t-0");
+    assert_eq!(verdict(pair, Pair::round), "moves at 3");
+    assert_eq!(verdict(pair, |pair| pair.source.leader_epoch += 1), "a steady leader in the source: t-0");
+    assert_eq!(verdict(pair, |pair| pair.now.monotonic += ELAPSED), "a fresh look at the source: t-0");
+    assert_eq!(verdict(pair, |pair| pair.here.leader_epoch += 1), "a steady leader in this cluster: t-0");
+}
+
+#[test]
+fn a_rollback_watches_this_clusters_writers() {
+    let pair = &mut Pair::copied(false, "a=1");
+    pair.promote();
+    assert_eq!(verdict(pair, |pair| pair.here.write("1:b=2")), "writers to stop: t-0");
+    assert_eq!(verdict(pair, Pair::round), "open transactions to end: t-0");
+    pair.here.write("1+");
+    assert_eq!(verdict(pair, |_| {}), "the copy to catch up: t-0");
+    assert_eq!(verdict(pair, Pair::change_leader), "a steady leader in this cluster: t-0");
+    assert_eq!(verdict(pair, Pair::assert_converges), "moves at 3");
+}
+
+#[test]
+fn nothing_moves_before_it_is_replicated() {
+    let pair = Pair::copied(false, "a=1");
+    let (image, mut seen) = (image(&pair, Phase::Promoting), observe(&pair));
+    let bounds = &mut seen.reports.get_mut(&ID).unwrap().local.bounds;
+    (bounds.stable, bounds.end) = (Offset::ZERO, Offset::ZERO);
+    for result in [prove(&image, "m", &seen, &seen, ELAPSED), force(&image, "m", &seen, false)] {
+        assert_eq!(result.unwrap_err().lines(), ["replication in this cluster: t-0"]);
+    }
+}
+
+#[test]
+fn a_forced_cutover_aborts_what_is_open() {
+    let mut pair = Pair::copied(false, "1:a=1 2:b=2 c=3");
+    let image = image(&pair, Phase::Forcing);
+    assert!(force(&image, "m", &observe(&pair), false).is_ok());
+    assert!(force(&image, "m", &observe(&pair), true).is_err());
+    pair.here.local().abort_markers(Timestamp(0)).into_iter().for_each(|marker| pair.here.append(marker));
+    assert_eq!(force(&image, "m", &observe(&pair), true).unwrap()[0].end, Offset(5));
+    assert_eq!(pair.here.committed().len(), 1);
+}
+
+#[test]
+fn a_source_that_grows_after_the_cutover_raises_the_alarm() {
+    let mut pair = Pair::copied(false, "a=1");
+    pair.promote();
+    let image = image(&pair, Phase::Promoted);
+    assert_eq!(alarm(&image, "m", &observe(&pair).source), None);
+    pair.source.write("b=2");
+    assert!(alarm(&image, "m", &observe(&pair).source).unwrap().ends_with("t-0 from offset 1"));
+}
