@@ -47,6 +47,7 @@ scripts! {
     records_are_validated_against_schemas: "schema-validation.sh",
     long_records_are_backed_up_and_restored: "backup.sh",
     long_java_kafkas_directories_are_imported: "import.sh",
+    topics_are_mirrored_there_and_back: "mirror.sh",
     long_the_released_commit_is_upgraded: "upgrade.sh",
     helm_renders_the_charts_examples: "kubernetes.sh",
 }
