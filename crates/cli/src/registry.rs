@@ -5,10 +5,9 @@ use std::{path::PathBuf, time::Duration};
 use clap::Args;
 use rustix::time::{ClockId, clock_gettime};
 use semel_model::Timestamp;
-use semel_registry_client::{Authorization, Error, ErrorKind, Registry};
+use semel_registry_client::{Authorization, Error, ErrorKind, Registry, retry};
 use semel_sasl::node;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep};
 
 use crate::{BROKER_PORT, Global, failure::Failure, login::Secret, output::Io, startup};
 
@@ -18,7 +17,6 @@ pub(crate) const COMMANDS: [&str; 4] = ["schema", "consume", "produce", "profile
 /// The clap id of `--registry`.
 pub(crate) const URL_FLAG: &str = "registry";
 const DEFAULT_PORT: u16 = 8081;
-const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 // Also the table `registry` of a profile. A doc comment would replace the command's description.
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
@@ -131,7 +129,7 @@ impl RegistryConnector {
         if !self.is_default && self.logged_in.is_none() {
             return Ok(self.registry.clone());
         }
-        match retry(self.connect_wait, async || self.registry.is_semel().await).await? {
+        match retry(self.connect_wait, || self.registry.is_semel()).await? {
             true => Ok(self.logged_in.as_ref().unwrap_or(&self.registry).clone()),
             // `semel dev` takes another port if this one is busy.
             false if self.is_default => {
@@ -148,23 +146,6 @@ impl RegistryConnector {
 
 pub(crate) async fn connect(global: &Global, io: &mut Io) -> Result<Registry, Failure> {
     Ok(RegistryConnector::new(global, io)?.connect().await?)
-}
-
-/// Repeats a call while the registry is unavailable, for about `limit`.
-pub(crate) async fn retry<T>(limit: Duration, call: impl AsyncFn() -> Result<T, Error>) -> Result<T, Error> {
-    let deadline = Instant::now() + limit;
-    loop {
-        match call().await {
-            Err(error)
-                if error.kind == ErrorKind::Unavailable
-                    && !error.is_unknown_call()
-                    && Instant::now() < deadline =>
-            {
-                sleep(RETRY_INTERVAL).await
-            }
-            result => return result,
-        }
-    }
 }
 
 /// Reads a registry's own credentials.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use semel_client::v1;
-use semel_registry_client::{Decoder, ErrorKind};
+use semel_registry_client::{Decoder, ErrorKind, retry};
 use semel_schema::frame::{Frame, SchemaId};
 
 use super::{ConsumeArgs, WRITE_AT};
@@ -14,7 +14,7 @@ use crate::{
     json::{self, Content},
     output::{Io, count},
     part::{Part, Parts},
-    registry::{RegistryConnector, retry},
+    registry::RegistryConnector,
     uncommitted::PartitionKey,
 };
 
@@ -176,7 +176,7 @@ impl Decoding {
                     Some(decoder) => decoder,
                     none => none.insert(Decoder::new(self.connector.connect().await?)),
                 };
-                match retry(self.timeout, async || decoder.decode(bytes, header).await).await {
+                match retry(self.timeout, || decoder.decode(bytes, header)).await {
                     Ok(decoded) => return Ok(decoded.map_or(Content::Stored, Content::Decoded)),
                     // Small 64-bit integers begin like this.
                     Err(error) if error.kind == ErrorKind::NotFound && frame.id == SchemaId::Id(0) => {

@@ -1,8 +1,7 @@
 //! Reads the records of `_schemas` as consumers print them: `KEY`, a separator and `VALUE` on a line, or an object with both.
 
+use semel_registry_client::import::{Snapshot, TopicReplay};
 use serde_json::{Deserializer, Value};
-
-use super::snapshot::{Snapshot, TopicReplay};
 
 /// How the status lines of kcat and kafka-console-consumer begin.
 const STATUS_LINES: [&str; 2] = ["% Reached end of topic", "Processed a total of"];

@@ -3,17 +3,18 @@
 //! It keeps no state, so an interrupted import is resumed by running it again.
 
 mod dump;
-mod plan;
-mod snapshot;
+mod topic;
 mod write;
 
-use std::path::PathBuf;
+use std::{collections::BTreeMap, path::PathBuf};
 
 use clap::{ArgGroup, Args};
-use semel_registry_client::Registry;
+use semel_registry_client::{
+    Registry,
+    import::{Plan, Snapshot, describe},
+};
 use serde_json::json;
 
-use self::{plan::Plan, snapshot::Snapshot};
 use crate::{
     Global,
     confirm::print_dry_run,
@@ -74,7 +75,7 @@ pub(super) async fn run(
         io.tell_line("note: the source does not report its highest id; if it has permanently deleted its newest schemas, add --highest-id");
     }
     let plan = Plan::new(&source, &Snapshot::fetch(target, &source, global.timeout()).await?);
-    let actions = plan.actions();
+    let actions = actions(&plan);
     let mut result = json!({
         "dry_run": io.options.dry_run, "versions": source.versions.len(), "already_present": plan.already_present, "imported": 0,
         "highest_id": plan.highest_id, "actions": actions, "problems": plan.problems, "verified": false,
@@ -119,6 +120,34 @@ pub(super) async fn run(
     io.report(global, &message, &result)
 }
 
+/// Each completes "this will …".
+fn actions(plan: &Plan<'_>) -> Vec<String> {
+    let mut actions = Vec::new();
+    for (scope, mode) in plan.modes.iter().filter(|(_, mode)| mode.before != mode.after_success) {
+        actions.push(format!(
+            "set the mode of {} to {}",
+            describe(scope),
+            mode.after_success.as_deref().unwrap_or("the default")
+        ));
+    }
+    actions.extend(plan.raises_highest_id.then(|| format!("reserve the ids up to {}", plan.highest_id)));
+    for (scope, name, value) in &plan.configs {
+        actions.push(format!("set {name} of {} to {}", describe(scope), value.to_string().trim_matches('"')));
+    }
+    let mut counts = BTreeMap::<_, i64>::new();
+    for stored in &plan.versions {
+        *counts.entry((&stored.version.subject, stored.deleted)).or_default() += 1;
+    }
+    for ((subject, is_deleted), count) in counts {
+        let versions = many(count, if is_deleted { "soft-deleted version" } else { "version" });
+        actions.push(format!("import {versions} of subject '{subject}'"));
+    }
+    if !plan.retired_ids.is_empty() {
+        actions.push(format!("import {}", many(plan.retired_ids.len() as i64, "permanently deleted id")));
+    }
+    actions
+}
+
 /// A second plan must have nothing to do, and no new problem.
 async fn verify(
     source: &Snapshot,
@@ -132,7 +161,7 @@ async fn verify(
             cause: Box::new(cause.into()),
         })?;
     let again = Plan::new(source, &stored);
-    let mut items: Vec<_> = again.actions().iter().map(|action| format!("still to do: {action}")).collect();
+    let mut items: Vec<_> = actions(&again).iter().map(|action| format!("still to do: {action}")).collect();
     if again.problems.len() > done.problems.len() {
         items.extend(again.problems);
     }
@@ -149,7 +178,7 @@ async fn verify(
 impl ImportArgs {
     async fn read_source(&self, global: &Global, io: &mut Io) -> Result<Snapshot, Failure> {
         if let Some(topic) = &self.from_topic {
-            return Snapshot::consume(&global.connect().await?, topic).await;
+            return topic::read(&global.connect().await?, topic).await;
         }
         if let Some(path) = &self.from_file {
             return dump::read(&io.read(path)?).map_err(|cause| Failure::Other {

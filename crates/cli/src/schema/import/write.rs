@@ -3,15 +3,17 @@
 use std::time::Duration;
 
 use indicatif::ProgressBar;
-use semel_registry_client::{Error, Registry, SchemaVersion};
+use semel_registry_client::{
+    Error, Registry, SchemaVersion,
+    import::{IMPORT, Plan},
+    retry,
+};
 use serde_json::Map;
 
-use super::plan::{IMPORT, Plan};
 use crate::{
     failure::Failure,
     interrupt::{Cleanup, stop_signal},
     output::Io,
-    registry::retry,
 };
 
 /// Leaves `IMPORT` mode also after a failure or a signal.
@@ -51,13 +53,13 @@ async fn write(
         return Ok(());
     }
     for (scope, _) in plan.modes.iter().filter(|(_, mode)| mode.needs_import) {
-        retry(timeout, async || target.set_mode(scope.as_deref(), IMPORT, true).await).await?;
+        retry(timeout, || target.set_mode(scope.as_deref(), IMPORT, true)).await?;
     }
     // First, so that no new schema takes one of the source's ids if the import stops.
-    retry(timeout, async || target.raise_highest_id(plan.highest_id).await).await?;
+    retry(timeout, || target.raise_highest_id(plan.highest_id)).await?;
     for stored in &plan.versions {
         let SchemaVersion { subject, version, .. } = &stored.version;
-        retry(timeout, async || target.import(stored).await).await.map_err(|cause| Failure::Partly {
+        retry(timeout, || target.import(stored)).await.map_err(|cause| Failure::Partly {
             done: format!("version {version} of subject '{subject}'"),
             cause: Box::new(cause.into()),
         })?;
@@ -65,11 +67,11 @@ async fn write(
     }
     // After the versions, because another registry may have given a deleted schema's GUID to one of them.
     for &(key, value) in &plan.retired_ids {
-        retry(timeout, async || target.retire_id(key, value).await).await?;
+        retry(timeout, || target.retire_id(key, value)).await?;
     }
     for &(scope, name, value) in &plan.configs {
         let config = Map::from_iter([(name.to_owned(), value.clone())]);
-        retry(timeout, async || target.set_config(scope.as_deref(), config.clone()).await).await?;
+        retry(timeout, || target.set_config(scope.as_deref(), config.clone())).await?;
     }
     Ok(())
 }
@@ -84,9 +86,11 @@ async fn set_final_modes(
     for (scope, change) in plan.modes.iter().rev() {
         let mode = if has_succeeded { &change.after_success } else { &change.after_failure };
         if change.needs_import || *mode != change.before {
-            let set = async || match mode {
-                Some(mode) => target.set_mode(scope.as_deref(), mode, false).await,
-                None => target.reset_mode(scope.as_deref()).await,
+            let set = || async {
+                match mode {
+                    Some(mode) => target.set_mode(scope.as_deref(), mode, false).await,
+                    None => target.reset_mode(scope.as_deref()).await,
+                }
             };
             retry(timeout, set).await?;
         }
