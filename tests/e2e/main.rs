@@ -55,6 +55,7 @@ mod logins;
 mod lost_metadata;
 mod manual;
 mod messaging;
+mod mirror;
 mod neighbours;
 mod nodes;
 mod oidc;

@@ -1,0 +1,84 @@
+"""Mirrors between real clusters, checked with librdkafka and raw requests. Without names, every scenario but `streams` runs.
+
+  scripts/tools java python
+  .tools/clients/bin/python -B tests/mirror [SCENARIO...]
+"""
+import argparse
+import os
+import sys
+import tempfile
+import time
+import traceback
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "scripts"))
+
+from benchlib.servers import ROOT
+from clusters import Cluster, Dev, Kafka, Separate
+from command import Mirror
+from copying import changes, codecs, gaps, throttle
+from failures import disaster, recreated
+from moving import producer_ids, round_trip, writers
+from streams import streams
+
+# The scenarios of a stage run at the same time, from one source. The later ones kill it.
+STAGES = [[round_trip, writers, producer_ids, codecs, gaps, changes, throttle, recreated], [disaster], [streams]]
+SCENARIOS = {scenario.__name__: scenario for stage in STAGES for scenario in stage}
+
+
+def parse() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter,
+                                     epilog="\n".join(f"{name:13} {scenario.__doc__}" for name, scenario in SCENARIOS.items()))
+    parser.add_argument("names", nargs="*", metavar="SCENARIO", default=[name for name in SCENARIOS if name != "streams"])
+    parser.add_argument("--source", choices=("kafka", "kafka3", "kafka2", "semel"), default="kafka")
+    parser.add_argument("--separate", action="store_true", help="copy to three brokers, instead of `semel dev`")
+    parser.add_argument("--programs", type=Path, default=os.environ.get("SEMEL_BIN_DIR", ROOT / "target/debug"))
+    parser.add_argument("--work", type=Path, help="a new directory that keeps the data and the logs")
+    options = parser.parse_args()
+    if unknown := set(options.names) - set(SCENARIOS):
+        parser.error(f"there is no scenario {', '.join(unknown)}")
+    return options
+
+
+def passes(mirror: Mirror) -> bool:
+    start = time.monotonic()
+    try:
+        SCENARIOS[mirror.name](mirror)
+        mirror.target.check_no_panic()
+    except Exception:
+        status = mirror.attempt("describe", "--partitions")
+        print(f"{mirror.name}: FAILED\n{traceback.format_exc()}{' '.join(status.stdout.split())}{status.stderr}", file=sys.stderr)
+        return False
+    print(f"{mirror.name}: passed in {time.monotonic() - start:.0f} s")
+    return True
+
+
+def main() -> int:
+    options, results = parse(), []
+    sys.stdout.reconfigure(line_buffering=True)
+    with ExitStack() as stack:
+        programs = options.programs.resolve()
+        work = Path(options.work or stack.enter_context(tempfile.TemporaryDirectory(prefix="semel-mirror-"))).resolve()
+        if options.source == "semel":
+            source = Dev(stack, work / "source", programs)
+        else:
+            source = Kafka(stack, work / "source", options.source.removeprefix("kafka"))
+        targets: dict[str, Cluster] = {}
+
+        def mirror_of(name: str) -> Mirror:
+            # These two kill their target.
+            owner = name if name in ("producer_ids", "streams") else "target"
+            if owner not in targets:
+                targets[owner] = (Separate if options.separate or name == "streams" else Dev)(stack, work / owner, programs)
+            return Mirror(name, source, targets[owner], programs)
+
+        for stage in STAGES:
+            with ThreadPoolExecutor(len(stage)) as pool:
+                results += pool.map(passes, (mirror_of(one.__name__) for one in stage if one.__name__ in options.names))
+    return int(not all(results))
+
+
+if __name__ == "__main__":
+    sys.exit(main())
