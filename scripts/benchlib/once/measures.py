@@ -1,11 +1,13 @@
 """The list of comparisons."""
 from functools import partial
 
-from . import keys, messaging, registry, validation
+from . import keys, messaging, mirror, registry, validation
 from .compare import Bound, Comparison
 
 THROUGHPUT = (Bound("keys", "mb_per_s", 0.7, is_upper=False),)
 VALIDATION_BY_ID = (Bound("id", "mb_per_s", 0.9, is_upper=False, kind="aim"),)
+MIRROR_RATE = (Bound("mirror", "mb_per_s", 2, is_upper=False, kind="aim"),)
+CUTOVER_WAIT = tuple(Bound(size, "all_written_s", 5, is_upper=True, is_ratio=False, kind="aim") for size in mirror.CUTOVER_SIZES)
 
 ALL = [
     Comparison("once-keys-16k", "1 KiB records without a key, with one that the topic ignores, and with one that it checks; "
@@ -29,4 +31,11 @@ ALL = [
     Comparison("schema-validation-1k", "1 KiB records without validation, validated by id, and by payload in each format; "
                "16 KB batches, into the page cache", partial(validation.throughput, record=1024), VALIDATION_BY_ID),
     Comparison("schema-validation-100b", "the same with 100 B records", partial(validation.throughput, record=100), VALIDATION_BY_ID),
+    Comparison("mirror-copy-1k", "MirrorMaker 2 and a mirror copy 1 KiB records from Kafka to Semel, 8 partitions, fsync; a mirror is "
+               "done when it has also compared them; CPU of Semel and MirrorMaker",
+               partial(mirror.copy_rate, record=1024, size=400 * mirror.MB), MIRROR_RATE, quick=False),
+    Comparison("mirror-copy-100b", "the same with 100 B records",
+               partial(mirror.copy_rate, record=100, size=150 * mirror.MB), MIRROR_RATE, quick=False),
+    Comparison("mirror-cutover", f"from the last write at Kafka to the first at Semel, {mirror.CUTOVER_PARTITIONS:,} partitions; "
+               "includes the quiet period of 2 s", mirror.cutover_wait, CUTOVER_WAIT, quick=False),
 ]
