@@ -102,7 +102,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: 'Consumers with read_committed are blocked on {{ $labels.topic }}-{{ $labels.partition }}'
-          description: 'A transaction has been open for 20 minutes. To find it: semel txn list --open-for 1200. To abort it: semel txn abort.'
+          description: 'A transaction has been open for 20 minutes. For its owner and the remedy: semel explain topic.'
           runbook: docs/how-to/runbooks.md#semeltransactionhangs
       - alert: SemelShardsNotServed
         expr: |
@@ -216,7 +216,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: 'Transactions have blocked read_committed consumers of {{ $value }} partitions for 5 minutes'
-          description: 'For details: semel cluster health. To abort one: semel txn abort.'
+          description: 'For details and the remedy: semel cluster health.'
           runbook: docs/how-to/runbooks.md#semeltransactionopentoolong
       - alert: SemelDeadLettersWait
         expr: |
@@ -292,3 +292,37 @@ groups:
           summary: 'Brokers reject records because they cannot look up their schemas'
           description: 'The schema registry is down, rejects the login, or is not configured. For details: semel explain topic.'
           runbook: docs/how-to/runbooks.md#semelschemavalidationunavailable
+      - alert: SemelMirrorStopped
+        expr: max by (namespace, mirror) (semel_broker_mirror_stopped_topics) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: 'Mirror {{ $labels.mirror }} has stopped copying topics'
+          description: 'The two clusters differ. For the reason: semel mirror describe.'
+          runbook: docs/how-to/runbooks.md#semelmirrorstopped
+      - alert: SemelMirrorFailing
+        expr: |
+          max by (namespace, mirror) (semel_broker_mirror_trouble) > 0
+            or max by (namespace, mirror) (semel_broker_mirror_phase{phase="forcing"}) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: 'Mirror {{ $labels.mirror }} has errors, or its forced cutover has not finished'
+          description: 'For details: semel mirror describe.'
+          runbook: docs/how-to/runbooks.md#semelmirrorfailing
+      - alert: SemelMirrorFallsBehind
+        expr: |
+          min_over_time(sum by (namespace, mirror) (semel_broker_mirror_lag_offsets)[10m:1m])
+            > max_over_time(sum by (namespace, mirror) (semel_broker_mirror_lag_offsets)[10m:1m] offset 15m)
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: 'The lag of mirror {{ $labels.mirror }} keeps growing'
+          description: 'Retention may delete records before they are copied. Check the throttle: semel mirror describe.'
+          runbook: docs/how-to/runbooks.md#semelmirrorfallsbehind
+      - alert: SemelMirrorSourceWritten
+        expr: max by (namespace, mirror) (semel_broker_mirror_alarm) > 0
+        labels: {severity: page}
+        annotations:
+          summary: 'The source of mirror {{ $labels.mirror }} was written to after the cutover'
+          description: 'Those records are not in this cluster. For the partitions: semel mirror describe.'
+          runbook: docs/how-to/runbooks.md#semelmirrorsourcewritten

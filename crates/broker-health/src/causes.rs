@@ -1,6 +1,7 @@
 //! Decides the causes of ill health from the facts of one check. Pure: no clock, socket or disk.
 
 mod logins;
+mod mirrors;
 mod recoveries;
 #[cfg(test)]
 mod tests;
@@ -107,6 +108,7 @@ pub(crate) fn diagnose(facts: &Facts, thresholds: &Thresholds) -> v1::CheckHealt
     diagnosis.partitions();
     diagnosis.recoveries();
     CoordinatorKind::ALL.into_iter().for_each(|kind| diagnosis.coordinators(kind));
+    diagnosis.mirrors();
     diagnosis.certificates();
     diagnosis.open_listeners();
     let mut causes = diagnosis.causes;
@@ -272,7 +274,14 @@ impl Diagnosis<'_> {
         }
         let age_max = self.thresholds.transaction_age_ms;
         for open in report.transactions.iter().filter(|open| open.age_ms >= age_max) {
-            let id = self.facts.transactional_ids.get(&open.producer_id);
+            let is_copy = self.is_copy(&open.partition);
+            let id = self.facts.transactional_ids.get(&open.producer_id).filter(|_| !is_copy);
+            let remedy = match is_copy {
+                true => {
+                    "the transaction belongs to a mirror's source, and ends here when its marker is copied; check its producer there, and the mirror: semel mirror list"
+                }
+                false => kind::TRANSACTION_OPEN_TOO_LONG.remedy,
+            };
             let message = format!(
                 "the transaction{} of producer {} has held the last stable offset at {} for {}; read_committed consumers wait \
                  with {} offsets behind it",
@@ -282,7 +291,7 @@ impl Diagnosis<'_> {
                 span(open.age_ms),
                 open.blocked_offsets,
             );
-            self.add(kind::TRANSACTION_OPEN_TOO_LONG, &open.partition, message, None);
+            self.add(Kind { remedy, ..kind::TRANSACTION_OPEN_TOO_LONG }, &open.partition, message, None);
         }
     }
 

@@ -88,6 +88,12 @@ kinds! {
         "let its producer finish, or end it: semel txn abort ID; if it has no transactional id: semel txn find-hanging";
     DEAD_LETTERS_WAIT = "dead_letters_wait", Warning,
         "create the dead-letter topic, fix its settings, grant the missing permission, or bring back its leader; see docs/how-to/share-groups.md";
+    MIRROR_STOPPED = "mirror_stopped", Warning,
+        "to compare the topics again: semel mirror resume NAME; to discard a copy and copy it again: semel topic delete TOPIC";
+    MIRROR_FAILING = "mirror_failing", Warning,
+        "fix the reported error; the mirror retries automatically; for details: semel mirror describe NAME";
+    MIRROR_SOURCE_WRITTEN = "mirror_source_written", Critical,
+        "move the producer that still writes to the source, and produce its records again here; then clear the alarm: semel mirror delete NAME";
     LISTENER_OPEN = "listener_open", Warning,
         "see \"Open listeners\" in docs/how-to/security.md";
     CERTIFICATE_EXPIRED = "certificate_expired", Critical,

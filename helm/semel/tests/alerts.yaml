@@ -143,3 +143,56 @@ tests:
               summary: Brokers reject records because they cannot look up their schemas
               description: 'The schema registry is down, rejects the login, or is not configured. For details: semel explain topic.'
               runbook: docs/how-to/runbooks.md#semelschemavalidationunavailable
+  - name: a mirror alerts once for all brokers, and not for a short error, a steady lag or its first copy
+    interval: 1m
+    input_series:
+      - {series: 'semel_broker_mirror_stopped_topics{namespace="log", mirror="stopped", pod="a"}', values: 1x40}
+      - {series: 'semel_broker_mirror_stopped_topics{namespace="log", mirror="stopped", pod="b"}', values: 1x40}
+      - {series: 'semel_broker_mirror_stopped_topics{namespace="log", mirror="well"}', values: 0x40}
+      - {series: 'semel_broker_mirror_trouble{namespace="log", mirror="failing"}', values: 1x40}
+      - {series: 'semel_broker_mirror_trouble{namespace="log", mirror="well"}', values: 0x37 1x2}
+      - {series: 'semel_broker_mirror_phase{namespace="log", mirror="forced", phase="forcing"}', values: 1x40}
+      - {series: 'semel_broker_mirror_phase{namespace="log", mirror="well", phase="copying"}', values: 1x40}
+      - {series: 'semel_broker_mirror_lag_offsets{namespace="log", mirror="slow"}', values: 0+1000x40}
+      - {series: 'semel_broker_mirror_lag_offsets{namespace="log", mirror="new"}', values: 0 900000-1000x39}
+      - {series: 'semel_broker_mirror_lag_offsets{namespace="log", mirror="well"}', values: 500x40}
+      - {series: 'semel_broker_mirror_alarm{namespace="log", mirror="written"}', values: 1x40}
+      - {series: 'semel_broker_mirror_alarm{namespace="log", mirror="well"}', values: 0x40}
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: SemelMirrorStopped
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: log, mirror: stopped}
+            exp_annotations:
+              summary: Mirror stopped has stopped copying topics
+              description: 'The two clusters differ. For the reason: semel mirror describe.'
+              runbook: docs/how-to/runbooks.md#semelmirrorstopped
+      - eval_time: 40m
+        alertname: SemelMirrorFailing
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: log, mirror: failing}
+            exp_annotations:
+              summary: Mirror failing has errors, or its forced cutover has not finished
+              description: 'For details: semel mirror describe.'
+              runbook: docs/how-to/runbooks.md#semelmirrorfailing
+          - exp_labels: {severity: ticket, namespace: log, mirror: forced}
+            exp_annotations:
+              summary: Mirror forced has errors, or its forced cutover has not finished
+              description: 'For details: semel mirror describe.'
+              runbook: docs/how-to/runbooks.md#semelmirrorfailing
+      - eval_time: 40m
+        alertname: SemelMirrorFallsBehind
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: log, mirror: slow}
+            exp_annotations:
+              summary: The lag of mirror slow keeps growing
+              description: 'Retention may delete records before they are copied. Check the throttle: semel mirror describe.'
+              runbook: docs/how-to/runbooks.md#semelmirrorfallsbehind
+      - eval_time: 40m
+        alertname: SemelMirrorSourceWritten
+        exp_alerts:
+          - exp_labels: {severity: page, namespace: log, mirror: written}
+            exp_annotations:
+              summary: The source of mirror written was written to after the cutover
+              description: 'Those records are not in this cluster. For the partitions: semel mirror describe.'
+              runbook: docs/how-to/runbooks.md#semelmirrorsourcewritten

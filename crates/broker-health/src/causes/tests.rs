@@ -1,5 +1,6 @@
 use semel_metadata::{
     IncarnationId, PartitionState, Record, RegisterBroker,
+    mirror::{Mirror, MirrorSpec, MirroredTopic, Phase},
     recovery::{LogReport, Objection, PartitionRecovery, ReplicaLog},
     version,
 };
@@ -272,5 +273,59 @@ fn an_open_listener_counts_only_in_a_new_cluster_with_logins() {
             facts.intended_open = intended.split(',').map(str::to_owned).collect();
         };
         check(change, expected);
+    }
+}
+
+/// Makes `t` a topic of mirror `old`.
+fn mirror(facts: &mut Facts, phase: Phase, change: impl FnOnce(&mut Mirror, &mut MirroredTopic)) {
+    let mut mirror = Mirror {
+        spec: MirrorSpec::default(),
+        source_cluster_id: "source".into(),
+        phase,
+        revision: MetadataIndex(5),
+        is_forced: false,
+        trouble: None,
+        alarm: None,
+        acls: Vec::new(),
+        evidence: Vec::new(),
+    };
+    let mut copy = MirroredTopic {
+        mirror: Some("old".into()),
+        source_id: TopicId::ZERO,
+        configs: Default::default(),
+        is_compacted: false,
+        stopped: None,
+        needs_recheck: false,
+        progress: Vec::new(),
+        cut_offsets: Vec::from_iter((!phase.precedes_cutover()).then_some(Offset(1))),
+    };
+    change(&mut mirror, &mut copy);
+    let image = Arc::make_mut(&mut facts.image);
+    image.apply(MetadataIndex(5), &Record::Mirror("old".into(), Some(Arc::new(mirror))));
+    image.apply(MetadataIndex(6), &Record::MirroredTopic(topic(), Arc::new(copy)));
+}
+
+#[test]
+fn a_mirror_is_healthy_unless_it_needs_an_operator() {
+    let why = || Some("why".to_owned());
+    for phase in [Phase::Copying, Phase::Promoted, Phase::CopyingBack, Phase::RolledBack] {
+        check(|facts| mirror(facts, phase, |_, _| ()), "");
+    }
+    check(|facts| mirror(facts, Phase::Forcing, |_, _| ()), "mirror_failing");
+    check(|facts| mirror(facts, Phase::Copying, |it, _| it.trouble = why()), "mirror_failing");
+    check(|facts| mirror(facts, Phase::Copying, |_, copy| copy.stopped = why()), "mirror_stopped");
+    check(|facts| mirror(facts, Phase::Promoted, |it, _| it.alarm = why()), "mirror_source_written");
+}
+
+#[test]
+fn only_a_copy_is_deleted_and_only_a_local_transaction_is_aborted() {
+    for (phase, is_copy) in [(Phase::Copying, true), (Phase::CopyingBack, false)] {
+        let mut facts = healthy();
+        mirror(&mut facts, phase, |_, copy| copy.stopped = Some("why".into()));
+        let open = OpenTransaction { partition: "t-0".into(), age_ms: 3_600_000, ..Default::default() };
+        report(&mut facts).transactions.push(open);
+        let causes = diagnose(&facts, &v1::CheckHealthRequest::default().into()).causes;
+        let suggests = |command| causes.iter().any(|cause| cause.remedy.contains(command));
+        assert_eq!((causes.len(), suggests("topic delete"), suggests("txn abort")), (2, is_copy, !is_copy));
     }
 }
