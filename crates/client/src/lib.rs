@@ -41,6 +41,7 @@ mod health;
 mod idempotency;
 mod inspection;
 mod login;
+mod mirrors;
 mod offsets;
 mod partitioner;
 mod producer;
@@ -76,6 +77,8 @@ pub use health::check_health;
 pub use idempotency::{EXPECTED_OFFSET, Forwarder, IDEMPOTENCY_KEY, IDEMPOTENCY_KEY_BYTES_MAX};
 pub use inspection::{Inspector, NodeResult};
 pub use login::{Credentials, Token};
+#[doc(hidden)]
+pub use mirrors::is_mirror_refusal;
 pub use offsets::{At, FoundOffset, OffsetQuery};
 pub use partitioner::{Partitioner, Partitioning, murmur2, partition_for_key};
 #[cfg(feature = "json")]
@@ -94,6 +97,8 @@ pub use semel_client_core::{
 pub use semel_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp};
 #[doc(hidden)]
 pub use semel_proto::diagnosis_v1;
+#[doc(hidden)]
+pub use semel_proto::mirror_v1;
 pub use semel_proto::v1;
 pub use semel_record::Codec;
 pub use semel_sasl::Unacceptable;

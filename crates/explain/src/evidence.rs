@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use semel_client::{
     diagnosis_v1::{RefusedRequests, TopicReader},
+    mirror_v1::MirrorStatus,
     v1,
 };
 
@@ -68,6 +69,8 @@ pub(crate) struct Evidence {
     /// Everything that the health check reports, whether it concerns the subject or not.
     pub(crate) health: Vec<v1::HealthCause>,
     pub(crate) is_health_unknown: bool,
+    /// The mirrors of the subject's topics, each with only those topics.
+    pub(crate) mirrors: Vec<MirrorStatus>,
     /// Each with its broker.
     pub(crate) refusals: Vec<(i32, RefusedRequests)>,
     pub(crate) readers: Vec<TopicReader>,

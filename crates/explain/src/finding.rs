@@ -160,6 +160,18 @@ causes! {
     ReadsRefused = "reads_refused",
     /// A broker's advertised Kafka address does not respond.
     AddressUnreachable = "address_unreachable",
+    /// A mirror's source was written to after the cutover.
+    MirrorSourceWritten = "mirror_source_written",
+    /// A mirror has stopped copying a topic, because the two clusters differ.
+    MirrorStopped = "mirror_stopped",
+    /// A mirror has errors, or its forced cutover has not finished.
+    MirrorFailing = "mirror_failing",
+    /// A mirror is paused.
+    MirrorPaused = "mirror_paused",
+    /// A mirrored topic is behind its source.
+    MirrorLagging = "mirror_lagging",
+    /// A mirrored topic refuses writes, before a cutover or after a rollback.
+    ReadOnlyMirror = "read_only_mirror",
 }
 
 impl Severity {

@@ -18,6 +18,8 @@ mod evidence;
 mod finding;
 mod gather;
 mod lag;
+#[doc(hidden)]
+pub mod mirror;
 mod words;
 
 use std::time::Duration;

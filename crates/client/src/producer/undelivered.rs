@@ -92,6 +92,12 @@ impl fmt::Display for Undelivered {
                 write!(f, ": {address} rejected it")?;
             }
             Reason::Refused => write!(f, ": {address} rejected it, and the error is not retriable")?,
+            // The code is NOT_ENOUGH_REPLICAS only so that clients retry.
+            Reason::RetriesExhausted | Reason::TimedOut
+                if self.cause.as_ref().is_some_and(crate::is_mirror_refusal) =>
+            {
+                write!(f, " after {attempts} attempts, the last at {address}")?;
+            }
             Reason::RetriesExhausted => {
                 write!(
                     f,

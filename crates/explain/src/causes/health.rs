@@ -11,7 +11,10 @@ use crate::{
 };
 
 /// Causes that are found from the subject's own partitions, or that block no client.
-const SKIPPED: [&str; 11] = [
+const SKIPPED: [&str; 14] = [
+    "mirror_stopped",
+    "mirror_failing",
+    "mirror_source_written",
     "partitions_offline",
     "partitions_under_min_isr",
     "partitions_under_replicated",

@@ -8,6 +8,7 @@ use super::{Case, Draft, grouped, offsets};
 use crate::{
     evidence::Group,
     finding::{Cause, Severity},
+    mirror::is_writable,
     words::{self, capitalized, client, list, many, span},
 };
 
@@ -58,11 +59,16 @@ fn no_members(case: &Case<'_>, group: &Group) -> Draft {
     } else {
         format!("{} has no members.", case.subject())
     };
-    let finding = Draft::new(Cause::NoMembers, Severity::warning_if(!is_in_use), capitalized(message))
+    let is_mirrored = case.evidence.mirrors.iter().any(|mirror| !is_writable(mirror.phase()));
+    let finding = Draft::new(Cause::NoMembers, Severity::warning_if(!is_in_use && !is_mirrored), capitalized(message))
         .evidence(group.inspection.rebalances.first().map(rebalance_line))
         .evidence(moved_ms.map(|ms| format!("its offsets last moved {} ago", span(ms))))
         .evidence(commits_alone.then(|| "its offsets were committed without joining, as by a reset or by consumers that assign their partitions themselves".to_owned()))
         .evidence(offsets::lag_lines(case, group));
+    if is_mirrored {
+        let remedy = "It reads mirrored topics, so its consumers may be running in the source cluster. Running them in both clusters processes records twice.";
+        return finding.remedy(remedy, [case.command("mirror list").finish()]);
+    }
     finding.remedy(
         "Start its consumers. If they are running, check their logs for connection errors, failed logins and joins that the coordinator refused.",
         [],

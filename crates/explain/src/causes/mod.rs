@@ -4,6 +4,7 @@ mod clients;
 mod health;
 mod isolation;
 mod members;
+mod mirrors;
 mod offsets;
 mod outages;
 mod partitions;
@@ -60,6 +61,7 @@ pub(crate) fn of_group(
         offsets::out_of_range(&case, group),
         offsets::stalled(&case, group),
         clients::of_group(&case, group),
+        mirrors::all(&case),
         refusals::all(&case, Some(group)),
     ];
     let (members, lag) = (many(group.inspection.members, "member"), offsets::lag_in_words(&case, group));
@@ -82,6 +84,7 @@ pub(crate) fn of_topic(name: &str, evidence: &Evidence, options: &Options) -> Op
         Vec::from_iter(partitions::under_replicated(&case)),
         transactions::in_the_way(&case, None),
         clients::of_topic(&case),
+        mirrors::all(&case),
         refusals::all(&case, None),
     ];
     let standing = format!("it has {}, each with a leader", many(evidence.partitions.len(), "partition"));

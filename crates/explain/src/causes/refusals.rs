@@ -9,6 +9,7 @@ use super::{Case, Draft, grouped, isolation::is_client_of};
 use crate::{
     evidence::Group,
     finding::{Cause, Kind, Severity},
+    mirror,
     words::{client, many, span},
 };
 
@@ -68,12 +69,23 @@ fn finding(case: &Case<'_>, is_own: bool, refusals: &[(i32, &RefusedRequests, &v
     } else {
         (Cause::ReadsRefused, "read", "from")
     };
+    let is_writable =
+        mirror::of_topic(&case.evidence.mirrors, &last.topic).map(|one| mirror::is_writable(one.phase()));
+    // The text of another user's error may be hidden.
+    let is_mirrored = semel_client::is_mirror_refusal(error)
+        || is_writable == Some(false)
+            && matches!(error.error_code(), ErrorCode::NotEnoughReplicas | ErrorCode::PolicyViolation);
+    let reason = if is_mirrored {
+        format!("the topic was a read-only mirror, which clients see as {}", error.name)
+    } else {
+        error.to_string()
+    };
     let message = format!(
         "Brokers refused {} {preposition} topic {}, most recently {} ago: {}.",
         many(refusals.iter().map(|(_, one, _)| one.count).sum::<u64>(), noun),
         last.topic,
         span(last.age_ms),
-        error.to_string().trim_end_matches('.'),
+        reason.trim_end_matches('.'),
     );
     let lines = refusals.iter().map(|(broker, one, _)| {
         let partition =
@@ -90,6 +102,16 @@ fn finding(case: &Case<'_>, is_own: bool, refusals: &[(i32, &RefusedRequests, &v
         || error.reason == "UNEXPECTED_OFFSET";
     let is_lasting = !is_recoverable || refusals.iter().any(|(_, one, _)| persists(case, one));
     let is_recent = last.age_ms < if is_lasting { RECENT_MS } else { CURRENT_MS };
+    if is_mirrored {
+        let remedy = "A mirrored topic accepts writes only after its cutover, and until a rollback. At other times, write to the source cluster.";
+        return Draft::new(
+            cause,
+            Severity::warning_if(is_own && is_recent && is_writable != Some(true)),
+            message,
+        )
+        .evidence(lines)
+        .remedy(remedy, [case.command("mirror list").finish()]);
+    }
     let command = if error.retriable {
         case.command("cluster health")
     } else {

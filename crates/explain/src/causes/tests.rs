@@ -1,5 +1,6 @@
 //! The edges of the causes, which a real cluster does not show on demand. `tests/e2e/explain.rs` brings each cause about.
 
+mod mirrors;
 mod pairs;
 
 use expect_test::expect;

@@ -8,6 +8,7 @@ use super::{Case, Draft, Isolation, outages};
 use crate::{
     evidence::{Group, Partition, position, producer_id},
     finding::{Cause, Kind, Severity},
+    mirror,
     words::{capitalized, client, list, many, span},
 };
 
@@ -39,8 +40,15 @@ pub(super) fn in_the_way(case: &Case<'_>, group: Option<&Group>) -> Vec<Draft> {
     let (evidence, mut findings) = (case.evidence, Vec::new());
     // By producer id, by whether a coordinator lists the transaction, and by its effect.
     let mut holds = BTreeMap::<(Option<i64>, bool, Waiting), Hold<'_>>::new();
+    let mut mirrored = BTreeMap::<(&str, Waiting), Vec<&Partition>>::new();
     for partition in evidence.partitions.iter().filter(|partition| partition.is_held()) {
         let Some(waiting) = waiting(case, group, partition) else { continue };
+        if let Some(mirror) = mirror::of_topic(&evidence.mirrors, &partition.topic)
+            && mirror::precedes_cutover(mirror.phase())
+        {
+            mirrored.entry((&mirror.name, waiting)).or_default().push(partition);
+            continue;
+        }
         let key = match (evidence.transaction_of(partition), partition.holder()) {
             (Some(listed), _) => (producer_id(listed), true, waiting),
             (None, Some(id))
@@ -52,6 +60,9 @@ pub(super) fn in_the_way(case: &Case<'_>, group: Option<&Group>) -> Vec<Draft> {
             (None, id) => (id, false, waiting),
         };
         holds.entry(key).or_insert_with(|| Hold { waiting, ..Hold::default() }).partitions.push(partition);
+    }
+    for ((mirror, waiting), partitions) in mirrored {
+        findings.push(of_source(case, mirror, &Hold { waiting, partitions, offsets: Vec::new() }));
     }
     for offset in group.iter().flat_map(|group| &group.inspection.pending_offsets) {
         let is_listed = evidence.open_transactions.contains_key(&offset.producer_id);
@@ -235,6 +246,23 @@ fn unlisted(case: &Case<'_>, producer_id: Option<i64>, hold: &Hold<'_>) -> Draft
         .evidence(idle.map(|idle| format!("its last record has a timestamp of {} ago", span(idle))))
         .evidence(waiting_groups(case, &hold.partitions))
         .remedy(remedy, [case.command("txn list").finish()])
+}
+
+/// No coordinator of this cluster knows a copied transaction, and only its copied marker may end it.
+fn of_source(case: &Case<'_>, mirror: &str, hold: &Hold<'_>) -> Draft {
+    let idle = hold.partitions.iter().filter_map(|partition| idle_ms(case, partition)).max();
+    let message = format!("{} an open transaction from the source of mirror {mirror}.", hold.who_waits(case));
+    let remedy = "It ends here when the mirror copies its marker. If the mirror has no lag, check the producer in the source cluster.";
+    hold.draft(
+        case,
+        Cause::OpenTransaction,
+        Severity::warning_if(idle.is_none_or(|idle| case.is_long(idle))),
+        message,
+    )
+    .evidence(hold.lines(case))
+    .evidence(idle.map(|idle| format!("its last record has a timestamp of {} ago", span(idle))))
+    .evidence(waiting_groups(case, &hold.partitions))
+    .remedy(remedy, [case.command("mirror describe").argument(mirror).finish()])
 }
 
 fn hanging(case: &Case<'_>, partition: &Partition, producer_id: i64, waiting: Waiting) -> Draft {

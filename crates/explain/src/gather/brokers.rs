@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use semel_client::{
     Cluster,
     diagnosis_v1::{DescribeActivityRequest, DescribeActivityResponse},
+    mirror_v1::MirrorStatus,
     v1,
 };
 use semel_metadata::{CoordinatorKind, shard_of};
@@ -54,14 +55,20 @@ impl Gathering<'_> {
         request.topics.sort_unstable();
         request.topics.dedup();
         let (cluster, inspector, admin) = (self.cluster, self.cluster.inspector(), self.cluster.admin());
-        let (health, activity, (addresses, unchecked), throttles, denials, stalled) = tokio::join!(
+        let (health, activity, (addresses, unchecked), throttles, denials, stalled, mirrors) = tokio::join!(
             within(admin.check_health(v1::CheckHealthRequest::default())),
             Box::pin(inspector.activity(&request)),
             Box::pin(addresses::check(cluster)),
             Box::pin(inspector.throttles()),
             within(async { Ok(inspector.denials().await) }),
             within(stalled(cluster, &self.evidence)),
+            within(mirrors(cluster, &self.evidence)),
         );
+        if mirrors.is_err() {
+            // They may be transactions of a mirror's source.
+            self.evidence.hanging.clear();
+        }
+        self.evidence.mirrors = self.or_gap("Mirrors", mirrors).unwrap_or_default();
         self.evidence.is_health_unknown = health.is_err();
         self.evidence.health = self.or_gap("The cluster's health", health).unwrap_or_default().causes;
         for (broker, response) in self.responses("Refused reads and writes", activity) {
@@ -106,6 +113,25 @@ impl Gathering<'_> {
             }
         }
     }
+}
+
+async fn mirrors(cluster: &Cluster, evidence: &Evidence) -> Result<Vec<MirrorStatus>, semel_client::Error> {
+    let mut mirrors = match cluster.admin().describe_mirrors("", true).await {
+        // The health check needs the same permission, and reports that gap.
+        Err(error)
+            if error.is_permission_denied() || error.code() == Some(v1::ErrorCode::UnsupportedVersion) =>
+        {
+            Vec::new()
+        }
+        described => described?,
+    };
+    mirrors.retain_mut(|mirror| {
+        mirror
+            .topics
+            .retain(|topic| evidence.partitions.binary_search_by(|one| one.topic.cmp(&topic.name)).is_ok());
+        !mirror.topics.is_empty()
+    });
+    Ok(mirrors)
 }
 
 /// Watches the partitions that have unreplicated records. Unlike the health check, this needs no permission on the cluster.

@@ -1,0 +1,142 @@
+//! Mirrors of other clusters: the calls of `semel.mirror.v1`.
+
+use std::time::Duration;
+
+use semel_proto::{
+    mirror_v1::{self as pb, mirror_service_client::MirrorServiceClient},
+    v1::{self, ErrorCode},
+};
+use tonic::{Response, Status};
+
+use crate::{Admin, Error, channel::Channel, error::Safety};
+
+/// A broker may take about a minute over a call for which it reads the source.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(75);
+/// The default of `quiet_ms`.
+const QUIET_MS: u32 = 2000;
+
+/// Errors of all: `UNSUPPORTED_VERSION` from a broker of an earlier release; `RESOURCE_NOT_FOUND` for an unknown mirror.
+#[doc(hidden)]
+impl Admin {
+    /// What the source uses that this cluster lacks or does differently. It may take longer than the operation timeout.
+    pub async fn check_mirror_source(&self, spec: pb::MirrorSpec) -> Result<pb::CheckSourceResponse, Error> {
+        let request = &pb::CheckSourceRequest { spec: Some(spec) };
+        let call = |channel| async move { client(channel).check_source(request.clone()).await };
+        let retry_for = self.cluster.config().operation_timeout;
+        self.call_slow(
+            "run the source check",
+            Safety::Read,
+            Limits { attempt: SOURCE_TIMEOUT, retry_for },
+            call,
+        )
+        .await
+    }
+
+    /// Checks the source, and starts copying unless there is a blocker. It may take longer than the operation timeout.
+    pub async fn create_mirror(
+        &self,
+        name: &str,
+        spec: pb::MirrorSpec,
+    ) -> Result<pb::CreateMirrorResponse, Error> {
+        let request = &pb::CreateMirrorRequest { name: name.to_owned(), spec: Some(spec) };
+        let call = |channel| async move { client(channel).create_mirror(request.clone()).await };
+        let limits = Limits { attempt: SOURCE_TIMEOUT, retry_for: self.cluster.config().operation_timeout };
+        self.call_slow(&format!("create mirror {name}"), Safety::Repeatable, limits, call).await
+    }
+
+    /// Changes a mirror's settings, pauses or resumes it, or starts copying back.
+    pub async fn alter_mirror(&self, request: &pb::AlterMirrorRequest) -> Result<(), Error> {
+        let call = |channel| async move { client(channel).alter_mirror(request.clone()).await };
+        let limits = Limits { attempt: SOURCE_TIMEOUT, retry_for: self.cluster.config().operation_timeout };
+        self.call_slow(&format!("change mirror {}", request.name), Safety::Repeatable, limits, call)
+            .await
+            .map(drop)
+    }
+
+    /// One mirror, or all if `name` is empty.
+    pub async fn describe_mirrors(
+        &self,
+        name: &str,
+        with_partitions: bool,
+    ) -> Result<Vec<pb::MirrorStatus>, Error> {
+        let request = &pb::DescribeMirrorsRequest { name: name.to_owned(), with_partitions };
+        let call = |channel| async move { client(channel).describe_mirrors(request.clone()).await };
+        Ok(self.call_any("describe the mirrors", Safety::Read, call).await.map_err(explained)?.mirrors)
+    }
+
+    /// Makes one attempt, without retries. Repeat it until it returns evidence, or an error that is not retriable.
+    pub async fn cut_over(&self, request: &pb::CutoverRequest) -> Result<pb::CutoverResponse, Error> {
+        let doing =
+            format!("{} mirror {}", if request.rollback { "roll back" } else { "cut over" }, request.name);
+        let safety = if request.dry_run { Safety::Read } else { Safety::Repeatable };
+        let attempt = SOURCE_TIMEOUT + Duration::from_millis(request.quiet_ms.unwrap_or(QUIET_MS).into());
+        let call = |channel| async move { client(channel).cutover(request.clone()).await };
+        self.call_slow(&doing, safety, Limits { attempt, retry_for: Duration::ZERO }, call).await
+    }
+
+    /// Removes a mirror. `delete_topics` is required if its topics are read-only copies, and refused if they are promoted.
+    pub async fn delete_mirror(&self, name: &str, delete_topics: bool) -> Result<(), Error> {
+        let request = &pb::DeleteMirrorRequest { name: name.to_owned(), delete_topics };
+        let call = |channel| async move { client(channel).delete_mirror(request.clone()).await };
+        self.call_any(&format!("delete mirror {name}"), Safety::Once, call).await.map(drop).map_err(explained)
+    }
+
+    /// As [`Admin::call_any`], but the configured timeouts do not cut an attempt short.
+    async fn call_slow<T, Call: Future<Output = Result<Response<T>, Status>>>(
+        &self,
+        doing: &str,
+        safety: Safety,
+        limits: Limits,
+        call: impl Fn(Channel) -> Call,
+    ) -> Result<T, Error> {
+        let cluster = &self.cluster;
+        let (started, mut attempts, mut is_uncertain) = (tokio::time::Instant::now(), 0, false);
+        loop {
+            attempts += 1;
+            let address = cluster.any();
+            let attempt = async {
+                let channel = cluster.channel(&address)?;
+                cluster.settle_within(limits.attempt, &address, call(channel)).await
+            };
+            let failed = match attempt.await {
+                Ok(response) => return Ok(response),
+                Err(failed) => failed,
+            };
+            is_uncertain |= safety != Safety::Read && failed.uncertain();
+            if started.elapsed() >= limits.retry_for || !cluster.may_go_on(&failed, safety, attempts) {
+                return Err(explained(failed.into_error(doing, attempts, is_uncertain)));
+            }
+            tokio::time::sleep(cluster.backoff(attempts)).await;
+        }
+    }
+}
+
+/// Whether a mirror refused the request. The error's code alone means too few replicas, or any policy.
+#[must_use]
+pub fn is_mirror_refusal(error: &v1::Error) -> bool {
+    error.message.contains("read-only mirror")
+}
+
+#[derive(Clone, Copy)]
+struct Limits {
+    attempt: Duration,
+    /// A failure after this time is not retried.
+    retry_for: Duration,
+}
+
+fn client(channel: Channel) -> MirrorServiceClient<Channel> {
+    let bound = channel.cluster.config().message_bytes_max;
+    MirrorServiceClient::new(channel).max_decoding_message_size(bound)
+}
+
+/// A node that lacks the service gives no reason.
+fn explained(mut error: Error) -> Error {
+    if let Error::Call { cause, .. } = &mut error
+        && cause.error_code() == ErrorCode::UnsupportedVersion
+        && !cause.message.contains("mirror")
+    {
+        "this node does not support mirrors: upgrade the brokers, then run `semel cluster upgrade`"
+            .clone_into(&mut cause.message);
+    }
+    error
+}
