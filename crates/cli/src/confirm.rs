@@ -34,6 +34,8 @@ pub(crate) const DESTRUCTIVE: &[&str] = &[
     "group reset-offsets",
     "schema delete",
     "schema import",
+    "mirror cutover",
+    "mirror delete",
     "txn abort",
     "user delete",
     "acl apply",

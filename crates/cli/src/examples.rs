@@ -113,6 +113,36 @@ const EXAMPLES: &[(&str, &[&str])] = &[
         ],
     ),
     ("group delete", &["semel group delete billing"]),
+    ("mirror check", &["semel mirror check --from kafka-1:9092 --topics 'shop-.*'"]),
+    (
+        "mirror create",
+        &[
+            "semel mirror create old --from kafka-1:9092 --topics '.*'",
+            "semel mirror create old --from kafka-1:9093,kafka-2:9093 --topics 'shop-.*' --credentials old --throttle 50MB",
+        ],
+    ),
+    ("mirror list", &["semel mirror list"]),
+    (
+        "mirror describe",
+        &["semel mirror describe old", "semel mirror describe old --partitions --output json"],
+    ),
+    (
+        "mirror alter",
+        &["semel mirror alter old --throttle 200MB", "semel mirror alter old --topics '.*' --no-throttle"],
+    ),
+    ("mirror pause", &["semel mirror pause old"]),
+    ("mirror resume", &["semel mirror resume old"]),
+    (
+        "mirror cutover",
+        &[
+            "semel mirror cutover old --dry-run",
+            "semel mirror cutover old --quiet-for 5s --wait 10m",
+            "semel mirror cutover old --force --dry-run",
+        ],
+    ),
+    ("mirror copy-back", &["semel mirror copy-back old"]),
+    ("mirror rollback", &["semel mirror rollback old --dry-run", "semel mirror rollback old"]),
+    ("mirror delete", &["semel mirror delete old", "semel mirror delete old --delete-topics --dry-run"]),
     ("txn list", &["semel txn list --open-for 5m"]),
     ("txn describe", &["semel txn describe billing-1"]),
     ("txn find-hanging", &["semel txn find-hanging --topic orders --open-for 20m"]),

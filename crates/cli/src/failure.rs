@@ -128,6 +128,11 @@ impl Failure {
         if let Some(refusal) = error.refusal() {
             return refusal_advice(refusal, topic, &server);
         }
+        if error.kafka().is_some_and(semel_client::is_mirror_refusal) {
+            return Some(format!(
+                "use the mirror's source cluster instead; for details: semel explain topic {topic}{server}"
+            ));
+        }
         use ErrorCode as E;
         Some(match error.code()? {
             E::UnknownTopicOrPartition | E::UnknownTopicId => {

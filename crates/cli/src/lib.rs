@@ -42,6 +42,7 @@ mod json;
 mod kafka_port;
 mod lines;
 mod login;
+mod mirror;
 mod moves;
 mod open_transactions;
 mod options;
@@ -89,6 +90,8 @@ pub use explain::{ExplainCommand, ExplainThresholds};
 use failure::Failure;
 pub use group::GroupCommand;
 pub use health::HealthArgs;
+#[doc(hidden)]
+pub use mirror::MirrorArgs;
 pub use moves::Pace;
 pub use options::{Options, parse, refine};
 use output::Io;
@@ -233,6 +236,9 @@ pub enum AnyCommand {
     /// List, compare, check, register and import the schemas of a schema registry
     #[command(arg_required_else_help = true)]
     Schema(Box<SchemaArgs>),
+    /// Copy topics from a running Kafka cluster with the same offsets, cut over to them, and roll back
+    #[command(arg_required_else_help = true)]
+    Mirror(Box<MirrorArgs>),
 }
 
 /// [`Cli`] with all subcommands.
@@ -313,6 +319,7 @@ async fn run_with(command: AnyCommand, mut global: Global, mut io: Io) -> u8 {
         }
         match command {
             AnyCommand::Schema(args) => Box::pin(schema::run(*args, &global, &mut io)).await?,
+            AnyCommand::Mirror(args) => Box::pin(mirror::run(*args, &global, &mut io)).await?,
             AnyCommand::Released(command) => {
                 if confirm::clear(&command, &global, &mut io).await? {
                     Box::pin(dispatch(*command, &global, &mut io)).await?;

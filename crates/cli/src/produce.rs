@@ -212,6 +212,8 @@ pub(crate) async fn run(args: ProduceArgs, global: &Global, io: &mut Io) -> Resu
     let cluster = global.connect().await?;
     // A topic that isn't there should not cost a read of the input.
     cluster.topic(&args.topic).await?;
+    // The producer would retry until its timeout without a word, in case a cutover follows.
+    crate::mirror::note_read_only(&cluster, &[&args.topic], io).await;
     // A topic may allow larger records than a producer takes by default. If it can't be asked, the default is right for nearly all.
     let settings = if crate::acl::is_denied(
         &cluster,
@@ -250,7 +252,7 @@ pub(crate) async fn run(args: ProduceArgs, global: &Global, io: &mut Io) -> Resu
             let appended = conditional::append(&cluster, &mut input, expected, record_bytes_max, global, io);
             appended.await.map(|tally| (tally, Ok(())))
         }
-        None => stream(&cluster.producer(config).await?, &mut input, io).await,
+        None => stream(&cluster, &cluster.producer(config).await?, &mut input, io).await,
     };
     input.bar.finish_and_clear();
     let (tally, reading) = ended?;
@@ -260,6 +262,7 @@ pub(crate) async fn run(args: ProduceArgs, global: &Global, io: &mut Io) -> Resu
 
 /// Sends records as they are read. Also returns why the reading ended early, if it did.
 async fn stream(
+    cluster: &semel_client::Cluster,
     producer: &Producer,
     input: &mut Input<'_>,
     io: &mut Io,
@@ -287,6 +290,7 @@ async fn stream(
     drop(receipts);
     tokio::select! {
         flushed = producer.flush() => flushed?,
+        () = crate::mirror::note_refusals(cluster, &input.args.topic, io) => {}
         _ = stop_signal(Cleanup::Remote)? => {
             return Err(Failure::other("interrupted with records in flight"));
         }

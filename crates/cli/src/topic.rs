@@ -485,6 +485,9 @@ async fn describe(cluster: &Cluster, names: &[String], json: bool, io: &mut Io) 
         }
         io.print(&table.render())?;
     }
+    io.flush()?;
+    let names: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
+    crate::mirror::note_read_only(cluster, &names, io).await;
     Ok(())
 }
 

@@ -7,6 +7,7 @@ use semel_client::{
     Cluster,
     v1::{self, ErrorCode},
 };
+use semel_explain::mirror::{of_topic, precedes_cutover};
 use semel_input::escaped;
 use semel_model::{Offset, PartitionIndex};
 use serde_json::json;
@@ -237,7 +238,19 @@ pub(crate) async fn hanging(
     topic: Option<&str>,
     oldest: i64,
 ) -> Result<Vec<(Open, Option<String>)>, Failure> {
-    unowned(cluster, &open_in_logs(cluster, topic).await?, oldest).await
+    let mut open = open_in_logs(cluster, topic).await?;
+    remove_mirrored(cluster, &mut open).await?;
+    unowned(cluster, &open, oldest).await
+}
+
+/// Removes and counts the transactions of mirrors' sources. No coordinator here knows them, but they do not hang.
+async fn remove_mirrored(cluster: &Cluster, open: &mut Vec<Open>) -> Result<usize, Failure> {
+    if open.is_empty() {
+        return Ok(0);
+    }
+    let mut mirrors = crate::mirror::visible(cluster).await?;
+    mirrors.retain(|mirror| precedes_cutover(mirror.phase()));
+    Ok(open.extract_if(.., |one| of_topic(&mirrors, &one.topic).is_some()).count())
 }
 
 /// The transactional id that may yet commit what a producer has open from `offset`. An abort in one partition would split that commit.
@@ -343,6 +356,13 @@ async fn find_hanging(
     let now = cluster.now().get();
     let oldest = now - i64::try_from(open_for).unwrap_or(i64::MAX / 1000).saturating_mul(1000);
     let mut open = open_in_logs(cluster, topic).await?;
+    let mirrored = remove_mirrored(cluster, &mut open).await?;
+    if mirrored > 0 {
+        io.tell_line(&format!(
+            "skipped {} in mirrored topics, which only the source cluster can end; see semel mirror list",
+            many(mirrored as i64, "open transaction")
+        ));
+    }
     let hanging = unowned(cluster, &open, oldest).await?;
     open.retain(|one| {
         !hanging.iter().any(|(other, _)| {
@@ -363,7 +383,7 @@ async fn find_hanging(
         return io.json(&hanging.iter().map(row).collect());
     }
     if hanging.is_empty() {
-        if open.is_empty() {
+        if open.is_empty() && mirrored == 0 {
             io.tell("no hanging transactions: no transaction is open\n");
         }
         return Ok(());

@@ -116,6 +116,15 @@ pub(super) async fn run(cluster: &Cluster, id: &str, json: bool, io: &mut Io) ->
             "members": members.collect::<Vec<_>>(), "partitions": partitions.collect::<Vec<_>>(),
         }));
     }
+    // No coordinator here knows the transactions of a mirror's source.
+    let is_unowned = |row: &&Row| {
+        row.blocker.is_some_and(|(id, _)| owners.of(id, &row.topic, row.partition.get()).is_none())
+    };
+    let mut unowned: Vec<&str> = rows.iter().filter(is_unowned).map(|row| &*row.topic).collect();
+    unowned.dedup();
+    if !unowned.is_empty() {
+        crate::mirror::note_read_only(cluster, &unowned, io).await;
+    }
     let or_none = |text: &str| if text.is_empty() { "-".to_owned() } else { escaped(text).into_owned() };
     let mut lag = many(total + blocked, "record");
     if blocked > 0 {
