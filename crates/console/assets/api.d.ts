@@ -60,6 +60,10 @@ export interface Get {
   "/api/dead-letter-topics": { query: {}; response: { topics: string[] } };
   "/api/dead-letters": { query: { topic: string; offset?: number; limit?: number } & LetterFilter; response: DeadLetters };
 
+  "/api/mirrors": { query: Paging<never>; response: Page<MirrorRow> };
+  /** `offset` pages the topics. `partitions` and `evidence` are the offsets of the other two pages. */
+  "/api/mirror": { query: { id: string; partitions?: number; evidence?: number } & Paging<never>; response: Mirror };
+
   "/api/users": { query: Paging<never>; response: Page<User> };
   /** Fails with the code SECURITY_DISABLED in a cluster without ACLs. */
   "/api/acls": { query: Paging<never>; response: Page<Acl> };
@@ -321,6 +325,46 @@ export interface GroupPartition {
   lagExact: boolean;
   /** The id of the member that has it. */
   member: string | null;
+}
+
+export interface MirrorRow {
+  id: string;
+  phase: string;
+  state: "ok" | "paused" | "failing" | "stopped" | "alarm";
+  source: string[];
+  topics: number;
+  /** In offsets. */
+  lag: number | null;
+}
+export interface Mirror extends MirrorRow {
+  sourceClusterId: string;
+  topicPattern: string;
+  groupPattern: string | null;
+  /** The name of a file on the brokers. */
+  credentials: string | null;
+  schemaRegistry: string | null;
+  /** 0 is no limit. */
+  bytesPerSecond: number;
+  copiesAcls: boolean;
+  writable: boolean;
+  alarm: string | null;
+  problems: string[];
+  copied: MirrorCopied | null;
+  /** Stopped topics and failing partitions come first. */
+  topicPage: Page<{ name: string; partitions: number; lag: number | null; uncompared: number; stopped: string | null }>;
+  partitionPage: Page<{ topic: string; partition: number; sourceEnd: number | null; end: number | null; comparedTo: number; skipped: number; error: string | null }>;
+  evidence: MirrorEvidence | null;
+}
+export interface MirrorCopied { groups: number; acls: number; schemas: number }
+export interface MirrorEvidence {
+  time: number;
+  rollback: boolean;
+  forced: boolean;
+  quietMs: number;
+  copied: MirrorCopied | null;
+  warnings: string[];
+  /** Offsets are sums over the partitions. */
+  topicPage: Page<{ name: string; partitions: number; sourceEnd: number | null; end: number | null; compared: number; compacted: boolean }>;
 }
 
 /** With `preview` nothing changes. Without it, `offsets` are those of the preview, so that what was shown is what is done. */

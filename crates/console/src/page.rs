@@ -25,6 +25,11 @@ impl Paging {
         move |name| wanted.is_empty() || name.to_lowercase().contains(&wanted)
     }
 
+    /// For another list of the same response, which has its own offset.
+    pub(crate) fn at(&self, offset: Option<usize>) -> Self {
+        Self { q: self.q.clone(), offset: offset.unwrap_or(0), ..*self }
+    }
+
     pub(crate) fn limit(&self) -> usize {
         self.limit.unwrap_or(ROWS_DEFAULT).clamp(1, ROWS_MAX)
     }

@@ -11,7 +11,8 @@ use axum::{
 
 use crate::{
     api::{
-        brokers, cluster, dead_letters, groups, reset, security, topic_changes, topics, traffic, transactions,
+        brokers, cluster, dead_letters, groups, mirrors, reset, security, topic_changes, topics, traffic,
+        transactions,
     },
     assets, auth, guard,
     records::{browse, export, follow, produce, search},
@@ -71,6 +72,8 @@ pub(crate) fn router(shared: &Arc<Shared>) -> Router {
         .route("/api/dead-letter-topics", get(dead_letters::topics))
         .route("/api/dead-letters", get(dead_letters::list))
         .route("/api/dead-letters/replay", post(dead_letters::replay))
+        .route("/api/mirrors", get(mirrors::list))
+        .route("/api/mirror", get(mirrors::describe))
         .route("/api/users", get(security::users))
         .route("/api/user/set", post(security::set_user))
         .route("/api/user/delete", post(security::delete_user))

@@ -59,7 +59,9 @@ export function healthProblem({ severity, subject, message, remedy, affected, af
  * @param {string} kind
  */
 function finding({ cause, severity, message, evidence, remedy, commands }, kind) {
-  const link = cause === "open_transaction" && kind !== "txn" && [" ", h("a", { href: "/transactions" }, "See the open transactions.")];
+  const link = commands.some((line) => line.startsWith("semel mirror "))
+    ? [" ", h("a", { href: "/mirrors" }, "See the mirrors.")]
+    : cause === "open_transaction" && kind !== "txn" && [" ", h("a", { href: "/transactions" }, "See the open transactions.")];
   return notice(
     TONES[severity] ?? "info",
     sentence(message),
@@ -70,7 +72,7 @@ function finding({ cause, severity, message, evidence, remedy, commands }, kind)
 }
 
 /** @param {string[]} lines */
-function bullets(lines) {
+export function bullets(lines) {
   return (
     lines.length > 0 &&
     h(

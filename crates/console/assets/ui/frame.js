@@ -14,6 +14,7 @@ const SECTIONS = [
   ["/transactions", "Transactions", "transactions"],
   ["/groups", "Groups", "groups"],
   ["/dead-letters", "Dead letters", "letters"],
+  ["/mirrors", "Mirrors", "mirrors"],
   ["/users", "Users", "users"],
   ["/acls", "ACLs", "acls"],
   ["/quotas", "Quotas", "quotas"],

@@ -12,6 +12,7 @@ const PATHS = {
   transactions: "M5 2.5H2.5v11H5M11 2.5h2.5v11H11M5.7 8.2l1.7 1.7 3-3.6",
   groups: "M2.5 2.5h4v4h-4ZM9.5 2.5h4v4h-4ZM2.5 9.5h4v4h-4ZM9.5 9.5h4v4h-4Z",
   letters: "M2 3.5h12v9H2ZM2 4.5l6 4.5 6-4.5",
+  mirrors: "M8 1.5v13M5.5 4.5v7h-4ZM10.5 4.5v7h4Z",
   users: "M8 2.2a2.7 2.7 0 1 0 0 5.4 2.7 2.7 0 0 0 0-5.4ZM3 13.8c0-5 10-5 10 0",
   acls: "M3.5 7h9v6.5h-9ZM5.5 7V5a2.5 2.5 0 0 1 5 0v2",
   quotas: "M3 13a6.3 6.3 0 1 1 10 0M8 9.5l2.5-3",

@@ -8,6 +8,7 @@ import { brokerReplicasView, brokerSettingsView, brokersView, brokerView } from 
 import { deadLettersView } from "./dead-letters.js";
 import { groupView } from "./group.js";
 import { groupsView } from "./groups.js";
+import { mirrorsView, mirrorView } from "./mirrors.js";
 import { overviewView } from "./overview.js";
 import { quotasView } from "./quotas.js";
 import { recordsView } from "./records.js";
@@ -46,6 +47,8 @@ const ROUTES = [
   [/^\/groups$/, "/groups", groupsView],
   [/^\/group$/, "/groups", groupView],
   [/^\/dead-letters$/, "/dead-letters", deadLettersView],
+  [/^\/mirrors$/, "/mirrors", mirrorsView],
+  [/^\/mirror$/, "/mirrors", mirrorView],
   [/^\/users$/, "/users", usersView],
   [/^\/acls$/, "/acls", aclsView],
   [/^\/quotas$/, "/quotas", quotasView],
