@@ -10,7 +10,7 @@ use prost_types::{
 use super::{Markdown, escaped, link};
 
 const INTRODUCTION: &str = "\
-The API consists of the packages `semel.v1`, `semel.queue.v1` for `QueueService`, `semel.diagnosis.v1` for `DiagnosisService`, `semel.keys.v1` for `KeyService`, and `semel.recovery.v1` for `RecoveryService`.
+The API consists of the packages `semel.v1`, `semel.queue.v1` for `QueueService`, `semel.diagnosis.v1` for `DiagnosisService`, `semel.keys.v1` for `KeyService`, `semel.mirror.v1` for `MirrorService`, and `semel.recovery.v1` for `RecoveryService`.
 Nodes also describe them by gRPC reflection. The coordinators serve the services whose names begin
 with `Transaction` or `Group`, and brokers serve the others. A failed call's status has an [Error](#error) as its detail.
 [Clients](../getting-started/clients.md#grpc) has examples.";
@@ -32,8 +32,15 @@ const MEMBER: i32 = 2;
 fn is_current_and_everything_has_a_comment() -> Result<()> {
     let mut files = FileDescriptorSet::decode(semel_proto::DESCRIPTORS)?.file;
     files.retain(|file| {
-        ["semel.v1", "semel.diagnosis.v1", "semel.keys.v1", "semel.queue.v1", "semel.recovery.v1"]
-            .contains(&file.package())
+        [
+            "semel.v1",
+            "semel.diagnosis.v1",
+            "semel.keys.v1",
+            "semel.mirror.v1",
+            "semel.queue.v1",
+            "semel.recovery.v1",
+        ]
+        .contains(&file.package())
     });
     files.sort_by_key(|file| (file.service.is_empty(), file.name.clone()));
     let (mut page, mut bare) = (Markdown::new("gRPC reference", INTRODUCTION), Vec::new());
