@@ -69,16 +69,6 @@ async fn compare(node: &Node, cluster: &Cluster, spec: &MirrorSpec) -> Result<Ve
             &format!("not copied from the source's schema registry: {}", some_of(changes.unsupported.iter())),
         );
     }
-    let versions = &session.source.snapshot.versions;
-    let with_rules =
-        Vec::from_iter(versions.iter().filter(|(_, stored)| stored.version.definition.has_rules()));
-    if !with_rules.is_empty() {
-        let names = some_of(with_rules.iter().map(|(name, _)| name));
-        warn(
-            "schema_rules",
-            &format!("Semel does not run rule sets and has no DEK registry; these have rules: {names}"),
-        );
-    }
     let in_use = session.here.subjects();
     let mut replaced = Vec::from_iter(changes.writes.iter().filter_map(|change| match change {
         Change::SetConfig(scope, _) | Change::ResetConfig(scope) => {

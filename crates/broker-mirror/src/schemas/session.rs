@@ -89,7 +89,7 @@ impl Session {
         let began = Instant::now();
         self.next_pass = began;
         self.read_versions().await?;
-        self.next_pass += (began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
+        self.next_pass = pause_end(began);
         self.read_configs(is_final).await?;
         if self.is_back && !self.source.is_semel && !self.are_modes_restored {
             let subjects = Vec::from_iter(self.here.subjects());
@@ -97,6 +97,8 @@ impl Session {
                 .await
                 .map_err(|error| explain(Side::Source, &error))?;
             self.are_modes_restored = true;
+            // This takes a request for each subject, and follows every failed write.
+            self.next_pass = pause_end(began);
         }
         for _ in 0..ROUNDS_MAX {
             let Changes { writes, in_sync, conflicts, unsupported } = self.compare().await?;
@@ -141,12 +143,19 @@ pub(super) fn describe_conflicts(conflicts: &[String], is_back: bool) -> String 
     let (target, for_ids) = if is_back {
         ("the source's", "")
     } else {
-        ("this cluster's", ", or use an empty registry if an id is taken")
+        (
+            "this cluster's",
+            " (if its id is taken here, start with an empty registry), or copy the rest with `semel schema import --allow-partial`",
+        )
     };
     format!(
-        "cannot copy schemas to {target} registry: {}; delete a conflicting version permanently in one registry{for_ids}",
+        "cannot copy schemas to {target} registry: {}; delete each such version permanently in one registry{for_ids}",
         some_of(conflicts.iter().map(|conflict| format!("{conflict:.300}")))
     )
+}
+
+fn pause_end(began: Instant) -> Instant {
+    began + (began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)
 }
 
 fn both((source, here): (Result<(), Error>, Result<(), Error>)) -> Result<(), String> {

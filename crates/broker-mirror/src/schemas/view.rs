@@ -22,8 +22,8 @@ const PAGE_VERSIONS: usize = 1000;
 const BYTES_MAX: usize = 256 << 20;
 /// No call lists the subjects' settings, so a routine refresh reads only this many of them again, the stalest first.
 const ROUTINE_CONFIGS: usize = 16;
-/// A final refresh reads them again for this long.
-const FINAL_CONFIGS_TIME: Duration = Duration::from_secs(1);
+/// A final refresh reads them all again, unless that keeps writers waiting for longer than this.
+const FINAL_CONFIGS_TIME: Duration = Duration::from_secs(5);
 
 type Versions = BTreeMap<SubjectVersion, StoredVersion>;
 
@@ -138,6 +138,7 @@ impl RegistryView {
             self.snapshot.add_config(&scope, config);
             self.configs_read.insert(scope, began);
             if index >= unread + ROUTINE_CONFIGS && began.elapsed() > FINAL_CONFIGS_TIME {
+                tracing::warn!(%registry, read = index, "no time to read the settings of every subject again");
                 break;
             }
         }
