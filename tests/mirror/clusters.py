@@ -18,8 +18,11 @@ SETTINGS = {
     "auto.create.topics.enable": "false", "log.cleaner.backoff.ms": 300,
 }
 KAFKA_SETTINGS = {
-    "log.cleaner.dedupe.buffer.size": 2 << 20, "log.index.size.max.bytes": 1 << 16,
-    "transaction.abort.timed.out.transaction.cleanup.interval.ms": 1000, "zookeeper.connection.timeout.ms": TIMEOUT_S * 1000,
+    "log.cleaner.dedupe.buffer.size": 2 << 20, "log.index.size.max.bytes": 1 << 16, "zookeeper.connection.timeout.ms": TIMEOUT_S * 1000,
+    # Kafka 4.4 can lose the markers of a transaction that it ends while its only broker is still starting.
+    "transaction.abort.timed.out.transaction.cleanup.interval.ms": 20_000,
+    # A restarted controller waits for this long before it lets its killed broker register again.
+    "broker.session.timeout.ms": 4000, "broker.heartbeat.interval.ms": 500,
 }
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("SEMEL_")}
 # A process is killed when the thread that started it ends, so one thread starts them all.

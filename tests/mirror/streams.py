@@ -17,6 +17,7 @@ GROUP, INPUT, OUTPUT = "streams-app", "streams-input", "streams-output"
 REPARTITION, CHANGELOG = f"{GROUP}-totals-repartition", f"{GROUP}-totals-changelog"
 LIBS = ROOT / ".tools/kafka-tests/libs/*"
 PARTITIONS = 3
+ENDING = {"StateFilters": ["PrepareCommit", "PrepareAbort"]}
 
 
 def streams(mirror: Mirror) -> None:
@@ -93,7 +94,12 @@ class Trial:
     def kill_in_turn(self, cluster: Cluster, *names: str) -> None:
         for name in names:
             self.say(f"killing {name} in the phase {self.mirror.status()['phase']}")
-            self.kill(name)
+            with ExitStack() as stack:
+                if name == "kafka" and cluster is self.mirror.source:
+                    # The transaction may be open, but not ending: see KAFKA_SETTINGS.
+                    stack.enter_context(self.processes["application"].frozen())
+                    until("Kafka's markers", lambda: not raw.call(cluster.bootstrap, "ListTransactions", 0, ENDING)["TransactionStates"])
+                self.kill(name)
             self.processes[name].restart()
             self.await_progress(cluster)
 
@@ -101,7 +107,8 @@ class Trial:
         """Interrupts the move with each kind of process, and then completes it."""
         mirror = self.mirror
         mirror.move(verb, "--dry-run")
-        for name in ("broker-1", "controller", "kafka"):
+        # The controller comes last, because the move usually completes when it returns.
+        for name in ("broker-1", "kafka", "controller"):
             self.interrupt(verb, last_step, name)
         self.say(f"{verb}: {mirror.move(verb)}")
         for topic in (INPUT, OUTPUT):
