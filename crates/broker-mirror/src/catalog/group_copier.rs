@@ -211,18 +211,18 @@ impl GroupMemory {
             });
             let destination = current.get(partition);
             match decide(rule, Facts { origin, destination, end, has_members }, seen) {
-                Step::InSync | Step::Unchanged => {
-                    writes.extend(destination.filter(|_| refresh).map(|same| (partition, same.clone())))
-                }
+                Step::InSync | Step::Unchanged => {}
                 Step::Write(value) => {
                     if rule == Rule::Overwrite && destination.is_some_and(|old| old.offset > value.offset) {
                         outcome = outcome.max(Outcome::MovedBack);
                     }
                     writes.push((partition, value));
+                    continue;
                 }
                 Step::Ahead => outcome = outcome.max(Outcome::Ahead),
                 Step::Blocked => outcome = outcome.max(Outcome::Blocked),
             }
+            writes.extend(destination.filter(|_| refresh).map(|same| (partition, same.clone())));
         }
         (outcome, writes)
     }

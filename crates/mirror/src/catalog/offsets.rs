@@ -70,7 +70,9 @@ impl Seen {
 
     /// Notes that the write for `origin` was acknowledged. Otherwise the next [`decide`] finds that out.
     pub fn acknowledge(&mut self, origin: &Committed) {
-        self.settled = Some(origin.clone());
+        if self.sent.as_ref() == Some(origin) {
+            self.settled = Some(origin.clone());
+        }
     }
 }
 
@@ -101,7 +103,9 @@ pub fn decide(rule: Rule, facts: Facts<'_>, seen: &mut Seen) -> Step {
     };
     match &step {
         Step::Write(value) => seen.sent = Some(value.clone()),
-        _ => seen.acknowledge(origin),
+        // A change that was clamped is completed when the end has moved.
+        Step::InSync if rule == Rule::ChangesOnly && has_changed && at < origin.offset => {}
+        _ => seen.settled = Some(origin.clone()),
     }
     step
 }

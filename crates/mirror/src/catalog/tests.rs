@@ -215,6 +215,7 @@ fn an_offset_goes_back_only_if_it_is_an_untouched_copy() {
     check(ChangesOnly, false, &[[7, 2, 9]], Unchanged);
     check(ChangesOnly, false, &[[7, 7, 9], [7, 0, 9]], Unchanged);
     check(ChangesOnly, false, &[[7, 7, 9], [8, 7, 9], [8, 7, 9]], Write(at(8)));
+    check(ChangesOnly, false, &[[5, 5, 5], [8, 5, 6], [8, 6, 6], [8, 6, 9]], Write(at(8)));
     check(Overwrite, false, &[[3, 7, 9]], Write(at(3)));
     check(Overwrite, true, &[[7, 3, 9]], Blocked);
 

@@ -126,9 +126,9 @@ impl Check<'_> {
     pub(super) async fn users(&self) -> Result<Findings, String> {
         let mut found = Findings::default();
         if self.source().supports(ApiKey::DescribeUserScramCredentials, 0).await? {
-            let response =
-                ask(self.cluster, To::Any, 0..=0, DescribeUserScramCredentialsRequest { users: None })
-                    .await?;
+            // Empty means all, as null does. Kafka never responds to a null that it refuses.
+            let request = DescribeUserScramCredentialsRequest { users: Some(Vec::new()) };
+            let response = ask(self.cluster, To::Any, 0..=0, request).await?;
             let users =
                 unless(response.error_code, response.results).map_err(|code| refused(code, "DESCRIBE"))?;
             let missing = users
