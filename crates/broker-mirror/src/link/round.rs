@@ -196,13 +196,15 @@ impl<'a> Link<'a> {
             .rotation
             .wrapping_add(1 + results.iter().zip(&wanted).skip(1).position(is_starved).unwrap_or(0));
         let unverified = results.into_iter().zip(wanted).map(|(result, (_, offset))| {
-            result.map(|fetched| Unverified {
-                offset,
-                had_room: bytes == 0 && !fetched.is_throttled,
-                fetched,
-            })
+            result.map(|fetched| Unverified { offset, had_room: bytes == 0, fetched })
         });
-        Ok(turns.into_iter().zip(unverified).collect())
+        // A quota's empty response says nothing about the log.
+        let is_void = |one: &Unverified| one.fetched.is_throttled && one.fetched.batches.is_empty();
+        Ok(turns
+            .into_iter()
+            .zip(unverified)
+            .filter(|(_, result)| !result.as_ref().is_ok_and(is_void))
+            .collect())
     }
 
     fn rate(&self) -> u64 {

@@ -44,6 +44,8 @@ impl Supervisor {
                     Err(why) => problems.push(why),
                 }
             }
+            // A cutover is forced because the source is gone.
+            Phase::Promoted if mirror.is_forced => drop(self.watch(&image, mirror, &reports).await),
             Phase::Promoted => problems.extend(self.watch(&image, mirror, &reports).await.err()),
         }
         problems.dedup();
