@@ -10,7 +10,7 @@
 use std::{ops::Range, time::Duration};
 
 use semel_model::{LeaderEpoch, Offset, Timestamp};
-use semel_record::{Batch, BatchHeader};
+use semel_record::{Batch, BatchHeader, ControlRecord, DecodeLimits, Outcome};
 
 use crate::{
     Fault, Local, OpenTransaction, Read,
@@ -226,6 +226,16 @@ impl Copier {
     ) -> Result<Step, Fault> {
         self.outdates_comparison |= gaps(local.log_end, &read).next().is_some()
             || is_compacted && read.has_holes_in(&(local.log_end..read.bounds.end));
+        // The gap may have fewer offsets than markers are wanted. Those that the source aborts, or ends after their records are
+        // deleted here too, can do without one.
+        let is_deleted = local.log_end <= read.bounds.start.min(local.bounds.end);
+        let is_spare = |open: &OpenTransaction| {
+            let next = read.batches.iter().find(|batch| batch.header.producer_id == open.producer_id);
+            next.is_some_and(|batch| is_deleted || is_abort_marker(batch))
+        };
+        if gaps(local.log_end, &read).next().is_some_and(|gap| gap.end.since(gap.start) < gone.len() as i64) {
+            gone.retain(|open| !is_spare(open));
+        }
         let (mut batches, mut next, mut unmet) =
             (Vec::with_capacity(read.batches.len()), local.log_end, local.open.clone());
         for batch in read.batches {
@@ -257,7 +267,10 @@ impl Copier {
         if read.is_exhausted {
             fill(&mut batches, next..read.bounds.end, &mut gone);
         }
-        gone.first().map_or(Ok(Step { start: read.bounds.start, batches }), |open| Err(lost_marker(open)))
+        // If one of these never ends, that shows once the copy has caught up.
+        gone.first()
+            .filter(|_| !is_deleted)
+            .map_or(Ok(Step { start: read.bounds.start, batches }), |open| Err(lost_marker(open)))
     }
 }
 
@@ -306,6 +319,11 @@ fn fill(batches: &mut Vec<Batch>, mut gap: Range<Offset>, gone: &mut Vec<OpenTra
     batches.extend(fillers(gap));
 }
 
+fn is_abort_marker(batch: &Batch) -> bool {
+    let control = ControlRecord::of(batch, &DecodeLimits::default());
+    matches!(control, Ok(Some(ControlRecord::EndTransaction(marker))) if marker.outcome == Outcome::Abort)
+}
+
 /// Whether both are what compaction may have left of one batch.
 fn are_same_batch(own: &Batch, theirs: &Batch) -> Result<bool, Fault> {
     let identity = |header: &BatchHeader| {
@@ -343,7 +361,7 @@ fn rewritten(offset: Offset) -> Fault {
 
 fn lost_marker(open: &OpenTransaction) -> Fault {
     Fault::Diverged(format!(
-        "the source removed the marker of the transaction at offset {} (producer {}) before it was copied",
+        "the source may have removed the marker of the transaction at offset {} (producer {}) before it was copied",
         open.first_offset, open.producer_id
     ))
 }

@@ -137,7 +137,9 @@ impl Read {
     pub(crate) fn has_holes_in(&self, range: &Range<Offset>) -> bool {
         let mut next = self.offset;
         let mut holes = self.batches.iter().map(|Batch { header, .. }| {
-            let is_whole = header.record_count > header.last_offset_delta;
+            // A marker without a time was put into a gap by a mirror.
+            let is_made_up = header.attributes.is_control() && header.max_timestamp == Timestamp::NONE;
+            let is_whole = header.record_count > header.last_offset_delta && !is_made_up;
             std::mem::replace(&mut next, header.next_offset())..if is_whole {
                 header.base_offset
             } else {

@@ -70,6 +70,8 @@ pub(crate) struct Writer {
     cut: Offset,
     leader_epoch: LeaderEpoch,
     tail: Option<Tail>,
+    /// The tail that the last write followed. A retry needs it if the source has deleted its own.
+    followed: Option<Tail>,
     /// Where the unanswered write begins, and the tail after it.
     sent: Option<(Offset, Tail)>,
     last_marker: Option<(ProducerId, i16)>,
@@ -84,6 +86,7 @@ impl Writer {
             cut,
             leader_epoch,
             tail: None,
+            followed: None,
             sent: None,
             last_marker: None,
             markers_from: None,
@@ -143,7 +146,9 @@ impl Writer {
     /// `read` is `None` if the source has deleted `offset`.
     pub(crate) fn source_read(&mut self, offset: Offset, read: Option<&Read>) -> Result<(), Fault> {
         self.tail = match read.filter(|read| !read.is_exhausted).map(|read| read.batches.last()) {
-            None => Some(Tail::fresh(offset.next())),
+            None => {
+                self.followed.filter(|tail| tail.end == offset.next()).or(Some(Tail::fresh(offset.next())))
+            }
             Some(None) => None,
             Some(Some(Batch { header, .. })) if header.producer_id.0 < PRODUCER_IDS_FROM => {
                 return Err(Fault::Diverged(format!(
@@ -168,11 +173,12 @@ impl Writer {
         now: Duration,
     ) -> Result<Option<Write>, Fault> {
         let Some(tail) = self.tail.filter(|_| self.sent.is_none()) else { return Ok(None) };
+        self.followed = Some(tail);
         let Tail { end: offset, producer_id, epoch, next_sequence } =
             if tail.epoch > EPOCH_MAX { Tail::fresh(tail.end) } else { tail };
+        let epoch = epoch + i16::from(next_sequence.is_none());
         let mut walk = Walk::new(read.committed()?, read.offset);
         if let Some(batch) = batch_at(offset, read, &mut walk, batch_bytes_max)? {
-            let epoch = epoch + i16::from(next_sequence.is_none());
             let batch = batch.with_producer(
                 producer_id,
                 ProducerEpoch(epoch),
@@ -187,6 +193,7 @@ impl Writer {
         if count <= 0 || self.markers_from.is_none_or(|from| now < from) {
             return Ok(None);
         }
+        // A batch for this offset may still be on its way, if its records were compacted away since. Its epoch is fenced too.
         let used =
             self.last_marker.filter(|(id, _)| *id == producer_id).map_or(epoch, |(_, sent)| sent.max(epoch));
         let used = used.min(i16::MAX - 1 - MARKERS_MAX);

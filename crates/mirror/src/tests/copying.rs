@@ -83,6 +83,19 @@ fn a_gap_inside_a_transaction_does_not_abort_it() {
 }
 
 #[test]
+fn a_gap_may_be_too_small_for_the_markers_of_all_open_transactions() {
+    let compacted = |rest| {
+        let mut pair = Pair::copied(true, "1:a=1 2:b=1");
+        pair.source.write(rest);
+        pair.source.clean(0, Keeps::Headers);
+        pair
+    };
+    compacted("c=1 2- 1+ a=2,c=2").assert_converges();
+    // Either could have been aborted in the gap.
+    compacted("c=1 2+ 1+ a=2,b=2,c=2").assert_stops("may have removed the marker");
+}
+
+#[test]
 fn a_truncated_source_stops_the_copy() {
     for (written, reason) in [
         ("", "its log ends at 1"),

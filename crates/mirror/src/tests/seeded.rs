@@ -15,6 +15,8 @@ struct Run {
     keeps: Keeps,
     /// Whether the source has dropped something that the copy depends on.
     may_stop: bool,
+    /// Whether a gap may have had room for the marker of only some open transactions, and nothing tells which.
+    is_ambiguous: bool,
     is_truncated: bool,
     /// Requests that have timed out, and may still arrive.
     late: Vec<Write>,
@@ -45,6 +47,7 @@ fn check(seeds: Range<u64>) {
             keeps: [Keeps::Headers, Keeps::Nothing][random.below(2) as usize],
             random,
             may_stop: false,
+            is_ambiguous: false,
             is_truncated: false,
             late: Vec::new(),
             trace: Vec::new(),
@@ -57,7 +60,12 @@ fn check(seeds: Range<u64>) {
         }
     }
     failures.sort_by_key(String::len);
-    assert!(failures.is_empty(), "{} seeds failed:\n{}", failures.len(), failures.join("\n"));
+    assert!(
+        failures.is_empty(),
+        "{} seeds failed:\n{}",
+        failures.len(),
+        failures[..failures.len().min(5)].join("\n")
+    );
     assert!(round_trips > seeds.count() * 3 / 4, "only {round_trips} runs came back");
 }
 
@@ -81,6 +89,7 @@ impl Run {
                 Err(_) if pair.mirror.diverged().is_some() && (self.may_stop || self.is_truncated) => {
                     return Ok(false);
                 }
+                Err(why) if self.is_ambiguous && why.contains("removed the marker") => return Ok(false),
                 Ok(()) if !pair.is_same() => return Err("the logs differ".to_owned()),
                 result => result?,
             }
@@ -96,6 +105,7 @@ impl Run {
             return;
         }
         let is_back = !pair.topic.cut_offsets.is_empty();
+        let batches_before = pair.source.batches.len();
         let origin = if is_back { &mut pair.here } else { &mut pair.source };
         let recent = origin.end - self.random.below(8) as i64;
         pair.fetch_batches = [1, 2, 100][self.random.below(3) as usize];
@@ -129,8 +139,10 @@ impl Run {
             18..20 if pair.topic.is_compacted => {
                 let expires_below =
                     if self.expires_early { i64::MAX } else { pair.here.local().bounds.stable.0 };
+                // A new leader needs the last batch to fence its predecessor's requests, and Kafka keeps it.
+                let keeps = if is_back { Keeps::Headers } else { self.keeps };
                 let passes = 1 + self.random.below(3);
-                (0..passes).for_each(|_| pair.source.clean(expires_below, self.keeps));
+                (0..passes).for_each(|_| pair.source.clean(expires_below, keeps));
                 self.may_stop |= self.expires_early && !is_back && pair.here.end < pair.source.end;
                 format!("clean source {passes}x below {}", expires_below.min(pair.source.end))
             }
@@ -153,6 +165,9 @@ impl Run {
                 None => return pair.now.monotonic += Duration::from_secs(1),
             },
         };
+        let is_ahead = !is_back && pair.here.end < pair.source.end;
+        self.is_ambiguous |=
+            is_ahead && pair.source.batches.len() < batches_before && pair.here.local().open.len() > 1;
         self.trace.push(done);
     }
 

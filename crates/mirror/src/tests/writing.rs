@@ -68,6 +68,30 @@ fn a_late_request_takes_no_offset_twice() {
 }
 
 #[test]
+fn a_late_batch_is_refused_after_either_side_has_deleted_records() {
+    for is_source in [false, true] {
+        let mut pair = promoted("1:b=2 1+");
+        pair.assert_converges();
+        pair.here.write("c=3");
+        let late = first_write(&mut pair);
+        pair.time_out();
+        if is_source { &mut pair.source } else { &mut pair.here }.delete_before(4);
+        pair.here.write("d=4");
+        let retry = first_write(&mut pair);
+        pair.deliver(&retry);
+        _ = pair.source.handle(&late);
+        pair.assert_converges();
+    }
+}
+
+#[test]
+fn a_log_that_was_deleted_entirely_goes_back_as_markers() {
+    let mut pair = promoted("b=2 c=3");
+    pair.here.delete_before(3);
+    pair.assert_converges();
+}
+
+#[test]
 fn what_the_source_loses_after_the_cut_is_written_again() {
     let mut pair = promoted("b=2 1:c=3 1- d=4");
     pair.assert_converges();
