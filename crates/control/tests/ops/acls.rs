@@ -8,7 +8,7 @@ use semel_rsm::StateMachine as _;
 
 use crate::bench::{Bench, say};
 
-fn reads(principal: &str, topic: &str) -> Acl {
+pub(crate) fn reads(principal: &str, topic: &str) -> Acl {
     Acl {
         pattern: Pattern {
             kind: ResourceType::Topic,
@@ -24,7 +24,7 @@ fn reads(principal: &str, topic: &str) -> Acl {
     }
 }
 
-fn replacing(principal: &str, topics: &[&str]) -> AlterAcls {
+pub(crate) fn replacing(principal: &str, topics: &[&str]) -> AlterAcls {
     AlterAcls {
         delete: vec![Filter { principal: Some(principal.into()), ..Filter::default() }],
         create: topics.iter().map(|topic| reads(principal, topic)).collect(),

@@ -4,6 +4,7 @@ mod acls;
 mod bench;
 mod duties;
 mod elections;
+mod mirrors;
 mod model;
 mod reassignments;
 mod recoveries;

@@ -18,7 +18,7 @@ pub(crate) fn delete(bench: &mut Bench, name: &str) -> TopicId {
     id
 }
 
-fn restore(bench: &mut Bench, id: TopicId) -> Result<(), Error> {
+pub(crate) fn restore(bench: &mut Bench, id: TopicId) -> Result<(), Error> {
     bench.ask(Request::RestoreTopic(RestoreTopic { id, replace: None })).map(drop)
 }
 
