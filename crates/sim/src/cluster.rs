@@ -1,6 +1,6 @@
 //! A whole cluster in one thread.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use semel_control::{
     Request,
@@ -25,12 +25,12 @@ use crate::{
     controller::{Arena, Controller},
     coordinator::Coordinator,
     history::History,
-    message::Datagram,
+    message::{Datagram, Message},
     nemesis::Fault,
     random::Random,
     settings::Settings,
     truth::Topics,
-    world::{Event, NodeId, Timer, World},
+    world::{Event, NodeId, StreamId, Timer, World},
 };
 
 /// Within this time the cluster must have its topic, and heal after the last fault.
@@ -55,6 +55,8 @@ pub(crate) struct Cluster {
     pub(crate) brokers: Vec<Broker>,
     pub(crate) coordinators: Vec<Coordinator>,
     pub(crate) clients: Vec<Client>,
+    /// What has arrived at the gateway.
+    pub(crate) inbox: BTreeMap<StreamId, Vec<Message>>,
 }
 
 impl Cluster {
@@ -100,7 +102,7 @@ impl Cluster {
         cluster
     }
 
-    fn with_settings(
+    pub(crate) fn with_settings(
         seed: u64,
         mut random: Random,
         settings: Settings,
@@ -131,21 +133,15 @@ impl Cluster {
             .collect();
         let nodes = settings.nodes();
         let world = World::new(random, settings, flaw, history, nodes);
-        Self { world, controllers, brokers, coordinators, clients: Vec::new() }
+        Self { world, controllers, brokers, coordinators, clients: Vec::new(), inbox: BTreeMap::new() }
     }
 
     /// The whole run: a cluster is made, things go wrong, things get well.
     pub(crate) fn run(&mut self) {
-        for at in 0..self.world.settings.servers() {
-            self.start(NodeId(u8::try_from(at).unwrap_or(0)));
-        }
+        self.start_servers();
         let Some(partitions) = self.create_topics() else { return };
         self.begin_clients(&partitions);
-        for number in 0..self.world.settings.faults.len() {
-            let every = self.world.settings.faults[number].1;
-            let first = self.world.now + self.world.random.between(Duration::ZERO, every);
-            self.world.schedule(first, Event::Fault(number));
-        }
+        self.begin_faults();
         let end = self.world.now + self.world.settings.duration;
         self.run_until(end);
         self.end_faults();
@@ -164,8 +160,22 @@ impl Cluster {
         self.world.history.hash(self.world.truth.digest());
     }
 
+    pub(crate) fn start_servers(&mut self) {
+        for at in 0..self.world.settings.servers() {
+            self.start(NodeId(u8::try_from(at).unwrap_or(0)));
+        }
+    }
+
+    pub(crate) fn begin_faults(&mut self) {
+        for number in 0..self.world.settings.faults.len() {
+            let every = self.world.settings.faults[number].1;
+            let first = self.world.now + self.world.random.between(Duration::ZERO, every);
+            self.world.schedule(first, Event::Fault(number));
+        }
+    }
+
     /// Gives the partitions of the source.
-    fn create_topics(&mut self) -> Option<Vec<TopicPartition>> {
+    pub(crate) fn create_topics(&mut self) -> Option<Vec<TopicPartition>> {
         let settings = &self.world.settings;
         let durability = match settings.durability {
             Durability::Fsync => "fsync",
@@ -218,7 +228,12 @@ impl Cluster {
             },
             "topics can be created",
         );
-        let image = self.controllers.iter().find_map(Controller::image)?;
+        let image = self.controllers.iter().find_map(Controller::image)?.clone();
+        self.name_topics(&image);
+        Some(partitions_of(&image, SOURCE))
+    }
+
+    pub(crate) fn name_topics(&mut self, image: &ClusterImage) {
         let id = |name: &str| image.topic_by_name(name).map_or(TopicId::ZERO, |topic| topic.id);
         self.world.history.topics =
             image.topics().map(|topic| (topic.id, topic.name.as_str().into())).collect();
@@ -232,7 +247,6 @@ impl Cluster {
             ledger: id(LEDGER),
         };
         self.world.truth.keep_keys_for(self.world.settings.key_window);
-        Some(partitions_of(image, SOURCE))
     }
 
     /// As an administrator does: the one that leads will do it, if it arrives.
@@ -244,7 +258,7 @@ impl Cluster {
         }
     }
 
-    fn begin_clients(&mut self, partitions: &[TopicPartition]) {
+    pub(crate) fn begin_clients(&mut self, partitions: &[TopicPartition]) {
         let (first, topics) = (self.world.settings.servers(), self.world.truth.topics);
         let names = [(SOURCE.into(), topics.source), (SINK.into(), topics.sink)];
         for (at, task) in self.world.settings.tasks.iter().enumerate() {
@@ -280,7 +294,7 @@ impl Cluster {
 
     /// As an operator does where every replica has reported, and the only one that is known to have had everything has lost its end.
     /// Another has it all the same, or the next leader breaks an invariant.
-    fn elect_where_asked(&mut self) {
+    pub(crate) fn elect_where_asked(&mut self) {
         let Some(image) = self.controllers.iter().find_map(Controller::image) else { return };
         let needs_operator = |id: &TopicPartition| {
             let is_hurt = |(_, report): (_, &LogReport)| report.log.completeness.is_incomplete();
@@ -339,7 +353,7 @@ impl Cluster {
         Ok(())
     }
 
-    fn run_until(&mut self, end: Duration) {
+    pub(crate) fn run_until(&mut self, end: Duration) {
         while self.world.truth.violation().is_none()
             && let Some(event) = self.world.next(end)
         {
@@ -356,6 +370,7 @@ impl Cluster {
             Process::Broker(broker, world) => broker.start(world),
             Process::Coordinator(coordinator, world) => coordinator.start(world),
             Process::Client(client, world) => client.start(world),
+            Process::Gateway(_) => {}
         }
     }
 
@@ -367,6 +382,7 @@ impl Cluster {
                 Process::Broker(broker, world) => broker.timer(timer, world),
                 Process::Coordinator(coordinator, world) => coordinator.timer(timer, world),
                 Process::Client(client, world) => client.turn(world),
+                Process::Gateway(_) => {}
             },
             Event::Deliver(stream, end) => {
                 let Some((node, message)) = self.world.arrive(stream, end) else { return };
@@ -375,6 +391,7 @@ impl Cluster {
                     Process::Broker(broker, world) => broker.receive(stream, message, world),
                     Process::Coordinator(coordinator, world) => coordinator.receive(stream, message, world),
                     Process::Client(client, world) => client.receive(stream, message, world),
+                    Process::Gateway(inbox) => inbox.entry(stream).or_default().push(message),
                 }
             }
             Event::Broken(stream, end) => {
@@ -384,6 +401,7 @@ impl Cluster {
                     Process::Broker(broker, world) => broker.broken(stream, world),
                     Process::Coordinator(coordinator, world) => coordinator.broken(stream, world),
                     Process::Client(client, world) => client.broken(stream, world),
+                    Process::Gateway(inbox) => inbox.entry(stream).or_default().push(Message::End),
                 }
             }
             Event::Datagram { from, to, body } => self.datagram(from, to, *body),
@@ -417,13 +435,16 @@ impl Cluster {
             Process::Controller(controller, world) => controller.datagram(from, body, world),
             Process::Broker(broker, world) => broker.datagram(body, world),
             Process::Coordinator(coordinator, world) => coordinator.datagram(body, world),
-            Process::Client(..) => {}
+            Process::Client(..) | Process::Gateway(_) => {}
         }
     }
 
     fn process(&mut self, node: NodeId) -> Process<'_> {
-        let Self { world, controllers, brokers, coordinators, clients } = self;
+        let Self { world, controllers, brokers, coordinators, clients, inbox } = self;
         let at = node.at();
+        if at == world.settings.nodes() {
+            return Process::Gateway(inbox);
+        }
         if at < controllers.len() {
             return Process::Controller(&mut controllers[at], world);
         }
@@ -445,6 +466,8 @@ enum Process<'a> {
     Broker(&'a mut Broker, &'a mut World),
     Coordinator(&'a mut Coordinator, &'a mut World),
     Client(&'a mut Client, &'a mut World),
+    /// The node after the clients, through which another cluster calls this one.
+    Gateway(&'a mut BTreeMap<StreamId, Vec<Message>>),
 }
 
 fn partitions_of(image: &ClusterImage, topic: &str) -> Vec<TopicPartition> {

@@ -8,6 +8,7 @@
 //! Semel's own clients are real ones too: the producer and the consumer of [`semel_client_core`], in groups by both protocols, with
 //! users who are slow, change their minds and die. Beside them workers speak as Kafka's transactional clients do, and others as
 //! Kafka Streams does. [`run_messaging`] runs the cores of Publish, Subscribe and Process in their place.
+//! [`run_mirror`] moves the topics to a second cluster and back.
 //!
 //! Each seed draws a cluster, a workload and a random few of the faults at random rates. After one to fifty minutes all faults end,
 //! and the cluster must heal. It must never read a clock or draw from anything but its seed: a seed is one run.
@@ -25,6 +26,7 @@ mod coordinator;
 mod following;
 mod history;
 mod message;
+mod mirror;
 mod nemesis;
 mod random;
 mod settings;
@@ -34,6 +36,7 @@ mod world;
 use std::{panic::AssertUnwindSafe, time::Duration};
 
 use cluster::Cluster;
+pub use mirror::MirrorEnding;
 use semel_model::Regression;
 pub use truth::{Violation, messaging::MessagingCounts};
 
@@ -80,9 +83,28 @@ pub enum Flaw {
     KeysUnordered,
     /// A stream begins a transaction although an earlier plain commit may still arrive.
     StrayCommitIgnored,
+    /// A mirror reports everything that it has copied as compared.
+    ComparisonSkipped,
+    /// A cutover looks only at the copy.
+    SourceUnobserved,
+    /// A leader takes the source's producers for its own cluster's.
+    ForeignProducersKept,
+    /// A copy goes over gaps as if it had no open transaction.
+    GapsUnsearched,
+    /// A rollback does not look again after it has shut the writers out.
+    LastObservationSkipped,
 }
 
 impl Flaw {
+    /// Those for [`run_mirror`].
+    pub const MIRROR: [Self; 5] = [
+        Self::ComparisonSkipped,
+        Self::SourceUnobserved,
+        Self::ForeignProducersKept,
+        Self::GapsUnsearched,
+        Self::LastObservationSkipped,
+    ];
+
     /// Those for [`run_messaging`].
     pub const MESSAGING: [Self; 5] = [
         Self::LostResponseCalledSafe,
@@ -157,6 +179,8 @@ pub struct Outcome {
     pub conditional: (u64, u64),
     /// Of [`run_messaging`].
     pub messaging: MessagingCounts,
+    /// Of [`run_mirror`].
+    pub mirror: Option<MirrorEnding>,
     /// The first promise that was broken.
     pub violation: Option<Violation>,
     /// The name of its partition.
@@ -215,14 +239,27 @@ pub fn run_messaging(seed: u64, flaw: Option<Flaw>, history_lines: usize) -> Out
     finish(Cluster::for_messaging(seed, flaw, history_lines > 0), history_lines)
 }
 
+/// Runs a seed with a second cluster, which mirrors the first, takes its topics over and gives them back.
+#[must_use]
+pub fn run_mirror(seed: u64, flaw: Option<Flaw>, history_lines: usize) -> Outcome {
+    mirror::run(seed, flaw, history_lines)
+}
+
 fn finish(mut cluster: Cluster, history_lines: usize) -> Outcome {
-    // An assertion that fails in a core is a finding like any other.
-    if let Err(panic) = std::panic::catch_unwind(AssertUnwindSafe(|| cluster.run())) {
-        let text = panic.downcast_ref::<String>().map(String::as_str);
-        let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic");
-        cluster.world.truth.fail("no assertion fails", None, text.to_owned());
+    if let Some(text) = panic_of(|| cluster.run()) {
+        cluster.world.truth.fail("no assertion fails", None, text);
     }
-    let world = cluster.world;
+    outcome(&cluster.world, history_lines)
+}
+
+/// An assertion that fails in a core is a finding like any other.
+fn panic_of(run: impl FnOnce()) -> Option<String> {
+    let panic = std::panic::catch_unwind(AssertUnwindSafe(run)).err()?;
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    Some(text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic").to_owned())
+}
+
+fn outcome(world: &world::World, history_lines: usize) -> Outcome {
     let violation = world.truth.violation().cloned();
     let history = match &violation {
         Some(violation) => world.history.about(violation.partition, history_lines),
@@ -242,6 +279,7 @@ fn finish(mut cluster: Cluster, history_lines: usize) -> Outcome {
         duplicates: world.truth.duplicates(),
         conditional: world.truth.entries(),
         messaging: world.truth.messaging.counts,
+        mirror: None,
         violation,
         history,
     }

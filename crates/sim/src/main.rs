@@ -1,6 +1,7 @@
 //! `semel-sim`: runs one seed after the other until enough hours have been simulated, or one seed again with its story.
 
 use std::{
+    collections::BTreeMap,
     process::ExitCode,
     sync::{
         Mutex, PoisonError,
@@ -12,7 +13,7 @@ use std::{
 use clap::Parser;
 use semel_env::{Clock as _, RealClock};
 use semel_model::Regression;
-use semel_sim::{Flaw, MessagingCounts, Outcome};
+use semel_sim::{Flaw, MessagingCounts, MirrorEnding, Outcome};
 
 /// Simulates whole clusters under faults. The last line is the verdict.
 #[derive(Parser)]
@@ -38,6 +39,9 @@ struct Arguments {
     /// Runs Publish, Subscribe and Process in place of the other clients. They have their own list of flaws.
     #[arg(long, conflicts_with = "regression")]
     messaging: bool,
+    /// Moves the topics to a second cluster and back. The mirror has its own list of flaws.
+    #[arg(long, conflicts_with_all = ["regression", "messaging"])]
+    mirror: bool,
     /// Goes on after a seed that failed.
     #[arg(long)]
     all: bool,
@@ -59,17 +63,25 @@ struct Total {
     acknowledged: u64,
     committed: u64,
     messaging: MessagingCounts,
+    mirror: BTreeMap<MirrorEnding, u64>,
     failed: u64,
 }
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    let flaws: &[Flaw] = if arguments.messaging { &Flaw::MESSAGING } else { &Flaw::ALL };
+    let flaws: &[Flaw] = if arguments.messaging {
+        &Flaw::MESSAGING
+    } else if arguments.mirror {
+        &Flaw::MIRROR
+    } else {
+        &Flaw::ALL
+    };
     let flaw = arguments.flaw.and_then(|number| flaws.get(number).copied());
     let run = |seed, flaw, lines| match arguments.regression {
         Some(regression) if arguments.fixed => semel_sim::run_aimed(seed, regression, lines),
         Some(regression) => regression.planted(|| semel_sim::run_aimed(seed, regression, lines)),
         None if arguments.messaging => semel_sim::run_messaging(seed, flaw, lines),
+        None if arguments.mirror => semel_sim::run_mirror(seed, flaw, lines),
         None => semel_sim::run(seed, flaw, lines),
     };
     // What a core says when it stops itself is told with the seed.
@@ -117,6 +129,9 @@ impl Total {
         self.messaging.dead_letters += outcome.messaging.dead_letters;
         self.messaging.safe_failures += outcome.messaging.safe_failures;
         self.messaging.orphans += outcome.messaging.orphans;
+        if let Some(ending) = outcome.mirror {
+            *self.mirror.entry(ending).or_default() += 1;
+        }
         if outcome.violation.is_some() {
             tell(seed, &outcome, arguments);
             self.failed += 1;
@@ -134,7 +149,13 @@ fn tell(seed: u64, outcome: &Outcome, arguments: &Arguments) {
         (_, Some(name)) => format!(" --regression {name:?}{}", if arguments.fixed { " --fixed" } else { "" }),
         _ => String::new(),
     };
-    let workload = if arguments.messaging { " --messaging" } else { "" };
+    let workload = if arguments.messaging {
+        " --messaging"
+    } else if arguments.mirror {
+        " --mirror"
+    } else {
+        ""
+    };
     println!("  again, with its story: scripts/simulate --seed {seed} --replay 200{workload}{planted}");
 }
 
@@ -142,7 +163,9 @@ fn verdict(total: &Total, took: Duration) -> ExitCode {
     let hours = total.simulated.as_secs_f64() / 3600.0;
     let Total { runs, events, acknowledged, committed, failed, .. } = total;
     let MessagingCounts { inputs, outputs, dead_letters, safe_failures, orphans } = total.messaging;
-    let work = if inputs == 0 {
+    let work = if !total.mirror.is_empty() {
+        format!("endings {:?}", total.mirror)
+    } else if inputs == 0 {
         format!("{acknowledged} records acknowledged, {committed} transactions committed")
     } else {
         format!(

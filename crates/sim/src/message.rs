@@ -167,6 +167,7 @@ pub(crate) struct Fetched {
     /// Where to read on.
     pub(crate) next_offset: Offset,
     pub(crate) high_watermark: Offset,
+    pub(crate) last_stable_offset: Offset,
     /// Where the partition ends for this reader, exclusive.
     pub(crate) end: Offset,
     pub(crate) log_start_offset: Offset,

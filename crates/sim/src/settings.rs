@@ -272,7 +272,12 @@ impl Settings {
             | Flaw::AbortSkipped
             | Flaw::FailedCommitSkipped
             | Flaw::KeysUnordered
-            | Flaw::StrayCommitIgnored => &[],
+            | Flaw::StrayCommitIgnored
+            | Flaw::ComparisonSkipped
+            | Flaw::SourceUnobserved
+            | Flaw::ForeignProducersKept
+            | Flaw::GapsUnsearched
+            | Flaw::LastObservationSkipped => &[],
             Flaw::LeaseUnchecked => &[Fault::IsolateCoordinator, Fault::PauseCoordinator],
             Flaw::MarkersForgotten => &[Fault::KillCoordinator],
             Flaw::LateRequestsTaken => &[Fault::SlowNetwork],

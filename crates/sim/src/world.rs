@@ -9,7 +9,7 @@ use std::{
 };
 
 use semel_metadata::ClusterImage;
-use semel_model::{BrokerId, Timestamp, TopicPartition};
+use semel_model::{BrokerId, Offset, Timestamp, TopicPartition};
 
 use crate::{
     Flaw,
@@ -182,6 +182,8 @@ pub(crate) struct World {
     pub(crate) cuts: BTreeMap<u64, Cut>,
     /// What each broker tells clients of the cluster, by node.
     pub(crate) images: BTreeMap<NodeId, ClusterImage>,
+    /// Where tombstones and markers do not expire yet, as with a `delete.retention.ms` that is long enough for a mirror.
+    pub(crate) tombstones_from: BTreeMap<TopicPartition, Offset>,
     queue: BinaryHeap<Reverse<Scheduled>>,
     /// Of events, streams, calls and faults: never given twice.
     numbers: u64,
@@ -207,6 +209,7 @@ impl World {
             machines: vec![Machine::default(); nodes],
             cuts: BTreeMap::new(),
             images: BTreeMap::new(),
+            tombstones_from: BTreeMap::new(),
             queue: BinaryHeap::new(),
             numbers: 0,
             streams: BTreeMap::new(),

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use semel_model::Regression;
-use semel_sim::{Flaw, has_damage, has_deletions, has_streams, is_wide, run, run_aimed, run_messaging};
+use semel_sim::{
+    Flaw, MirrorEnding, has_damage, has_deletions, has_streams, is_wide, run, run_aimed, run_messaging,
+    run_mirror,
+};
 
 /// How much time these seeds simulate, at least.
 const SIMULATED: Duration = Duration::from_secs(15 * 60);
@@ -97,6 +100,35 @@ fn messaging_flaws_are_found() {
         assert!(found.is_some(), "{flaw:?} was not found in {SEEDS} seeds");
         println!("{flaw:?}: pinned {pinned}, found {found:?}");
     }
+}
+
+#[test]
+fn topics_move_to_a_second_cluster_and_back() {
+    let outcome = run_mirror(3, None, 0);
+    assert_eq!(outcome.violation, None, "scripts/simulate --mirror --seed 3 --replay 200");
+    assert_eq!(outcome.mirror, Some(MirrorEnding::RolledBack));
+    assert!(outcome.committed > 0 && outcome.acknowledged > 0, "the seed has shown nothing");
+}
+
+#[test]
+fn long_mirror_flaws_are_found() {
+    const SEEDS: u64 = 100;
+    for (flaw, pinned, invariant) in [
+        (Flaw::ComparisonSkipped, 1, "the same committed records"),
+        (Flaw::SourceUnobserved, 1, "splits no transaction"),
+        (Flaw::ForeignProducersKept, 1, "whatever its producer id"),
+        (Flaw::GapsUnsearched, 1, "the topics move"),
+        (Flaw::LastObservationSkipped, 1, "move"),
+    ] {
+        let found = (pinned..pinned + SEEDS).find(|seed| {
+            run_mirror(*seed, Some(flaw), 0)
+                .violation
+                .is_some_and(|broken| broken.invariant.contains(invariant))
+        });
+        assert!(found.is_some(), "{flaw:?} was not found in {SEEDS} seeds");
+        println!("{flaw:?}: pinned {pinned}, found {found:?}");
+    }
+    assert_eq!(run_mirror(1, None, 0).trace, run_mirror(1, None, 1).trace);
 }
 
 #[test]

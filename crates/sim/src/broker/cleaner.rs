@@ -32,10 +32,15 @@ impl Running {
     pub(super) fn compact(&mut self, id: TopicPartition, world: &mut World) {
         let Some(hosted) = self.partitions.get_mut(&id) else { return };
         let store = &mut hosted.store;
+        let kept_from =
+            self.controllers.session.image().uncompared_from(id).or(world.tombstones_from.get(&id).copied());
         let hash_seed = [world.random.next(), world.random.next()];
         let plan = store.plan_compaction(world.wall(self.me), 64 << 10, hash_seed, true);
         let cleaned = plan.map_err(CleanError::from).and_then(|plan| {
             let Some(mut plan) = plan else { return Ok(None) };
+            if let Some(offset) = kept_from {
+                plan.keep_unreplicated(offset);
+            }
             let expires_below = store.begin_compaction(&mut plan);
             Ok(Some((expires_below, store.install_compacted(plan.run(&mut || true)?, expires_below)?)))
         });
@@ -43,6 +48,7 @@ impl Running {
             world.history.note(world.now, Some(self.me), Some(id), || format!("compacted: {cleaned:?}"));
         }
         match cleaned {
+            Ok(_) if world.truth.has_foreign_records => {}
             Ok(_) if id == world.truth.topics.orders() => self.compare_committed(id, world),
             Ok(_) => self.compare_table(world),
             Err(CleanError::Storage(cause)) => self.trouble(&cause),

@@ -13,6 +13,7 @@ mod follow;
 mod given_up;
 mod in_sync;
 mod keys;
+mod mirrored;
 mod partition;
 mod produce;
 mod read;

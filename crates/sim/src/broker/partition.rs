@@ -103,6 +103,7 @@ impl Running {
         let mut closed = closed.unwrap_or(if may_have_lost { ClosedLog::LOST } else { ClosedLog::NEW });
         (closed.topic_id, closed.history.is_doubted) =
             (Some(id.topic), closed.history.is_doubted || is_doubted);
+        closed.history.mirror = self.controllers.session.image().mirror_role(id);
         if closed.history.completeness.is_incomplete() {
             self.found.insert(name.clone(), closed);
         }
@@ -120,6 +121,9 @@ impl Running {
                 }
             }
             _ => {}
+        }
+        if self.controllers.session.image().mirrored(id.topic).is_some() {
+            log_config.retention_ms = None;
         }
         let opening = Opening {
             broker: self.id,
@@ -269,6 +273,7 @@ impl Running {
         let Some(hosted) = self.partitions.get_mut(&id) else { return };
         hosted.check_invariants(id, world);
         hosted.compare(id, self.id, world);
+        world.truth.starts_at(id, hosted.store.log.log_start_offset());
         while let Some((stream, call, waiting)) =
             hosted.waiting.pop_acknowledged(hosted.store.replica.high_watermark())
         {
@@ -292,7 +297,8 @@ fn config(image: &ClusterImage, topic: &str, world: &World) -> Config {
     Config {
         durability,
         min_insync_replicas: min_insync_replicas.unwrap_or(1),
-        transaction_verification: !world.has(Flaw::VerificationOff),
+        // Writers to a mirrored topic end their transactions themselves.
+        transaction_verification: !world.has(Flaw::VerificationOff) && image.mirrors().len() == 0,
         ..Config::default()
     }
 }

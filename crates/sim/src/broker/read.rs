@@ -101,7 +101,12 @@ impl Running {
         Ok(hosted)
     }
 
-    fn read(&mut self, fetch: &Fetch, is_proven: bool, world: &World) -> Result<Fetched, FetchError> {
+    pub(super) fn read(
+        &mut self,
+        fetch: &Fetch,
+        is_proven: bool,
+        world: &World,
+    ) -> Result<Fetched, FetchError> {
         let &Fetch { partition: id, offset, max_bytes, isolation, leader_epoch, .. } = fetch;
         let Some(hosted) = self.partitions.get_mut(&id) else { return Err(self.not_hosted(id).into()) };
         let served_by = ServedBy::Leader;
@@ -125,6 +130,7 @@ impl Running {
             batches: batches.map_err(|_| Error::KafkaStorageError)?.unwrap_or_default(),
             next_offset: read.slice.map_or(offset, |slice| slice.next_offset),
             high_watermark: read.high_watermark,
+            last_stable_offset: read.last_stable_offset,
             end: hosted.store.replica.fetch_bound(isolation),
             log_start_offset: read.log_start_offset,
             aborted: read.aborted.iter().map(|one| (one.producer_id, one.first_offset)).collect(),

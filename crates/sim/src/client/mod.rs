@@ -85,6 +85,8 @@ pub(crate) struct Client {
     names: Vec<(Arc<str>, TopicId)>,
     /// Nothing new is begun any more.
     is_closing: bool,
+    /// It does not start again.
+    pub(crate) is_retired: bool,
     running: Option<Running>,
 }
 
@@ -108,10 +110,13 @@ impl Client {
         names: &[(Arc<str>, TopicId)],
     ) -> Self {
         let (partitions, names) = (partitions.to_vec(), names.to_vec());
-        Self { me, task, partitions, names, is_closing: false, running: None }
+        Self { me, task, partitions, names, is_closing: false, is_retired: false, running: None }
     }
 
     pub(crate) fn start(&mut self, world: &mut World) {
+        if self.is_retired {
+            return;
+        }
         world.machines[self.me.at()].is_up = true;
         self.running = Some(match &self.task {
             Task::Produce => {

@@ -6,6 +6,7 @@ mod groups;
 mod keys;
 mod ledger;
 pub(crate) mod messaging;
+pub(crate) mod mirrored;
 mod shares;
 mod streams;
 mod table;
@@ -63,6 +64,10 @@ pub(crate) struct Truth {
     ledger: Ledger,
     pub(crate) messaging: messaging::MessagingModel,
     shares: BTreeMap<TopicPartition, Shared>,
+    /// The partitions that a mirror reads or writes.
+    pub(crate) mirrored: BTreeMap<TopicPartition, mirrored::FullLog>,
+    /// Whether a mirror writes here. The models of this cluster's own clients do not apply then.
+    pub(crate) has_foreign_records: bool,
     violation: Option<Violation>,
     /// Whether a broker's files have been damaged.
     pub(crate) has_damage: bool,
@@ -184,6 +189,9 @@ impl Truth {
         let known = self.partitions.entry(id).or_default();
         let seen = Known::of(header);
         let end = known.batches.last().map_or(Offset::ZERO, |last| last.next_offset);
+        if seen.base_offset < end && self.has_foreign_records && self.topics.is_compacted(id.topic) {
+            return;
+        }
         if seen.base_offset < end && id.topic == self.topics.table {
             return self.look_at_compacted(by, batch);
         }
@@ -205,6 +213,12 @@ impl Truth {
         }
         known.batches.push(seen);
         known.under.push(under);
+        if let Some(log) = self.mirrored.get_mut(&id) {
+            log.push(batch);
+        }
+        if self.has_foreign_records {
+            return;
+        }
         if let Some(lease) = self.appended.remove(&(id, header.leader_epoch, header.base_offset)) {
             let known = known.lease.replace(lease);
             if known.is_some_and(|known| known > lease) {

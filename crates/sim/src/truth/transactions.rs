@@ -105,6 +105,14 @@ impl Truth {
         (self.transactions.committed, undecided.or(unfinished))
     }
 
+    /// Whether a coordinator has markers left to write, as ListTransactions would show.
+    pub(crate) fn has_unfinished_transactions(&self) -> bool {
+        self.transactions
+            .decided
+            .values()
+            .any(|state| matches!(state, State::Ongoing | State::PrepareCommit | State::PrepareAbort))
+    }
+
     /// How far committed transactions have consumed a partition.
     pub(crate) fn consumed(&self, id: TopicPartition) -> Offset {
         self.transactions.consumed.get(&id).copied().unwrap_or(Offset::ZERO)
