@@ -106,7 +106,7 @@ pub struct Mirror {
     pub evidence: Vec<u8>,
 }
 
-/// A topic that is or was mirrored. This lasts as long as the topic, because its replicas need `cut_offsets`.
+/// A topic that is or was mirrored. This lasts as long as the topic, because its replicas need `cut_epoch`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirroredTopic {
     /// `None` once its mirror is deleted.
@@ -125,6 +125,8 @@ pub struct MirroredTopic {
     pub progress: Vec<Progress>,
     /// By partition, the end of the source's records. Empty before the cutover.
     pub cut_offsets: Vec<Offset>,
+    /// The leader epoch that the cutover gave those partitions.
+    pub cut_epoch: LeaderEpoch,
 }
 
 /// What a partition's next leader needs to know.
@@ -132,6 +134,8 @@ pub struct MirroredTopic {
 pub struct Progress {
     /// Below it, both clusters have the same committed records.
     pub compared: Offset,
+    /// The highest leader epoch in the source's batches that were compared. A higher one below `compared` shows a truncation.
+    pub source_epoch: LeaderEpoch,
     /// The source's high watermark, and when it was seen.
     pub source_end: Option<(Offset, Timestamp)>,
     /// Offsets that were deleted before they could be copied.
@@ -140,7 +144,7 @@ pub struct Progress {
 
 impl Default for Progress {
     fn default() -> Self {
-        Self { compared: Offset::ZERO, source_end: None, skipped: 0 }
+        Self { compared: Offset::ZERO, source_epoch: LeaderEpoch::NONE, source_end: None, skipped: 0 }
     }
 }
 
@@ -163,13 +167,15 @@ impl MirroredTopic {
 pub struct MirrorRole {
     /// Set while clients may not write.
     pub read_only: Option<Phase>,
-    /// Batches below it have another cluster's producer ids.
-    pub cut: Offset,
+    /// Batches of earlier leader epochs are another cluster's. An offset would not do, because an unclean election uses offsets again.
+    pub native_from: LeaderEpoch,
 }
 
 impl MirrorRole {
+    /// `native_from` before the cutover.
+    pub const NEVER: LeaderEpoch = LeaderEpoch(i32::MAX);
     /// Of a topic that was never mirrored.
-    pub const NONE: Self = Self { read_only: None, cut: Offset::ZERO };
+    pub const NONE: Self = Self { read_only: None, native_from: LeaderEpoch::NONE };
 }
 
 /// A topic of the source, as its copy should be.
@@ -311,7 +317,11 @@ impl ClusterImage {
     pub fn mirror_role(&self, id: TopicPartition) -> MirrorRole {
         self.mirrored(id.topic).map_or(MirrorRole::NONE, |topic| MirrorRole {
             read_only: self.read_only_phase(id.topic),
-            cut: topic.cut_of(id.partition),
+            native_from: match topic.cut_offsets.len() {
+                0 => MirrorRole::NEVER,
+                count if (id.partition.0 as usize) < count => topic.cut_epoch,
+                _ => LeaderEpoch::NONE,
+            },
         })
     }
 

@@ -320,19 +320,6 @@ impl Replica {
         marker: Option<&EndTransactionMarker>,
         now: Timestamp,
     ) -> Option<CompletedTransaction> {
-        // Before as well, because compaction may have left a gap across the cut.
-        self.forget_foreign_producers(header.base_offset);
-        let completed = self.note_producer(header, marker, now);
-        self.forget_foreign_producers(header.next_offset());
-        completed
-    }
-
-    fn note_producer(
-        &mut self,
-        header: &BatchHeader,
-        marker: Option<&EndTransactionMarker>,
-        now: Timestamp,
-    ) -> Option<CompletedTransaction> {
         if !header.is_idempotent() {
             return None;
         }
@@ -346,6 +333,9 @@ impl Replica {
                 None
             }
         };
+        if self.is_foreign(header) {
+            self.producers.forget_if_idle(header.producer_id);
+        }
         self.producers.keep_within(self.config.producers_max);
         completed
     }

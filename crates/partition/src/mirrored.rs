@@ -1,10 +1,11 @@
 //! A replica of a mirrored topic: who may write to it, and when it forgets the source's producers.
 //!
 //! Both clusters hand out producer ids, so a producer here may have the id of one in the copied batches. Its first batches would pass
-//! for retries and be dropped. So every replica empties its producer table where the source's records end.
+//! for retries and be dropped. So a replica knows a producer of the source only while its transaction is open, and none is at the
+//! cutover. That also keeps the source's history from filling the broker's table of producers.
 
 use semel_metadata::mirror::{MirrorRole, Phase};
-use semel_model::{LeaderEpoch, Offset};
+use semel_model::LeaderEpoch;
 use semel_record::BatchHeader;
 
 use crate::{Error, Replica};
@@ -17,19 +18,9 @@ impl Replica {
         self.mirror
     }
 
-    /// Whether the producer table has to be loaded again, because it has mixed the producers of both clusters.
-    pub fn set_mirror_role(&mut self, role: MirrorRole) -> bool {
-        let is_promoted = std::mem::replace(&mut self.mirror, role).cut < role.cut;
-        if is_promoted {
-            self.producers_are_at(self.log_end_offset);
-        }
-        is_promoted && self.log_end_offset > role.cut
-    }
-
-    /// The producer table is that of `offset`.
-    pub fn producers_are_at(&mut self, offset: Offset) {
-        self.has_foreign_producers = self.mirror.cut > Offset::ZERO && offset <= self.mirror.cut;
-        self.forget_foreign_producers(offset);
+    /// Batches that were applied under the earlier role are not looked at again.
+    pub const fn set_mirror_role(&mut self, role: MirrorRole) {
+        self.mirror = role;
     }
 
     /// Whether the leader of `leader_epoch` takes a batch from its mirror in `phase`.
@@ -58,17 +49,12 @@ impl Replica {
         self.mirror.read_only.map_or(Ok(()), |phase| Err(Error::Mirrored(phase)))
     }
 
-    /// Whether the producer table is the source's, and says nothing about this cluster's clients.
+    /// Whether all its batches are the source's.
     pub(crate) fn is_copy(&self) -> bool {
-        self.mirror.read_only.is_some_and(|phase| {
-            phase.precedes_cutover() || self.mirror.cut == Offset::ZERO && phase == Phase::RolledBack
-        })
+        self.mirror.native_from == MirrorRole::NEVER
     }
 
-    pub(crate) fn forget_foreign_producers(&mut self, reached: Offset) {
-        if self.has_foreign_producers && reached >= self.mirror.cut {
-            self.has_foreign_producers = false;
-            self.producers.forget_idle();
-        }
+    pub(crate) fn is_foreign(&self, header: &BatchHeader) -> bool {
+        self.mirror.native_from != LeaderEpoch::NONE && header.leader_epoch < self.mirror.native_from
     }
 }

@@ -458,9 +458,11 @@ impl ProducerTable {
         before - self.producers.len()
     }
 
-    /// Forgets every producer without an open transaction.
-    pub(crate) fn forget_idle(&mut self) {
-        self.producers.retain(|_, producer| producer.current_txn_first_offset.is_some());
+    /// Forgets a producer, unless it has an open transaction.
+    pub(crate) fn forget_if_idle(&mut self, producer_id: ProducerId) {
+        if self.open_transaction_of(producer_id).is_none() {
+            self.producers.remove(&producer_id);
+        }
     }
 
     /// Replaces everything by a snapshot. Idle time counts from `now`: the snapshot only has the producers' clocks.

@@ -94,8 +94,6 @@ pub struct Replica {
     pub(crate) holes_end: Offset,
     // What the log's batches determine.
     pub(crate) producers: ProducerTable,
-    /// Whether the table has yet to be emptied at the mirror's cut.
-    pub(crate) has_foreign_producers: bool,
     pub(crate) transactions: Transactions,
     /// See [`Replica::doubt_open_transactions`].
     pub(crate) doubted_before: Offset,
@@ -126,7 +124,6 @@ impl Replica {
             partition_epoch: PartitionEpoch(-1),
             role: Role::Unassigned,
             mirror: MirrorRole::NONE,
-            has_foreign_producers: false,
             truncation_rules: TruncationRules::default(),
             completeness: Completeness::Complete,
             log_start_offset: log.log_start_offset,
@@ -173,8 +170,7 @@ impl Replica {
     /// To be called after [`reload`](Self::reload), with the newest batch first, as far back as the caller cares
     /// to read, and before [`replay`](Self::replay).
     pub fn recall(&mut self, header: &BatchHeader) {
-        if header.is_idempotent() && !header.attributes.is_control() && header.base_offset >= self.mirror.cut
-        {
+        if header.is_idempotent() && !header.attributes.is_control() && !self.is_foreign(header) {
             self.producers.recall(header);
         }
     }

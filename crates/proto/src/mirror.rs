@@ -75,9 +75,10 @@ fn phase(code: i32) -> Result<Phase, MalformedMetadata> {
 }
 
 impl From<Progress> for pb::MirrorProgress {
-    fn from(Progress { compared, source_end, skipped }: Progress) -> Self {
+    fn from(Progress { compared, source_epoch, source_end, skipped }: Progress) -> Self {
         Self {
             compared_offset: compared.0,
+            source_leader_epoch: source_epoch.0,
             source_end_offset: source_end.map(|(end, _)| end.0),
             seen_at_ms: source_end.map_or(0, |(_, at)| at.0),
             skipped,
@@ -89,6 +90,7 @@ impl From<pb::MirrorProgress> for Progress {
     fn from(sent: pb::MirrorProgress) -> Self {
         Self {
             compared: Offset(sent.compared_offset),
+            source_epoch: LeaderEpoch(sent.source_leader_epoch),
             source_end: sent.source_end_offset.map(|end| (Offset(end), Timestamp(sent.seen_at_ms))),
             skipped: sent.skipped,
         }
@@ -138,6 +140,7 @@ pub(crate) fn topic_record(id: TopicId, topic: &MirroredTopic) -> pb::MirroredTo
         stopped: topic.stopped.clone(),
         recheck: topic.needs_recheck,
         progress: topic.progress.iter().copied().map(Into::into).collect(),
+        cut_epoch: topic.cut_epoch.0,
         cut_offsets: topic.cut_offsets.iter().map(|offset| offset.0).collect(),
     }
 }
@@ -151,6 +154,7 @@ pub(crate) fn topic(record: pb::MirroredTopicRecord) -> Result<Record, Malformed
         stopped: record.stopped,
         needs_recheck: record.recheck,
         progress: record.progress.into_iter().map(Into::into).collect(),
+        cut_epoch: LeaderEpoch(record.cut_epoch),
         cut_offsets: record.cut_offsets.into_iter().map(Offset).collect(),
     };
     Ok(Record::MirroredTopic(topic_id(&record.topic_id)?, Arc::new(topic)))

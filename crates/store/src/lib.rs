@@ -181,7 +181,6 @@ impl<D: Disk> Store<D> {
         let Self { replica, log } = self;
         let ProducersAt { entries, offset } = log.producers();
         replica.reload(&entries, now);
-        replica.producers_are_at(offset);
         for header in log.headers_before(offset, RECALL_BYTES)?.iter().rev() {
             replica.recall(header);
         }

@@ -37,8 +37,12 @@ impl<D: Disk> Store<D> {
     }
 
     pub(crate) fn follow_mirror(&mut self, role: MirrorRole) {
+        // It was opened with metadata from before the cutover, and took this cluster's producers for the source's.
+        let has_forgotten = role.native_from < self.replica.mirror_role().native_from
+            && self.tip().leader_epoch >= role.native_from;
+        self.replica.set_mirror_role(role);
         // The replica has been told the time since it was opened.
-        if self.replica.set_mirror_role(role) && self.remember_producers(Timestamp(0)).is_err() {
+        if has_forgotten && self.remember_producers(Timestamp(0)).is_err() {
             self.log.mark_failed();
         }
     }

@@ -298,6 +298,7 @@ fn mirror(facts: &mut Facts, phase: Phase, change: impl FnOnce(&mut Mirror, &mut
         needs_recheck: false,
         progress: Vec::new(),
         cut_offsets: Vec::from_iter((!phase.precedes_cutover()).then_some(Offset(1))),
+        cut_epoch: LeaderEpoch(1),
     };
     change(&mut mirror, &mut copy);
     let image = Arc::make_mut(&mut facts.image);

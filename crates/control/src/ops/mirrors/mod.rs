@@ -277,16 +277,19 @@ fn complete(
     {
         return Err(outdated());
     }
+    // A follower takes no batch of this epoch before it knows of the cutover.
+    let epochs =
+        positions.iter().flat_map(|one| [one.leader_epoch, one.source_leader_epoch.min(SOURCE_EPOCH_MAX)]);
+    let leader_epoch = epochs.fold(LeaderEpoch::FIRST, Ord::max).next();
     edit(changes, topic.id, |topic| {
         (topic.stopped, topic.needs_recheck) = (None, false);
         topic.progress = positions.iter().map(|one| Progress { skipped: 0, ..one.progress }).collect();
         if from.precedes_cutover() {
+            topic.cut_epoch = leader_epoch;
             topic.cut_offsets = positions.iter().map(|one| one.end).collect();
         }
     });
-    for ((id, state), position) in topic.iter().zip(positions).filter(|_| from.precedes_cutover()) {
-        // The new epoch also keeps a follower from taking clients' batches before it knows the cut.
-        let leader_epoch = state.leader_epoch.max(position.source_leader_epoch.min(SOURCE_EPOCH_MAX)).next();
+    for (id, state) in topic.iter().filter(|_| from.precedes_cutover()) {
         let next = Partition { leader_epoch, partition_epoch: state.partition_epoch.next(), ..state.clone() };
         changes.push(Record::PartitionState(next.to_state(id)));
     }

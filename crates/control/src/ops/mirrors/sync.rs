@@ -8,7 +8,7 @@ use semel_metadata::{
     config::topic::CLEANUP_POLICY,
     mirror::{MirroredTopic, SourceTopic},
 };
-use semel_model::{TopicId, TopicName};
+use semel_model::{LeaderEpoch, TopicId, TopicName};
 use semel_rsm::Ctx;
 
 use super::edit;
@@ -80,6 +80,7 @@ impl Control {
             needs_recheck: false,
             progress: Vec::new(),
             cut_offsets: Vec::new(),
+            cut_epoch: LeaderEpoch::NONE,
         };
         changes.push(Record::MirroredTopic(id, Arc::new(mirrored)));
         Ok(())
