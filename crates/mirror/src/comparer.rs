@@ -5,11 +5,15 @@
 
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
-use semel_model::Offset;
+use semel_model::{LeaderEpoch, Offset};
 use semel_record::{Batch, Record, TimestampType};
 use sha2::{Digest as _, Sha256};
 
 use crate::{Fault, Read, batches::Walk, fault::Suspicion};
+
+/// What is compared again after a change of either leader. Producers' retries can rebuild a lost tail in another order, with the same last
+/// batch, and a source that lost power may keep its leader epoch.
+const TAIL_OFFSETS: i64 = 1_000;
 
 /// A comparison whose two reads are under way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,24 +49,30 @@ pub(crate) struct Comparer {
     next: Ticket,
     /// What earlier leaders copied after the checkpoint. A hole there may have held a tombstone for an earlier record.
     inherited: Range<Offset>,
+    /// The furthest that was ever compared, and the source's highest leader epoch then.
+    furthest: (Offset, LeaderEpoch),
     /// By the hash of their keys.
     unmatched: BTreeMap<[u8; 16], (Offset, Difference)>,
     /// From the first unmatched record to the offset by which each must have been replaced.
     unsettled: Option<Range<Offset>>,
     /// The first record for which `unmatched` had no room.
     overflow: Option<Offset>,
+    /// Whether this pass began at the floor, and has yet to get as far as earlier ones.
+    is_from_start: bool,
     suspicion: Suspicion,
 }
 
 impl Comparer {
-    pub(crate) fn new(floor: Offset, inherited: Range<Offset>) -> Self {
+    pub(crate) fn new(floor: Offset, inherited: Range<Offset>, source_epoch: LeaderEpoch) -> Self {
         Self {
             floor,
-            next: Ticket { offset: inherited.start.max(floor), pass: 0 },
+            next: Ticket { offset: inherited.start.plus(-TAIL_OFFSETS).max(floor), pass: 0 },
+            furthest: (inherited.start, source_epoch),
             inherited: if inherited.start > floor { inherited } else { floor..floor },
             unmatched: BTreeMap::new(),
             unsettled: None,
             overflow: None,
+            is_from_start: false,
             suspicion: Suspicion::default(),
         }
     }
@@ -75,7 +85,19 @@ impl Comparer {
         self.next
     }
 
+    pub(crate) const fn furthest(&self) -> (Offset, LeaderEpoch) {
+        self.furthest
+    }
+
+    pub(crate) fn repeat_tail(&mut self) {
+        let from = self.furthest.0.plus(-TAIL_OFFSETS);
+        if from < self.next.offset {
+            self.rewind(from);
+        }
+    }
+
     pub(crate) fn restart(&mut self) {
+        self.is_from_start = true;
         self.inherited = self.floor..self.floor;
         self.rewind(self.floor);
     }
@@ -113,7 +135,12 @@ impl Comparer {
             false => read.next_offset().min(read.bounds.stable),
         };
         let range = ticket.offset..reach(source).min(reach(here)).max(ticket.offset);
-        if rules.is_compacted && here.has_holes_in(&self.inherited) {
+        let is_rewritten = |Batch { header, .. }: &Batch| {
+            header.base_offset < self.furthest.0 && header.leader_epoch > self.furthest.1
+        };
+        if !self.is_from_start && source.batches.iter().any(is_rewritten)
+            || rules.is_compacted && here.has_holes_in(&self.inherited)
+        {
             self.restart();
             return Ok(());
         }
@@ -134,6 +161,11 @@ impl Comparer {
             if let Some((offset, difference)) = first {
                 return Err(self.suspicion.raise(offset, now, describe(offset, difference, rules)));
             }
+        }
+        if self.compared() >= self.furthest.0 {
+            let epochs = source.batches.iter().map(|batch| batch.header.leader_epoch);
+            (self.furthest, self.is_from_start) =
+                ((self.compared(), epochs.fold(self.furthest.1, Ord::max)), false);
         }
         self.suspicion.clear_below(self.compared());
         Ok(())

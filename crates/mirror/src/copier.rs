@@ -18,6 +18,10 @@ use crate::{
     fault::Suspicion,
 };
 
+/// Fillers this wide make the log roll, which holds its lock. A step has only a few.
+const WIDE_OFFSETS: i32 = 1 << 29;
+const WIDE_MAX: usize = 4;
+
 /// What to do to the local log, in this order.
 #[derive(Clone, Debug)]
 pub struct Step {
@@ -120,7 +124,7 @@ impl Copier {
         &mut self,
         local: &Local,
         last: Option<&Batch>,
-        read: Read,
+        mut read: Read,
         is_compacted: bool,
         now: Duration,
     ) -> Result<Option<Step>, Fault> {
@@ -132,7 +136,9 @@ impl Copier {
             )));
         }
         self.truncation.clear();
-        self.source_start = read.bounds.start;
+        // Deleting cannot be undone, so it takes two responses that agree.
+        read.bounds.start =
+            std::mem::replace(&mut self.source_start, read.bounds.start).min(read.bounds.start);
         if read.offset > local.log_end.max(read.bounds.start) {
             // This leader has deleted less than the last one.
             self.state = State::Unconfirmed;
@@ -267,6 +273,9 @@ impl Copier {
         if read.is_exhausted {
             fill(&mut batches, next..read.bounds.end, &mut gone);
         }
+        let mut wide =
+            batches.iter().enumerate().filter(|(_, batch)| batch.header.last_offset_delta >= WIDE_OFFSETS);
+        batches.truncate(wide.nth(WIDE_MAX).map_or(usize::MAX, |(at, _)| at));
         // If one of these never ends, that shows once the copy has caught up.
         gone.first()
             .filter(|_| !is_deleted)

@@ -58,6 +58,8 @@ pub struct PartitionMirror {
     comparer: Comparer,
     source_end: Option<(Offset, Timestamp)>,
     skipped: i64,
+    /// What an earlier leader may have skipped after the checkpoint, where that would leave stale values in the source.
+    maybe_skipped: i64,
     /// Up to where `skipped` counts; `None` before the first record.
     counted_to: Option<Offset>,
     /// The source's end when this leader first saw it, and whether the copy has reached that.
@@ -86,9 +88,18 @@ impl PartitionMirror {
             is_back,
             copier: Copier::new(),
             writer: Writer::new(cut, leader_epoch),
-            comparer: Comparer::new(cut, compared..if is_back { compared } else { local.log_end }),
+            comparer: Comparer::new(
+                cut,
+                compared..if is_back { compared } else { local.log_end },
+                stored.source_epoch,
+            ),
             source_end: stored.source_end,
             skipped: stored.skipped,
+            maybe_skipped: if is_back && topic.is_compacted {
+                local.bounds.start.since(stored.compared)
+            } else {
+                0
+            },
             counted_to: (local.log_end > Offset::ZERO).then_some(local.log_end),
             backlog: None,
             confirmed: None,
@@ -125,6 +136,11 @@ impl PartitionMirror {
         self.confirmed = None;
     }
 
+    /// The source has restarted, or has another leader.
+    pub fn source_leader_changed(&mut self) {
+        self.comparer.repeat_tail();
+    }
+
     /// A step has failed, or its outcome is unknown.
     pub fn failed(&mut self, job: Job, fault: Fault, now: Duration) {
         match fault {
@@ -147,8 +163,9 @@ impl PartitionMirror {
             leader_epoch: self.leader_epoch,
             progress: Progress {
                 compared: self.comparer.compared(),
+                source_epoch: self.comparer.furthest().1,
                 source_end: self.source_end,
-                skipped: self.skipped,
+                skipped: self.skipped.max(self.maybe_skipped),
             },
             confirmed_ago: confirmed.map(|(_, at)| now.saturating_sub(at)),
             error: self.diverged.as_ref().or(failure).cloned(),
@@ -197,8 +214,8 @@ impl PartitionMirror {
         }
         let Some(step) = step else { return Ok(None) };
         let end = step.batches.last().map_or(local.log_end, |batch| batch.header.next_offset());
-        if end >= source.start {
-            self.skipped += self.counted_to.map_or(0, |counted| source.start.since(counted).max(0));
+        if end >= step.start {
+            self.skipped += self.counted_to.map_or(0, |counted| step.start.since(counted).max(0));
             self.counted_to = self.counted_to.max(Some(end));
         }
         let (goal, is_reached) = self.backlog.get_or_insert((source.end, false));
@@ -271,8 +288,23 @@ impl PartitionMirror {
     }
 
     /// A comparison's offset was out of range at the source, whose log begins at `start`.
-    pub fn source_starts_at(&mut self, local: &Local, start: Offset) {
+    pub fn source_starts_at(
+        &mut self,
+        topic: &MirroredTopic,
+        local: &Local,
+        start: Offset,
+    ) -> Result<(), Fault> {
+        let from =
+            self.comparer.furthest().0.max(topic.progress_of(self.index).compared).max(local.bounds.start);
+        // Another producer may have taken these offsets, and then this cluster's records were never written.
+        if self.is_back && from < start {
+            return Err(Fault::Retry(format!(
+                "the source deleted offsets {from} to {} before they were compared: to roll back without them, delete them here too",
+                start.plus(-1)
+            )));
+        }
         self.comparer.skip_to(start.min(local.bounds.stable));
+        Ok(())
     }
 
     /// Compares two reads, and remembers at most `unmatched_max` keys. Whether it has come further.

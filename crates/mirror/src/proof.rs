@@ -4,7 +4,7 @@
 //! every partition had that end and no open transaction. The topics move if the copy is exactly that state. The last observation is made
 //! after the logs here were closed to appends, and the controller checks that nothing has changed since.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{cmp::Ordering, collections::BTreeMap, time::Duration};
 
 use semel_metadata::{ClusterImage, mirror::Position};
 use semel_model::{LeaderEpoch, Offset, TopicPartition};
@@ -121,6 +121,52 @@ pub fn prove(
         ];
         checks.into_iter().try_for_each(|(holds, obstacle)| if holds { Ok(()) } else { Err(obstacle) })
     })
+}
+
+/// Given the source's log start offsets: warnings where the two logs begin at different offsets. A mirror never deletes in
+/// the source, because a deletion here may be the very mistake that is being rolled back.
+///
+/// Errors: in a rollback, compacted partitions in which the source has values whose replacements or tombstones it will never get.
+pub fn compare_starts(
+    image: &ClusterImage,
+    observed: &Observation,
+    starts: &BTreeMap<TopicPartition, Offset>,
+) -> Result<Vec<String>, String> {
+    let (mut stale, mut only_there, mut only_here) = (Vec::new(), Vec::new(), Vec::new());
+    for (id, report) in &observed.reports {
+        let Some((topic, mirrored)) = image.topic(id.topic).zip(image.mirrored(id.topic)) else { continue };
+        let (name, own) = (format!("{}-{}", topic.name, id.partition), report.local.bounds.start);
+        let source =
+            *starts.get(id).ok_or_else(|| format!("the source's log start offset of {name} is unknown"))?;
+        let list = match source.cmp(&own) {
+            Ordering::Less
+                if !mirrored.cut_offsets.is_empty()
+                    && mirrored.is_compacted
+                    && report.progress.skipped > 0 =>
+            {
+                &mut stale
+            }
+            Ordering::Less => &mut only_there,
+            Ordering::Greater => &mut only_here,
+            Ordering::Equal => continue,
+        };
+        list.push(format!("{name} below offset {}", source.max(own)));
+    }
+    if !stale.is_empty() {
+        return Err(format!(
+            "updates were deleted here before they were copied back, so the source may have outdated values. Delete its records of {}",
+            examples(&stale)
+        ));
+    }
+    let warnings = [
+        ("The source still has records that were deleted here", only_there),
+        ("The source has deleted records that are still here", only_here),
+    ];
+    Ok(warnings
+        .iter()
+        .filter(|(_, list)| !list.is_empty())
+        .map(|(text, list)| format!("{text}: {}.", examples(list)))
+        .collect())
 }
 
 /// The positions for a forced cutover, which only needs the logs here to be replicated and, if `is_last`, without open transactions.

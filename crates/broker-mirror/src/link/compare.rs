@@ -42,9 +42,8 @@ pub(super) async fn round(link: &mut Link<'_>, connection: &mut Connection) -> R
     });
     let ranges =
         list_offsets(connection, out_of_range, [Position::Earliest, Position::HighWatermark]).await?;
-    link.apply::<_, _, ()>(ranges, |core, Facts { local, .. }, (), range| {
-        core.source_starts_at(local, range?.0);
-        Ok(None)
+    link.apply::<_, _, ()>(ranges, |core, Facts { topic, local, .. }, (), range| {
+        core.source_starts_at(topic, local, range?.0).map(|()| None)
     });
     Ok(match (link.bytes >= BUSY_BYTES, is_behind) {
         (true, _) => Duration::ZERO,

@@ -254,5 +254,15 @@ pub(super) async fn list_offsets<T>(
 }
 
 pub(super) fn refused(code: ErrorCode) -> Fault {
-    Fault::Retry(format!("the source answers {}", code.name()))
+    let remedy = match code {
+        ErrorCode::InvalidTimestamp => {
+            ": raise its topic's message.timestamp.before.max.ms or message.timestamp.after.max.ms"
+        }
+        ErrorCode::MessageTooLarge => ": raise its topic's max.message.bytes",
+        ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => {
+            ": check the ACLs of the mirror's user"
+        }
+        _ => "",
+    };
+    Fault::Retry(format!("the source answers {}{remedy}", code.name()))
 }

@@ -160,6 +160,8 @@ impl Supervisor {
         };
         none_of("groups' offsets to be stable", &groups.unstable)?;
         self.check_coordinators(mirror, from, &groups).await?;
+        let of_starts =
+            proof::compare_starts(&node.image(), &proven, &self.source_starts(&node.image()).await?)?;
         self.sync_acls(mirror).await?;
         self.sync_schemas(mirror, true).await?;
         let (ends, mode) = (
@@ -189,7 +191,7 @@ impl Supervisor {
             quiet_ms: elapsed.as_millis() as u32,
             ..self.evidence(&image, &last, request.dry_run)
         };
-        evidence.warnings.extend(copied.warnings);
+        evidence.warnings.extend([of_starts, copied.warnings].concat());
         evidence.warnings.extend(evidence::left_behind(
             &active,
             &catalog::unmirrored_topics(&node, &name, mirror),

@@ -35,10 +35,21 @@ pub(super) fn of(image: &ClusterImage, name: &str, observed: &Observation) -> Ev
         topics.push(row);
     }
     topics.sort_unstable_by(|one, other| one.name.cmp(&other.name));
-    let warnings =
-        warning("Offsets were deleted before they could be copied, so neither cluster has them", &skipped)
-            .into_iter()
-            .collect();
+    let is_left_out = |topic: &&semel_metadata::Topic| {
+        image.mirrored(topic.id).is_some_and(|mirrored| mirrored.mirror.as_deref() == Some(name))
+            && topics.iter().all(|row| row.name != topic.name.as_str())
+    };
+    let deleted: Vec<_> = image
+        .trash()
+        .map(|trashed| &trashed.topic)
+        .filter(is_left_out)
+        .map(|topic| topic.name.to_string())
+        .collect();
+    let warnings = [
+        warning("Offsets were deleted before they could be copied, so neither cluster has them", &skipped),
+        warning("These topics were deleted here, and are left out", &deleted),
+    ];
+    let warnings = warnings.into_iter().flatten().collect();
     Evidence { rollback, topics, warnings, ..Default::default() }
 }
 

@@ -3,10 +3,10 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use semel_kafka_client::{Cluster, Metadata, Position, TopicMetadata};
+use semel_kafka_client::{Cluster, Metadata, Position, Target, TopicMetadata};
 use semel_metadata::ClusterImage;
 use semel_mirror::{Report, proof::SourceEnd};
-use semel_model::{Offset, PartitionIndex, TopicId, TopicPartition};
+use semel_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 use semel_proto::mirror_v1::Copied;
 
 use crate::{catalog::GroupCopier, node::Node, schemas::SchemaCopier};
@@ -54,12 +54,12 @@ impl Supervisor {
         self.source.metadata(Some(&names)).await.map_err(|error| error.to_string())
     }
 
-    /// Of every partition whose leader answers, also those that only the source has.
-    pub(super) async fn source_ends(
+    /// Every partition of the mirrored topics, also those that only the source has.
+    fn targets(
         &self,
         image: &ClusterImage,
         metadata: &Metadata,
-    ) -> BTreeMap<TopicPartition, SourceEnd> {
+    ) -> (Vec<(TopicPartition, LeaderEpoch)>, Vec<Target>) {
         let (mut ids, mut targets) = (Vec::new(), Vec::new());
         for (topic, mirrored) in image.topics_of_mirror(&self.name) {
             for target in same_topic(metadata, topic.name.as_str(), mirrored.source_id)
@@ -73,6 +73,26 @@ impl Supervisor {
                 targets.push(target.clone());
             }
         }
+        (ids, targets)
+    }
+
+    /// Of the partitions whose leaders answer.
+    pub(super) async fn source_starts(
+        &self,
+        image: &ClusterImage,
+    ) -> Result<BTreeMap<TopicPartition, Offset>, String> {
+        let (ids, targets) = self.targets(image, &self.mirrored_metadata(image).await?);
+        let starts = self.source.list_offsets(&targets, Position::Earliest).await;
+        Ok(ids.into_iter().zip(starts).filter_map(|((id, _), start)| Some((id, start.ok()?))).collect())
+    }
+
+    /// Of the partitions whose leaders answer.
+    pub(super) async fn source_ends(
+        &self,
+        image: &ClusterImage,
+        metadata: &Metadata,
+    ) -> BTreeMap<TopicPartition, SourceEnd> {
+        let (ids, targets) = self.targets(image, metadata);
         let stable = self.source.list_offsets(&targets, Position::LastStable).await;
         let ends = self.source.list_offsets(&targets, Position::HighWatermark).await;
         let all = ids.into_iter().zip(stable.into_iter().zip(ends));

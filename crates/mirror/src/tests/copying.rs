@@ -170,3 +170,26 @@ fn a_commit_marker_that_redpanda_removed_stops_the_copy() {
         pair.assert_stops("removed the marker of the transaction at offset 0");
     }
 }
+
+#[test]
+fn a_new_leader_finds_a_rewrite_below_an_identical_last_batch() {
+    for (same_offsets, leader_epoch) in [(1, 0), (2_000, 1)] {
+        let tail = vec!["z=0"; same_offsets].join(",");
+        let mut pair = Pair::copied(false, &format!("a=1 {tail}"));
+        pair.source.truncate(0);
+        pair.source.leader_epoch = leader_epoch;
+        pair.source.write(&format!("a=2 {tail}"));
+        pair.change_leader();
+        pair.assert_stops("offset 0 differs");
+    }
+}
+
+#[test]
+fn one_wrong_log_start_offset_deletes_nothing() {
+    let mut pair = Pair::copied(false, "a=1 b=2");
+    pair.source.start = 1;
+    pair.copy();
+    pair.source.start = 0;
+    pair.assert_converges();
+    assert_eq!(pair.here.start, 0);
+}

@@ -40,6 +40,7 @@ impl Pair {
             needs_recheck: false,
             progress: Vec::new(),
             cut_offsets: Vec::new(),
+            cut_epoch: LeaderEpoch(1),
         };
         let (mut source, here) = (Log::default(), Log::default());
         source.write(script);
@@ -141,8 +142,7 @@ impl Pair {
             let local = pair.here.local();
             let Some(ticket) = pair.mirror.comparison(&local) else { return Ok(()) };
             let Some(source) = pair.read(&pair.source, ticket.offset, true) else {
-                pair.mirror.source_starts_at(&local, Offset(pair.source.start));
-                return Ok(());
+                return pair.mirror.source_starts_at(&pair.topic, &local, Offset(pair.source.start));
             };
             meanwhile(pair);
             let Some(here) = pair.read(&pair.here, ticket.offset, true) else { return Ok(()) };

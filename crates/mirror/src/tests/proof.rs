@@ -9,7 +9,7 @@ use semel_metadata::{
 use semel_model::{BrokerId, MetadataIndex, PartitionEpoch, TopicName, TopicPartition};
 
 use super::*;
-use crate::proof::{Observation, SourceEnd, alarm, force, prove};
+use crate::proof::{Observation, SourceEnd, alarm, compare_starts, force, prove};
 
 const ID: TopicPartition = TopicPartition { topic: TopicId::from_bytes([7; 16]), partition: INDEX };
 const ELAPSED: Duration = Duration::from_secs(2);
@@ -126,4 +126,25 @@ fn a_source_that_grows_after_the_cutover_raises_the_alarm() {
     assert_eq!(alarm(&image, "m", &observe(&pair).source), None);
     pair.source.write("b=2");
     assert!(alarm(&image, "m", &observe(&pair).source).unwrap().ends_with("t-0 from offset 1"));
+}
+
+#[test]
+fn a_rollback_waits_if_a_deletion_here_would_leave_stale_values() {
+    for is_compacted in [false, true] {
+        let mut pair = Pair::copied(is_compacted, "a=1");
+        pair.promote();
+        pair.here.write("a= b=2");
+        pair.here.delete_before(2);
+        pair.assert_converges();
+        pair.change_leader();
+        let verdict = |start| {
+            compare_starts(&image(&pair, Phase::CopyingBack), &observe(&pair), &[(ID, Offset(start))].into())
+        };
+        assert_eq!(verdict(0).ok().map(|warnings| warnings.len()), (!is_compacted).then_some(1));
+        assert_eq!(verdict(2), Ok(Vec::new()));
+        assert_eq!(
+            verdict(3).unwrap(),
+            ["The source has deleted records that are still here: t-0 below offset 3."]
+        );
+    }
 }

@@ -119,3 +119,13 @@ fn another_writer_at_the_source_stops_the_copy() {
         pair.assert_stops(reason);
     }
 }
+
+#[test]
+fn deleting_a_stray_write_does_not_hide_it() {
+    let mut pair = promoted("b=2 c=3");
+    pair.source.write("x=9");
+    pair.source.delete_before(2);
+    assert!(pair.settle().unwrap_err().contains("deleted offsets 1 to 1 before they were compared"));
+    pair.here.delete_before(2);
+    pair.assert_converges();
+}
