@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::join_all;
 use semel_metadata::ClusterImage;
-use semel_mirror::{Bounds, Local, OpenTransaction, Report, proof::examples};
+use semel_mirror::{Bounds, Local, OpenTransaction, Report, catalog::some_of};
 use semel_model::{LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicPartition};
 use semel_proto::{
     internal::v1::{ReportMirrorRequest, report_mirror_response as pb},
@@ -64,7 +64,7 @@ impl Reports {
         by_error
             .iter()
             .take(ERRORS_MAX)
-            .map(|(error, partitions)| format!("{}: {error}", examples(partitions)))
+            .map(|(error, partitions)| format!("{}: {error}", some_of(partitions)))
             .collect()
     }
 }

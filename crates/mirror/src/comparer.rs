@@ -44,7 +44,7 @@ enum Difference {
 
 #[derive(Debug)]
 pub(crate) struct Comparer {
-    /// Nothing below needs a comparison.
+    /// One side has deleted everything below.
     floor: Offset,
     next: Ticket,
     /// What earlier leaders copied after the checkpoint. A hole there may have held a tombstone for an earlier record.
@@ -63,7 +63,8 @@ pub(crate) struct Comparer {
 }
 
 impl Comparer {
-    pub(crate) fn new(floor: Offset, inherited: Range<Offset>, source_epoch: LeaderEpoch) -> Self {
+    pub(crate) fn new(inherited: Range<Offset>, source_epoch: LeaderEpoch) -> Self {
+        let floor = Offset::ZERO;
         Self {
             floor,
             next: Ticket { offset: inherited.start.plus(-TAIL_OFFSETS).max(floor), pass: 0 },

@@ -81,7 +81,7 @@ impl PartitionMirror {
     ) -> Self {
         let (is_back, cut, stored) =
             (!topic.cut_offsets.is_empty(), topic.cut_of(index), topic.progress_of(index));
-        let compared = if topic.needs_recheck { cut } else { stored.compared.min(local.log_end) };
+        let compared = if topic.needs_recheck { Offset::ZERO } else { stored.compared.min(local.log_end) };
         Self {
             index,
             leader_epoch,
@@ -89,7 +89,6 @@ impl PartitionMirror {
             copier: Copier::new(),
             writer: Writer::new(cut, leader_epoch),
             comparer: Comparer::new(
-                cut,
                 compared..if is_back { compared } else { local.log_end },
                 stored.source_epoch,
             ),

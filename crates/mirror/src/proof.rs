@@ -9,9 +9,7 @@ use std::{cmp::Ordering, collections::BTreeMap, time::Duration};
 use semel_metadata::{ClusterImage, mirror::Position};
 use semel_model::{LeaderEpoch, Offset, TopicPartition};
 
-use crate::Report;
-
-const EXAMPLES_MAX: usize = 3;
+use crate::{Report, catalog::some_of};
 
 /// A partition in the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,16 +70,7 @@ impl Obstacles {
         };
         let shown =
             self.0.iter().filter(|(obstacle, _)| **obstacle != Obstacle::Unconfirmed || !self.are_final());
-        shown.map(|(obstacle, partitions)| format!("{}: {}", what(*obstacle), examples(partitions))).collect()
-    }
-}
-
-/// The first few, and how many more there are.
-#[must_use]
-pub fn examples(all: &[String]) -> String {
-    match all.split_at(all.len().min(EXAMPLES_MAX)) {
-        (first, []) => first.join(", "),
-        (first, rest) => format!("{} and {} more", first.join(", "), rest.len()),
+        shown.map(|(obstacle, partitions)| format!("{}: {}", what(*obstacle), some_of(partitions))).collect()
     }
 }
 
@@ -155,7 +144,7 @@ pub fn compare_starts(
     if !stale.is_empty() {
         return Err(format!(
             "updates were deleted here before they were copied back, so the source may have outdated values. Delete its records of {}",
-            examples(&stale)
+            some_of(&stale)
         ));
     }
     let warnings = [
@@ -165,7 +154,7 @@ pub fn compare_starts(
     Ok(warnings
         .iter()
         .filter(|(_, list)| !list.is_empty())
-        .map(|(text, list)| format!("{text}: {}.", examples(list)))
+        .map(|(text, list)| format!("{text}: {}.", some_of(list)))
         .collect())
 }
 
@@ -214,7 +203,7 @@ pub fn alarm(
     });
     let grown: Vec<_> = grown.collect();
     (!grown.is_empty())
-        .then(|| format!("the source has records that were not there at the cutover: {}", examples(&grown)))
+        .then(|| format!("the source has records that were not there at the cutover: {}", some_of(&grown)))
 }
 
 fn positions(

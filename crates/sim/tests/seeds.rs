@@ -115,10 +115,10 @@ fn long_mirror_flaws_are_found() {
     const SEEDS: u64 = 100;
     for (flaw, pinned, invariant) in [
         (Flaw::ComparisonSkipped, 1, "the same committed records"),
-        (Flaw::SourceUnobserved, 1, "splits no transaction"),
-        (Flaw::ForeignProducersKept, 1, "whatever its producer id"),
+        (Flaw::SourceUnobserved, 8, "splits no transaction"),
+        (Flaw::ForeignProducersKept, 2, "whatever its producer id"),
         (Flaw::GapsUnsearched, 1, "the topics move"),
-        (Flaw::LastObservationSkipped, 1, "move"),
+        (Flaw::LastObservationSkipped, 3, "move"),
     ] {
         let found = (pinned..pinned + SEEDS).find(|seed| {
             run_mirror(*seed, Some(flaw), 0)

@@ -17,7 +17,7 @@ fn produce(node: &Dev) -> Result<bool> {
 
 /// Waits until a command prints `text` on either stream, and returns its exit code.
 fn says(node: &Dev, command: &str, text: &str) -> Result<Option<i32>> {
-    wait::until(&format!("`{command}` to say {text:?}"), LIMIT, || {
+    wait::until(format!("`{command}` to say {text:?}"), LIMIT, || {
         let output = semel(node, &command.split(' ').collect::<Vec<_>>())?;
         Ok((output.stdout.contains(text) || output.stderr.contains(text)).then_some(output.code))
     })

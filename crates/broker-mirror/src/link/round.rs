@@ -258,6 +258,7 @@ pub(super) fn refused(code: ErrorCode) -> Fault {
         ErrorCode::InvalidTimestamp => {
             ": raise its topic's message.timestamp.before.max.ms or message.timestamp.after.max.ms"
         }
+        ErrorCode::InvalidRecord => ": check that its topic has the same cleanup.policy",
         ErrorCode::MessageTooLarge => ": raise its topic's max.message.bytes",
         ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => {
             ": check the ACLs of the mirror's user"

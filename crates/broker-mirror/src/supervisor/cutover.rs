@@ -8,7 +8,10 @@ use semel_metadata::{
     ClusterImage,
     mirror::{Mirror, MirrorChange, Phase},
 };
-use semel_mirror::proof::{self, Observation, Obstacles, examples};
+use semel_mirror::{
+    catalog::some_of,
+    proof::{self, Observation, Obstacles},
+};
 use semel_model::{MetadataIndex, Offset};
 use semel_proto::mirror_v1::{CutoverRequest, CutoverResponse, Evidence};
 use tokio::time::{Instant, sleep, timeout};
@@ -45,7 +48,7 @@ impl From<Obstacles> for Waiting {
 }
 
 fn none_of(what: &str, names: &[String]) -> Result<(), Waiting> {
-    if names.is_empty() { Ok(()) } else { Err(Waiting(vec![format!("{what}: {}", examples(names))])) }
+    if names.is_empty() { Ok(()) } else { Err(Waiting(vec![format!("{what}: {}", some_of(names))])) }
 }
 
 impl Supervisor {

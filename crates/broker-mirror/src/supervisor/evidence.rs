@@ -1,7 +1,7 @@
 //! The evidence of a move, and its warnings.
 
 use semel_metadata::ClusterImage;
-use semel_mirror::proof::{Observation, examples};
+use semel_mirror::{catalog::some_of, proof::Observation};
 use semel_model::{Offset, Timestamp, TopicPartition};
 use semel_proto::mirror_v1::{Evidence, evidence::Topic};
 
@@ -124,5 +124,5 @@ pub(super) fn may_be_missing(
 }
 
 fn warning(text: &str, about: &[String]) -> Option<String> {
-    (!about.is_empty()).then(|| format!("{text}: {}.", examples(about)))
+    (!about.is_empty()).then(|| format!("{text}: {}.", some_of(about)))
 }

@@ -52,9 +52,11 @@ pub(super) fn next_steps(evidence: &Evidence, target: &str) -> String {
     if evidence.dry_run {
         "\nthe topics were not moved (--dry-run)\n".to_owned()
     } else if evidence.rollback {
-        format!(
-            "\nthe topics are read-only here: start the applications against the source\nto remove the copies: semel mirror delete {target} --delete-topics\n"
-        )
+        let copies = match evidence.warnings.is_empty() {
+            true => format!("to remove the copies: semel mirror delete {target} --delete-topics"),
+            false => "keep the topics here until you have checked the warnings".to_owned(),
+        };
+        format!("\nthe topics are read-only here: start the applications against the source\n{copies}\n")
     } else if evidence.forced {
         format!("{promoted}\nif the source comes back, keep producers away from it\n")
     } else {

@@ -66,8 +66,8 @@ fn a_tombstone_whose_commit_marker_expired_is_missed_too() {
 }
 
 #[test]
-fn a_new_leader_starts_at_the_checkpoint_unless_the_topic_was_resumed() {
-    let mut pair = Pair::copied(false, "a=1 b=2");
+fn a_new_leader_starts_shortly_before_the_checkpoint_unless_the_topic_was_resumed() {
+    let mut pair = Pair::copied(false, &["a=1"; 1_002].join(","));
     for (needs_recheck, compared) in [(false, 2), (true, 0)] {
         pair.topic.needs_recheck = needs_recheck;
         pair.change_leader();

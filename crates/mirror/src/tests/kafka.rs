@@ -39,6 +39,8 @@ pub(super) enum Keeps {
     Nothing,
 }
 
+type Aborted = Vec<(ProducerId, Offset)>;
+
 impl Log {
     /// `a=1,b=` is a batch with a value and a tombstone. `7:a=1` is in a transaction of producer 7, which `7+` commits and `7-` aborts.
     pub(super) fn write(&mut self, script: &str) {
@@ -176,7 +178,7 @@ impl Log {
         offset: Offset,
         read_committed: bool,
         count: usize,
-    ) -> Option<(Vec<u8>, Vec<(ProducerId, Offset)>)> {
+    ) -> Option<(Vec<u8>, Aborted)> {
         let bound = if read_committed { self.local().bounds.stable } else { Offset(self.end) };
         let batches =
             self.batches.iter().filter(|batch| (offset..bound).contains(&batch.header.last_offset()));

@@ -129,3 +129,11 @@ fn deleting_a_stray_write_does_not_hide_it() {
     pair.here.delete_before(2);
     pair.assert_converges();
 }
+
+#[test]
+fn a_source_that_was_rewritten_up_to_the_cut_stops_the_topic() {
+    let mut pair = promoted("b=2");
+    pair.source.truncate(0);
+    pair.source.write("a=9");
+    pair.assert_stops("offset 0 differs");
+}

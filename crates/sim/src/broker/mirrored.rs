@@ -71,11 +71,13 @@ impl Broker {
     }
 
     pub(crate) fn follow_source_start(&mut self, id: TopicPartition, start: Offset, world: &mut World) {
-        let Some(replica) =
-            self.replica(id).filter(|replica| replica.mirror_role().read_only == Some(Phase::Copying))
-        else {
-            return;
-        };
+        if self.replica(id).is_some_and(|replica| replica.mirror_role().read_only == Some(Phase::Copying)) {
+            self.delete_before(id, start, world);
+        }
+    }
+
+    pub(crate) fn delete_before(&mut self, id: TopicPartition, start: Offset, world: &mut World) {
+        let Some(replica) = self.replica(id) else { return };
         let before = start.min(replica.high_watermark());
         if before > replica.log_start_offset()
             && let Some(running) = self.running_at(world)

@@ -219,8 +219,12 @@ impl Leader {
         let Some(ticket) = self.mirror.borrow_mut().comparison(&sent.local) else { return Ok(false) };
         let Some(fetched) = sim.fetch(route, ticket.offset, ReadCommitted).await? else {
             let (start, _) = sim.list_offsets(route, [None, None]).await?;
-            self.mirror.borrow_mut().source_starts_at(&sent.topic, &sent.local, start)?;
-            return Ok(false);
+            let skipped = self.mirror.borrow_mut().source_starts_at(&sent.topic, &sent.local, start);
+            if skipped.is_err() {
+                // An operator does what the error says.
+                self.at_broker(sim, |broker, world| broker.delete_before(self.of.id, start, world));
+            }
+            return skipped.map(|()| false);
         };
         let (source, here) =
             (read(ticket.offset, fetched, true)?, self.read_local(ticket.offset, ReadCommitted, sim)?);
