@@ -6,6 +6,7 @@ mod contents;
 mod examples;
 mod interface;
 mod items;
+mod mirrors;
 mod references;
 mod report;
 mod settings;

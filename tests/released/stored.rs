@@ -129,6 +129,10 @@ fn write(folder: &Path, (name, shape): (&str, Shape)) -> Result<()> {
     let report: String = report::of(&site)?.iter().flat_map(|line| [line, "\n"]).collect();
     if name.ends_with("killed") { site.kill() } else { site.stop() }?;
     fs::write(folder.join(format!("{name}.txt")), format!("{WRITTEN}{}\n{report}", clock::unix_ms()))?;
+    pack(&site, &folder.join(format!("{name}.tar.gz")))
+}
+
+pub(crate) fn pack(site: &Site, archive: &Path) -> Result<()> {
     let mut tar = Command::new("tar");
     tar.args(["--create", "--gzip", "--sort=name", "--owner=0", "--group=0", "--numeric-owner"]);
     // The harness' own logs and configuration files are those at the top.
@@ -139,7 +143,7 @@ fn write(folder: &Path, (name, shape): (&str, Shape)) -> Result<()> {
         "--exclude=./*.toml",
         "--exclude=./*/node.secret",
     ]);
-    tar.arg("--file").arg(folder.join(format!("{name}.tar.gz"))).arg("--directory").arg(site.dir()).arg(".");
+    tar.arg("--file").arg(archive).arg("--directory").arg(site.dir()).arg(".");
     tools::run(tar, None, LIMIT)?.ok().map(drop)
 }
 
