@@ -293,9 +293,9 @@ fn check_step(before: Option<&Partition>, after: &Partition) {
     let has_lost_one = before.replicas.iter().any(|broker| !after.replicas.contains(broker));
     let leader_epoch =
         if has_moved || has_lost_one { before.leader_epoch.next() } else { before.leader_epoch };
-    // Overruling an objection changes nothing but the epochs.
+    // Overruling an objection, or promoting a mirror, changes nothing but the epochs.
     let overruled = Partition {
-        leader_epoch: before.leader_epoch.next(),
+        leader_epoch: before.leader_epoch.next().max(after.leader_epoch),
         partition_epoch: after.partition_epoch,
         ..before.clone()
     };
