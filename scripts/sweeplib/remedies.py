@@ -33,6 +33,10 @@ class Operator:
         words = cause.subject.replace("coordinators", "coordinator").split()[:2]
         return next((one for one in self.cluster.nodes if "-".join(words) in (one.name, one.role)), None)
 
+    def has_lost_directory(self, node: Node) -> bool:
+        """What a running broker writes into an emptied directory has no topic id, and is set aside when it is next opened."""
+        return any(fault.node is node and fault.case.name.startswith("partition-directory/") for fault in self.faults)
+
     def due(self, causes: list[Cause]) -> Cause | None:
         """The cause whose remedy is next. Nodes and disks come before anything that gives data up."""
         for cause in causes:
@@ -40,6 +44,8 @@ class Operator:
             if node and cause.name == "disk_full" and f"free space on {node.name}" not in self.done:
                 return cause
             if node and (cause.name == "disk_failed" or (cause.name in NODE_IS_DOWN and not node.is_running())):
+                return cause
+            if node and cause.name == "logs_set_aside" and self.has_lasted(cause) and self.has_lost_directory(node):
                 return cause
         if any(cause.name in NODE_IS_DOWN for cause in causes):
             return None
@@ -54,6 +60,10 @@ class Operator:
         elif node and cause.name == "disk_full":
             self.repair(node)
             self.done.append(f"free space on {node.name}")
+        elif node and cause.name == "logs_set_aside":
+            for stray in node.data.glob("*-stray"):
+                shutil.rmtree(stray)
+            self.done.append(f"delete the stray logs of {node.name}")
         elif node:
             self.restart(node)
 
