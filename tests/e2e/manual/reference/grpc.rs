@@ -73,6 +73,7 @@ fn type_link(name: &str) -> String {
         name.trim_start_matches(".semel.v1.")
             .trim_start_matches(".semel.diagnosis.v1.")
             .trim_start_matches(".semel.keys.v1.")
+            .trim_start_matches(".semel.mirror.v1.")
             .trim_start_matches(".semel.queue.v1.")
             .trim_start_matches(".semel.recovery.v1."),
     )
