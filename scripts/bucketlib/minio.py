@@ -1,0 +1,75 @@
+"""MinIO with one bucket. `scripts/tools minio` installs it."""
+import hashlib
+import hmac
+import http.client
+import os
+import subprocess
+import time
+from contextlib import closing, suppress
+from pathlib import Path
+from urllib.parse import quote, urlencode
+from xml.etree import ElementTree
+
+from benchlib.servers import ROOT, free_port
+
+BUCKET, REGION = "semel", "us-east-1"
+ACCESS_KEY, SECRET_KEY = "semel-test", "semel-test-secret"
+TIMEOUT_S = 120
+
+
+def signed_headers(method: str, host: str, path: str, query: str) -> dict[str, str]:
+    """AWS Signature Version 4."""
+    now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+    headers = {"host": host, "x-amz-content-sha256": "UNSIGNED-PAYLOAD", "x-amz-date": now}
+    names, scope = ";".join(headers), f"{now[:8]}/{REGION}/s3/aws4_request"
+    request = "\n".join([method, path, query, *(f"{name}:{value}" for name, value in headers.items()), "", names, "UNSIGNED-PAYLOAD"])
+    signature = f"AWS4{SECRET_KEY}".encode()
+    for part in (*scope.split("/"), f"AWS4-HMAC-SHA256\n{now}\n{scope}\n{hashlib.sha256(request.encode()).hexdigest()}"):
+        signature = hmac.digest(signature, part.encode(), "sha256")
+    authorization = f"AWS4-HMAC-SHA256 Credential={ACCESS_KEY}/{scope},SignedHeaders={names},Signature={signature.hex()}"
+    return headers | {"authorization": authorization}
+
+
+class Minio:
+    """Runs until it is closed, or until the thread that created it ends."""
+
+    def __init__(self, folder: Path) -> None:
+        folder.mkdir(parents=True, exist_ok=True)
+        self.address, log = f"127.0.0.1:{free_port()}", folder / "minio.log"
+        environment = {"PATH": os.environ["PATH"], "HOME": str(folder), "MINIO_ROOT_USER": ACCESS_KEY, "MINIO_ROOT_PASSWORD": SECRET_KEY,
+                       "MINIO_UPDATE": "off", "MINIO_BROWSER": "off", "MINIO_CALLHOME_ENABLE": "off", "MINIO_SCANNER_SPEED": "slowest"}
+        command = [str(ROOT / ".tools/bin/minio"), "server", "--quiet", "--address", self.address, str(folder / "data")]
+        with log.open("ab") as output:
+            self.process = subprocess.Popen(["setpriv", "--pdeathsig=KILL", *command], env=environment, stdin=subprocess.DEVNULL,
+                                            stdout=output, stderr=output)
+        deadline = time.monotonic() + TIMEOUT_S
+        while self.process.poll() is None and time.monotonic() < deadline:
+            with suppress(OSError):
+                if self.request("PUT")[0] in (http.client.OK, http.client.CONFLICT):
+                    return
+            time.sleep(0.1)
+        self.close()
+        raise OSError(f"MinIO did not start (`scripts/tools minio` installs it): {log.read_text()[-1000:]}")
+
+    def request(self, method: str, parameters: dict[str, str] | None = None) -> tuple[int, bytes]:
+        path, query = f"/{BUCKET}", urlencode(sorted((parameters or {}).items()), quote_via=quote)
+        with closing(http.client.HTTPConnection(self.address, timeout=TIMEOUT_S)) as connection:
+            connection.request(method, f"{path}?{query}", headers=signed_headers(method, self.address, path, query))
+            response = connection.getresponse()
+            return response.status, response.read()
+
+    def sizes(self, prefix: str = "") -> dict[str, int]:
+        """The objects' sizes, by key."""
+        found: dict[str, int] = {}
+        while True:
+            status, body = self.request("GET", {"prefix": prefix, "marker": max(found, default="")})
+            if status != http.client.OK:
+                raise OSError(f"MinIO does not list {prefix}: {body.decode()}")
+            page = ElementTree.fromstring(body)
+            found |= {one.findtext("{*}Key", ""): int(one.findtext("{*}Size", "")) for one in page.findall("{*}Contents")}
+            if page.findtext("{*}IsTruncated") != "true":
+                return found
+
+    def close(self) -> None:
+        self.process.kill()
+        self.process.wait()
