@@ -326,3 +326,74 @@ groups:
           summary: 'The source of mirror {{ $labels.mirror }} was written to after the cutover'
           description: 'Those records are not in this cluster. For the partitions: semel mirror describe.'
           runbook: docs/how-to/runbooks.md#semelmirrorsourcewritten
+      - alert: SemelObjectStoreFailing
+        expr: |
+          max by (namespace) (semel_health_causes{cause="object_store_failing"}) > 0
+            or sum by (namespace) (rate(semel_broker_object_store_requests_total{result="error"}[5m]))
+              / sum by (namespace) (rate(semel_broker_object_store_requests_total[5m])) > 0.1
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: 'Requests to the object store fail'
+          description: 'Uploads, backups and reads of tiered records are delayed. For the error: semel cluster health.'
+          runbook: docs/how-to/runbooks.md#semelobjectstorefailing
+      - alert: SemelObjectStoreSlow
+        expr: max by (namespace) (avg_over_time(semel_health_causes{cause="object_store_slow"}[10m])) > 0.25
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: 'The object store is slow'
+          description: 'Check the load and request limits of the store, and the network to it.'
+          runbook: docs/how-to/runbooks.md#semelobjectstoreslow
+      - alert: SemelObjectStoreMisconfigured
+        expr: max by (namespace, cause) (semel_health_causes{cause=~"object_store_mismatch|object_store_conflict"}) > 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: 'Brokers have stopped writing to the object store'
+          description: 'Brokers see different stores, or two clusters use one prefix. For details: semel cluster health.'
+          runbook: docs/how-to/runbooks.md#semelobjectstoremisconfigured
+      - alert: SemelTieredReadsFail
+        expr: max by (namespace) (semel_health_causes{cause="tiered_read_failing"}) > 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: 'Tiered records cannot be read'
+          description: 'Consumers of old records are waiting. For the partitions and the error: semel cluster health.'
+          runbook: docs/how-to/runbooks.md#semeltieredreadsfail
+      - alert: SemelTieredUploadsStopped
+        expr: max by (namespace, cause) (semel_health_causes{cause=~"tiered_upload_failing|tiered_upload_blocked"}) > 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: 'Records of tiered topics are not being uploaded'
+          description: 'They stay on the local disks, which fill up. For the reason: semel cluster health.'
+          runbook: docs/how-to/runbooks.md#semeltiereduploadsstopped
+      - alert: SemelTieredUploadsFallBehind
+        expr: |
+          min_over_time(semel_broker_tiered_upload_lag_bytes[10m])
+            > max_over_time(semel_broker_tiered_upload_lag_bytes[10m] offset 15m)
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: 'The upload lag of {{ $labels.instance }} keeps growing'
+          description: 'Records arrive faster than they are uploaded, so the local disks fill up.'
+          runbook: docs/how-to/runbooks.md#semeltiereduploadsfallbehind
+      - alert: SemelBackupFailing
+        expr: max by (namespace) (semel_health_causes{cause="backup_failing"}) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: 'The backup is failing'
+          description: 'For the reason: semel cluster health.'
+          runbook: docs/how-to/runbooks.md#semelbackupfailing
+      - alert: SemelBackupStale
+        expr: |
+          max by (namespace) (semel_broker_backup_last_cut_age_seconds)
+            > 3 * (max by (namespace) (semel_broker_backup_interval_seconds) > 0) + 600
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: 'The last cut of the backup is {{ $value | humanizeDuration }} old'
+          description: 'A restore would lose everything since then. For the reason: semel cluster health.'
+          runbook: docs/how-to/runbooks.md#semelbackupstale

@@ -196,3 +196,108 @@ tests:
               summary: The source of mirror written was written to after the cutover
               description: 'Those records are not in this cluster. For the partitions: semel mirror describe.'
               runbook: docs/how-to/runbooks.md#semelmirrorsourcewritten
+  - name: an object store alerts once for all brokers, and not for a short outage or a few errors
+    interval: 1m
+    input_series:
+      - {series: 'semel_health_causes{namespace="log", cause="object_store_failing", pod="a"}', values: 1x40}
+      - {series: 'semel_health_causes{namespace="log", cause="object_store_failing", pod="b"}', values: 1x40}
+      - {series: 'semel_health_causes{namespace="well", cause="object_store_failing"}', values: 0x36 1x3}
+      - {series: 'semel_broker_object_store_requests_total{namespace="flaky", result="ok"}', values: 0+70x40}
+      - {series: 'semel_broker_object_store_requests_total{namespace="flaky", result="error"}', values: 0+30x40}
+      - {series: 'semel_broker_object_store_requests_total{namespace="well", result="ok"}', values: 0+99x40}
+      - {series: 'semel_broker_object_store_requests_total{namespace="well", result="error"}', values: 0+1x40}
+      - {series: 'semel_broker_object_store_requests_total{namespace="idle", result="error"}', values: 0x40}
+      - {series: 'semel_health_causes{namespace="log", cause="object_store_slow"}', values: 1x40}
+      - {series: 'semel_health_causes{namespace="well", cause="object_store_slow"}', values: 0x34 1 0x4}
+      - {series: 'semel_health_causes{namespace="log", cause="object_store_conflict"}', values: 1x40}
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: SemelObjectStoreFailing
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: log}
+            exp_annotations:
+              summary: Requests to the object store fail
+              description: 'Uploads, backups and reads of tiered records are delayed. For the error: semel cluster health.'
+              runbook: docs/how-to/runbooks.md#semelobjectstorefailing
+          - exp_labels: {severity: ticket, namespace: flaky}
+            exp_annotations:
+              summary: Requests to the object store fail
+              description: 'Uploads, backups and reads of tiered records are delayed. For the error: semel cluster health.'
+              runbook: docs/how-to/runbooks.md#semelobjectstorefailing
+      - eval_time: 40m
+        alertname: SemelObjectStoreSlow
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: log}
+            exp_annotations:
+              summary: The object store is slow
+              description: 'Check the load and request limits of the store, and the network to it.'
+              runbook: docs/how-to/runbooks.md#semelobjectstoreslow
+      - eval_time: 40m
+        alertname: SemelObjectStoreMisconfigured
+        exp_alerts:
+          - exp_labels: {severity: page, namespace: log, cause: object_store_conflict}
+            exp_annotations:
+              summary: Brokers have stopped writing to the object store
+              description: 'Brokers see different stores, or two clusters use one prefix. For details: semel cluster health.'
+              runbook: docs/how-to/runbooks.md#semelobjectstoremisconfigured
+  - name: tiering alerts for failures and a growing lag, and not for a steady lag or its first upload
+    interval: 1m
+    input_series:
+      - {series: 'semel_health_causes{namespace="log", cause="tiered_read_failing"}', values: 1x40}
+      - {series: 'semel_health_causes{namespace="log", cause="tiered_upload_blocked"}', values: 1x40}
+      - {series: 'semel_broker_tiered_upload_lag_bytes{namespace="log", instance="slow"}', values: 0+1000x40}
+      - {series: 'semel_broker_tiered_upload_lag_bytes{namespace="log", instance="new"}', values: 0x9 900000-1000x30}
+      - {series: 'semel_broker_tiered_upload_lag_bytes{namespace="log", instance="well"}', values: 500x40}
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: SemelTieredReadsFail
+        exp_alerts:
+          - exp_labels: {severity: page, namespace: log}
+            exp_annotations:
+              summary: Tiered records cannot be read
+              description: 'Consumers of old records are waiting. For the partitions and the error: semel cluster health.'
+              runbook: docs/how-to/runbooks.md#semeltieredreadsfail
+      - eval_time: 40m
+        alertname: SemelTieredUploadsStopped
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: log, cause: tiered_upload_blocked}
+            exp_annotations:
+              summary: Records of tiered topics are not being uploaded
+              description: 'They stay on the local disks, which fill up. For the reason: semel cluster health.'
+              runbook: docs/how-to/runbooks.md#semeltiereduploadsstopped
+      - eval_time: 40m
+        alertname: SemelTieredUploadsFallBehind
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: log, instance: slow}
+            exp_annotations:
+              summary: The upload lag of slow keeps growing
+              description: 'Records arrive faster than they are uploaded, so the local disks fill up.'
+              runbook: docs/how-to/runbooks.md#semeltiereduploadsfallbehind
+  - name: the age of the last cut is measured against the interval, and only while backups are on
+    interval: 1m
+    input_series:
+      - {series: 'semel_health_causes{namespace="log", cause="backup_failing"}', values: 1x40}
+      - {series: 'semel_broker_backup_last_cut_age_seconds{namespace="log", pod="a"}', values: 0+60x40}
+      - {series: 'semel_broker_backup_last_cut_age_seconds{namespace="log", pod="b"}', values: 0x40}
+      - {series: 'semel_broker_backup_interval_seconds{namespace="log"}', values: 60x40}
+      - {series: 'semel_broker_backup_last_cut_age_seconds{namespace="hourly"}', values: 0+60x40}
+      - {series: 'semel_broker_backup_interval_seconds{namespace="hourly"}', values: 3600x40}
+      - {series: 'semel_broker_backup_last_cut_age_seconds{namespace="disabled"}', values: 0+60x40}
+      - {series: 'semel_broker_backup_interval_seconds{namespace="disabled"}', values: 0x40}
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: SemelBackupFailing
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: log}
+            exp_annotations:
+              summary: The backup is failing
+              description: 'For the reason: semel cluster health.'
+              runbook: docs/how-to/runbooks.md#semelbackupfailing
+      - eval_time: 40m
+        alertname: SemelBackupStale
+        exp_alerts:
+          - exp_labels: {severity: page, namespace: log}
+            exp_annotations:
+              summary: The last cut of the backup is 40m 0s old
+              description: 'A restore would lose everything since then. For the reason: semel cluster health.'
+              runbook: docs/how-to/runbooks.md#semelbackupstale
