@@ -67,6 +67,13 @@ pub(crate) fn parse(text: &str) -> Option<ParsedTime> {
     exact(ms - i64::from(offset.seconds()) * 1000)
 }
 
+/// Reads a time for a command of the binary.
+#[doc(hidden)]
+#[must_use]
+pub fn parse_time(text: &str) -> Option<Timestamp> {
+    parse(text).map(|parsed| parsed.time)
+}
+
 /// With a leading zero for each field of one digit, which ISO 8601 demands and people leave out: `2026-1-5 9:00`.
 fn padded(text: &str) -> String {
     let mut padded = String::with_capacity(text.len() + 4);

@@ -81,11 +81,23 @@ impl<S: LogStore> Recovery<S> {
     /// Makes this controller the only voter, in one durable step.
     ///
     /// Errors: the store failed.
-    pub fn commit(
+    pub fn commit(self, codec: &impl Codec, id: ControllerId, grpc_address: &str) -> Result<(), NodeError> {
+        let joined = Record::ControllerJoined { id, grpc_address: grpc_address.into(), is_voter: true };
+        self.commit_with(codec, &[id], Some(joined))
+    }
+
+    /// As [`commit`](Self::commit), for one of several voters that all start from the same metadata and time. Their first leader records
+    /// their addresses.
+    #[doc(hidden)]
+    pub fn commit_among(self, codec: &impl Codec, voters: &[ControllerId]) -> Result<(), NodeError> {
+        self.commit_with(codec, voters, None)
+    }
+
+    fn commit_with(
         mut self,
         codec: &impl Codec,
-        id: ControllerId,
-        grpc_address: &str,
+        voters: &[ControllerId],
+        joined: Option<Record>,
     ) -> Result<(), NodeError> {
         let last = MetadataIndex(self.log.last().max(self.image.index().0));
         let index = MetadataIndex(serial_after(last.0, INDEX_LEAP, self.now));
@@ -98,7 +110,7 @@ impl<S: LogStore> Recovery<S> {
 
         let mut records: Vec<_> =
             self.image.controllers().map(|known| Record::ControllerLeft { id: known.id }).collect();
-        records.push(Record::ControllerJoined { id, grpc_address: grpc_address.into(), is_voter: true });
+        records.extend(joined);
         // One in the trash may have been restored and written to since: it stays until somebody has looked.
         for trashed in self.image.trash() {
             let (id, deleted_at) = (trashed.topic.id, trashed.deleted_at);
@@ -130,7 +142,7 @@ impl<S: LogStore> Recovery<S> {
         snapshot.set_data(codec.encode_image(&self.image));
         let metadata = snapshot.mut_metadata();
         (metadata.index, metadata.term) = (index.0, term);
-        metadata.mut_conf_state().set_voters(vec![id.0]);
+        metadata.mut_conf_state().set_voters(voters.iter().map(|id| id.0).collect());
         self.log.persist(&snapshot, &[], None, true)?;
         self.log.set_admitted(true)
     }

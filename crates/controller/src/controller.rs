@@ -123,6 +123,7 @@ impl Controller {
         reviewed.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         let Environment { clock, entropy, registry, health } = environment;
         let metrics = Metrics::new(&registry);
+        crate::recover::check_restore_finished(&config.data_dir)?;
         let has_peers = config.voters.len() > 1 || !config.join.is_empty();
         let store = Store::open(
             &config.data_dir,

@@ -32,7 +32,7 @@ mod watchers;
 
 pub use config::{Config, ConfigError};
 pub use controller::{Controller, Environment, StartError, Stopped};
-pub use recover::{found, recover};
+pub use recover::{found, found_among, recover};
 pub use rpc::{ControllerRpc, RaftRpc};
 pub use store::StoreError;
 

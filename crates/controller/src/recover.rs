@@ -6,7 +6,7 @@ use semel_control::recovery::Recovery;
 use semel_env::{Clock as _, RealClock};
 use semel_metadata::ClusterImage;
 use semel_metrics::Registry;
-use semel_model::ControllerId;
+use semel_model::{ControllerId, Timestamp};
 
 use crate::{
     Config, StartError, StoreError,
@@ -43,6 +43,26 @@ pub fn found(data_dir: &Path, id: ControllerId, image: ClusterImage) -> Result<(
         id,
         "",
     )?)
+}
+
+/// As [`found`], for one of several voters. Each must be given the same arguments apart from its directory.
+#[doc(hidden)]
+pub fn found_among(
+    data_dir: &Path,
+    voters: &[ControllerId],
+    image: ClusterImage,
+    now: Timestamp,
+) -> Result<(), StartError> {
+    Ok(Recovery::of_image(open(data_dir, 0)?, image)?.at(now).commit_among(&ProtoCodec, voters)?)
+}
+
+/// Errors: `semel backup restore` has not finished this directory, so the controller would create an empty cluster.
+pub(crate) fn check_restore_finished(data_dir: &Path) -> Result<(), StoreError> {
+    if !data_dir.join("restore.unfinished").exists() {
+        return Ok(());
+    }
+    let why = "a restore has not finished: if it is no longer running, run `semel backup restore` again";
+    Err(StoreError::Directory { path: data_dir.to_owned(), cause: std::io::Error::other(why) })
 }
 
 fn open(data_dir: &Path, cache_bytes: u64) -> Result<Store, StoreError> {

@@ -42,6 +42,10 @@ pub const KAFKA_METADATA: &str = "__cluster_metadata-0";
 #[doc(hidden)]
 pub const IMPORT_UNFINISHED: &str = "import.unfinished";
 
+/// A file in each directory that `semel backup restore` is writing. A mount point cannot be filled under another name.
+#[doc(hidden)]
+pub const RESTORE_UNFINISHED: &str = "restore.unfinished";
+
 /// The name of `dir` while an import fills it.
 #[doc(hidden)]
 #[must_use]
@@ -49,9 +53,13 @@ pub fn partial(dir: &Path) -> PathBuf {
     dir.with_added_extension("partial")
 }
 
-/// Errors: the log directory `dir` belongs to an import that has not finished, so a broker would start without the data.
+/// Errors: the log directory `dir` belongs to an import or a restore that has not finished, so a broker would start without the data.
 #[doc(hidden)]
 pub fn check_import_finished<D: Disk>(disk: &D, dir: &Path) -> Result<(), StorageError> {
+    if disk.file_len(&dir.join(RESTORE_UNFINISHED)).is_ok() {
+        let why = "a restore has not finished: if it is no longer running, run `semel backup restore` again";
+        return Err(StorageError::invalid("use", dir, why));
+    }
     let (marker, partial) = (dir.with_file_name(IMPORT_UNFINISHED), partial(dir));
     let found = if disk.read_dir(&partial).is_ok() && disk.file_len(&dir.join(META)).is_err() {
         partial

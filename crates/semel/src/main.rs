@@ -39,6 +39,9 @@ enum Command {
     /// Import the log directories of a stopped Apache Kafka cluster, or rebuild metadata from Semel's logs after losing all
     /// controllers
     Import(semel_import::Arguments),
+    /// List, verify and restore the backups in an object store
+    #[command(subcommand)]
+    Backup(semel_restore::Command),
     /// Read a partition's files without a broker
     #[command(subcommand)]
     Log(LogCommand),
@@ -105,6 +108,7 @@ fn run(command: Command, global: semel_cli::Global, options: semel_cli::Options)
         Command::Dev(arguments) => dev::run(&arguments, global.tls().as_ref()).map(|()| ExitCode::SUCCESS),
         Command::Demo(command) => demo(command, &global),
         Command::Import(arguments) => import(&arguments, &global, &options),
+        Command::Backup(command) => backup(&command, &global),
         Command::Log(LogCommand::Read(arguments)) => read_log(&arguments, &global),
         Command::Man(arguments) => {
             man::write(&arguments, semel_cli::refine(Cli::command())).map(|()| ExitCode::SUCCESS)
@@ -137,6 +141,15 @@ fn import(
     let mut print = |text: &str| drop(std::io::stdout().write_all(text.as_bytes()));
     semel_import::run(arguments, global.output == semel_cli::Output::Json, &mut print)
         .map(|()| ExitCode::SUCCESS)
+}
+
+fn backup(command: &semel_restore::Command, global: &semel_cli::Global) -> anyhow::Result<ExitCode> {
+    let terminal = semel_restore::Terminal {
+        json: global.output == semel_cli::Output::Json,
+        print: &|text| drop(std::io::stdout().write_all(text.as_bytes())),
+        parse_time: semel_cli::parse_time,
+    };
+    semel_restore::run(command, &terminal).map(|()| ExitCode::SUCCESS)
 }
 
 fn read_log(

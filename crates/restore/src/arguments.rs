@@ -1,0 +1,125 @@
+//! The command line.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand, value_parser};
+
+use crate::plan::layout::{NewBroker, Node};
+
+/// Each 2^31 offsets of a gap take a segment in every replica.
+const GAP_MAX: i64 = 10_000_000_000;
+
+/// The commands of `semel backup`.
+#[derive(Subcommand, Clone, Debug)]
+pub enum Command {
+    /// List the cuts in an object store: the points in time that can be restored
+    #[command(after_help = "Examples:
+  semel backup list --from s3://acme/semel
+  semel backup list --from file:///mnt/backups --output json")]
+    List(StoreArgs),
+    /// Download a cut and check every byte, including its tiered data
+    #[command(after_help = "Examples:
+  semel backup verify --from s3://acme/semel
+  semel backup verify --from s3://acme/semel --all")]
+    Verify(VerifyArgs),
+    /// Create the data directories of a new cluster from a cut
+    #[command(after_help = "Examples:
+  semel backup restore --from s3://acme/semel --to restored --at 2027-01-31T09:30Z
+  semel backup restore --from s3://acme/semel --to restored --brokers 1,2,3 --controllers 1,2,3
+  semel backup restore --from s3://acme/semel --to /data --brokers 1,2 --name jan --node broker-2")]
+    Restore(Box<RestoreArgs>),
+}
+
+/// Where the backup is.
+#[derive(Args, Clone, Debug)]
+pub struct StoreArgs {
+    /// The object store, as in the brokers' semel.object.store.url
+    #[arg(long, value_name = "URL", env = "SEMEL_SETTINGS__SEMEL_OBJECT_STORE_URL", hide_env_values = true)]
+    pub(crate) from: String,
+    /// Sets one of the other semel.object.store settings, such as semel.object.store.region=eu-west-1; may be repeated
+    #[arg(long = "set", value_name = "NAME=VALUE", value_parser = setting)]
+    pub(crate) settings: Vec<(String, String)>,
+    /// The cluster that was backed up, if the store has backups of several
+    #[arg(long, value_name = "ID", allow_hyphen_values = true)]
+    pub(crate) cluster_id: Option<String>,
+}
+
+#[derive(Args, Clone, Debug)]
+pub(crate) struct CutArgs {
+    /// The number of the cut [default: the newest]
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) cut: Option<u64>,
+    /// Use the last cut at or before this time, such as 2027-01-31T09:30Z; UTC unless it has an offset
+    #[arg(long, value_name = "TIME", conflicts_with = "cut")]
+    pub(crate) at: Option<String>,
+}
+
+impl CutArgs {
+    pub(crate) const fn is_given(&self) -> bool {
+        self.cut.is_some() || self.at.is_some()
+    }
+}
+
+/// Options of `semel backup verify`.
+#[derive(Args, Clone, Debug)]
+pub struct VerifyArgs {
+    #[command(flatten)]
+    pub(crate) store: StoreArgs,
+    #[command(flatten)]
+    pub(crate) which: CutArgs,
+    /// Check every cut; records that cuts share are downloaded once
+    #[arg(long, conflicts_with_all = ["cut", "at"])]
+    pub(crate) all: bool,
+}
+
+/// Options of `semel backup restore`.
+#[derive(Args, Clone, Debug)]
+pub struct RestoreArgs {
+    #[command(flatten)]
+    pub(crate) store: StoreArgs,
+    #[command(flatten)]
+    pub(crate) which: CutArgs,
+    /// The directory in which each node's directory is created; with --node, that node's own directory
+    #[arg(long, value_name = "DIR")]
+    pub(crate) to: PathBuf,
+    /// The ids of the new brokers, separated by commas, each as ID or ID:RACK [default: the broker of `semel dev`]
+    #[arg(long, value_name = "IDS", value_delimiter = ',')]
+    pub(crate) brokers: Vec<NewBroker>,
+    /// The ids of the new controllers, separated by commas [default: 1]
+    #[arg(long, value_name = "IDS", value_delimiter = ',', requires = "brokers", value_parser = value_parser!(u64).range(1..))]
+    pub(crate) controllers: Vec<u64>,
+    /// Restore only this node, such as broker-2 or controller-1; give every node the same other options
+    #[arg(long, value_name = "NODE", requires_all = ["brokers", "name"])]
+    pub(crate) node: Option<Node>,
+    /// With --node: a name for this restore that is the same on every node, and was not used before
+    #[arg(long, value_name = "NAME", requires = "node", value_parser = name)]
+    pub(crate) name: Option<String>,
+    /// The replication factor of every topic [default: as in the cut, but at most the number of brokers]
+    #[arg(long, value_name = "COUNT", value_parser = value_parser!(u16).range(1..))]
+    pub(crate) replication_factor: Option<u16>,
+    /// Skip this many offsets at the end of each partition, so that readers who store their positions outside Semel miss no new record
+    #[arg(long, value_name = "COUNT", default_value_t = 0, value_parser = value_parser!(i64).range(0..=GAP_MAX))]
+    pub(crate) offset_gap: i64,
+    /// Never suspend retention.ms, even if that deletes restored records as soon as the brokers start
+    #[arg(long)]
+    pub(crate) keep_retention: bool,
+    /// Take users, ACLs and schemas from this cut [default: the newest]
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) users_cut: Option<u64>,
+    /// The schema registry's topic
+    #[arg(long, value_name = "TOPIC", default_value = "_schemas")]
+    pub(crate) schema_topic: String,
+    /// Show what would be restored, and write nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+}
+
+fn setting(text: &str) -> Result<(String, String), &'static str> {
+    text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())).ok_or("expected NAME=VALUE")
+}
+
+fn name(text: &str) -> Result<String, &'static str> {
+    let is_valid = (1..=100).contains(&text.len())
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
+    is_valid.then(|| text.to_owned()).ok_or("expected 1 to 100 letters, digits, hyphens and underscores")
+}

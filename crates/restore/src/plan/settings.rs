@@ -1,0 +1,137 @@
+//! Settings: fitted to the new cluster's size, and kept from deleting what was just restored.
+
+use std::collections::BTreeSet;
+
+use semel_metadata::{
+    ClusterImage, ConfigResource, Record, Topic,
+    config::{FileOwner, Source, StaticConfigs, broker, resolve_topic, topic::*},
+};
+use semel_model::BrokerId;
+
+use super::{Plan, joined};
+use crate::RestoreArgs;
+
+/// These cannot exceed the number of brokers.
+const COUNTS: [&str; 5] = [
+    broker::DEFAULT_REPLICATION_FACTOR.name(),
+    broker::MIN_INSYNC_REPLICAS.name(),
+    broker::OFFSETS_TOPIC_REPLICATION_FACTOR.name(),
+    broker::TRANSACTION_STATE_LOG_MIN_ISR.name(),
+    broker::TRANSACTION_STATE_LOG_REPLICATION_FACTOR.name(),
+];
+/// These are about the old brokers and their files.
+const OBSOLETE: [&str; 3] = [
+    FOLLOWER_REPLICATION_THROTTLED_REPLICAS.name(),
+    LEADER_REPLICATION_THROTTLED_REPLICAS.name(),
+    SEMEL_COORDINATOR_SKIP_DAMAGED.name(),
+];
+/// If one of these came from an old broker's file, a new broker without that file could delete records or idempotency keys.
+const PRESERVED: [&str; 7] = [
+    CLEANUP_POLICY.name(),
+    DELETE_RETENTION_MS.name(),
+    MIN_COMPACTION_LAG_MS.name(),
+    RETENTION_BYTES.name(),
+    RETENTION_MS.name(),
+    SEMEL_IDEMPOTENCY_KEYS.name(),
+    SEMEL_IDEMPOTENCY_WINDOW_MS.name(),
+];
+
+impl Plan {
+    /// Features, quotas, and the settings of the cluster and of groups.
+    pub(super) fn add_settings(&mut self, source: &ClusterImage) {
+        for (_, record) in source.records() {
+            match record {
+                Record::ConfigChange {
+                    resource: ConfigResource::Topic(_) | ConfigResource::Broker(_) | ConfigResource::User(_),
+                    ..
+                } => {}
+                Record::ConfigChange { .. } | Record::FeatureLevel { .. } => self.push(&record),
+                _ => {}
+            }
+        }
+        let brokers = self.layout.brokers.len();
+        for name in COUNTS {
+            if source.cluster_configs().get(name).and_then(|value| value.trim().parse().ok()) > Some(brokers)
+            {
+                self.set(ConfigResource::Cluster, name, Some(&brokers.to_string()));
+                self.notes.push(format!("the cluster's {name} is lowered to {brokers}"));
+            }
+        }
+    }
+
+    pub(super) fn add_topic_settings(
+        &mut self,
+        arguments: &RestoreArgs,
+        source: &ClusterImage,
+        topic: &Topic,
+        factor: usize,
+    ) {
+        let resource = || ConfigResource::Topic(topic.name.clone());
+        for (name, value) in topic.configs.iter().filter(|(name, _)| !OBSOLETE.contains(&&***name)) {
+            self.set(resource(), name, Some(value));
+        }
+        let leader = topic.iter().find_map(|(_, state)| state.leader).unwrap_or(BrokerId::NONE);
+        let file = source.file(FileOwner::Broker(leader)).into_iter().flatten();
+        let file: StaticConfigs = file.map(|(name, value)| (name.to_string(), value.to_string())).collect();
+        let before = resolve_topic(source, leader, &file, &topic.configs);
+        for setting in PRESERVED.into_iter().filter_map(|name| before.get(name)) {
+            if matches!(setting.source, Source::StaticBroker | Source::DynamicBroker)
+                && !topic.name.is_internal()
+            {
+                self.set(resource(), setting.def.name, Some(&setting.value));
+            }
+        }
+        if topic.name.is_internal() && factor < 3 {
+            // Without it, the controller adds replicas when there are more brokers.
+            self.set(resource(), MIN_INSYNC_REPLICAS.name(), None);
+        } else if before.size(MIN_INSYNC_REPLICAS) > factor {
+            self.set(resource(), MIN_INSYNC_REPLICAS.name(), Some(&factor.to_string()));
+        }
+        // Whoever names a cut may be after its oldest records. Whoever takes a fresh one wants to carry on as before.
+        let retention = before.value(RETENTION_MS);
+        let is_old =
+            arguments.which.is_given() || self.attempt.time.since(self.cut.time).get() > retention / 10;
+        let expires = retention >= 0 && before.value(CLEANUP_POLICY).iter().any(|policy| policy == "delete");
+        if expires && is_old && !arguments.keep_retention {
+            self.set(resource(), RETENTION_MS.name(), Some("-1"));
+            self.suspended.insert(topic.name.clone(), retention);
+        }
+    }
+
+    pub(super) fn add_notes(&mut self, source: &ClusterImage, users: &ClusterImage) {
+        let mut note = |text: &str, names: BTreeSet<&str>| {
+            self.notes.extend((!names.is_empty()).then(|| format!("{text}: {}", joined(names, ", "))));
+        };
+        let factor = |topic: &Topic| topic.iter().map(|(_, state)| state.replicas.len()).min();
+        let has_shrunk =
+            |topic: &&Topic| source.topic_by_name(topic.name.as_str()).and_then(factor) > factor(topic);
+        note(
+            "these topics have fewer replicas than before, and a min.insync.replicas that fits",
+            self.image.topics().filter(has_shrunk).map(|topic| topic.name.as_str()).collect(),
+        );
+        note(
+            "these topics were deleted before the cut, and need an earlier one",
+            source.trash().map(|trashed| trashed.topic.name.as_str()).collect(),
+        );
+        let of_nodes = source
+            .files()
+            .map(|(_, file)| file)
+            .chain(source.brokers().map(|broker| source.broker_configs(broker.id)));
+        note(
+            "the old nodes had their own values of these settings, so set them on the new nodes too",
+            of_nodes.flat_map(|file| file.keys()).map(|name| &**name).collect(),
+        );
+        if users.access_control().is_some() {
+            self.notes.push("until the new brokers have authorizer.class.name and a node identity, every user has full access".to_owned());
+        }
+        if !self.suspended.is_empty() {
+            self.notes.push(
+                "topics with suspended retention grow until you run `semel topic alter TOPIC --set retention.ms=VALUE`".to_owned(),
+            );
+        }
+    }
+
+    fn set(&mut self, resource: ConfigResource, name: &str, value: Option<&str>) {
+        self.push(&Record::ConfigChange { resource, key: name.into(), value: value.map(Into::into) });
+    }
+}

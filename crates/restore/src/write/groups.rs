@@ -1,0 +1,54 @@
+//! A partition of `__consumer_offsets` is rewritten from its state, and not copied.
+//!
+//! A member that is still running could otherwise commit a position from after the cut, and new members would wait for its session to
+//! expire. The offsets in an old cut would expire at the first start.
+
+use std::sync::Arc;
+
+use anyhow::Result;
+use bytes::Bytes;
+use semel_group::{Config, Group, Record, share::Change};
+use semel_model::{ProducerId, Timestamp};
+use semel_record::Batch;
+use semel_rsm::{StateMachine as _, Stored as _};
+
+const BATCH_BYTES: usize = 256 << 10;
+
+pub(super) struct GroupShard(Group);
+
+impl GroupShard {
+    pub(super) fn new() -> Self {
+        Self(Group::new(Arc::new(Config::default())))
+    }
+
+    pub(super) fn replay(&mut self, batches: Bytes) -> Result<()> {
+        Ok(semel_shard::read::<Group>(batches, |record| self.0.apply(record), |_| {})?)
+    }
+
+    /// The committed offsets and share groups' progress, and the producers whose undecided offsets are dropped.
+    pub(super) fn restored(&self, now: Timestamp) -> Result<(Vec<Batch>, Vec<ProducerId>)> {
+        let (mut records, mut aborted) = (self.0.snapshot(), Vec::new());
+        records.retain_mut(|record| match record {
+            Record::Offset { offset: Some(offset), .. } => {
+                let offset = Arc::make_mut(offset);
+                (offset.commit_timestamp, offset.expire_timestamp) = (offset.commit_timestamp.max(now), None);
+                true
+            }
+            Record::Classic { group, .. } => {
+                let group = Arc::make_mut(group);
+                group.members.clear();
+                (group.leader, group.protocol, group.state_since) = (None, None, now);
+                true
+            }
+            Record::Share(_, Change::Epoch(_) | Change::Progress(..)) => true,
+            Record::TxnOffset { producer_id, .. } => {
+                aborted.push(*producer_id);
+                false
+            }
+            // Consumer and streams groups form again when their members join.
+            _ => false,
+        });
+        let batches = semel_shard::snapshot::<Group>(&records, BATCH_BYTES, now)?;
+        Ok((batches.into_iter().map(Batch::parse).collect::<Result<_, _>>()?, aborted))
+    }
+}

@@ -1,0 +1,150 @@
+//! Carries out a plan: logs, tiered objects, and the controllers' stores.
+
+mod groups;
+mod replicas;
+pub(crate) mod target;
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    sync::{Mutex, PoisonError},
+};
+
+use anyhow::{Context as _, Result};
+use futures::executor::block_on;
+use indicatif::ProgressBar;
+use semel_model::{LeaderEpoch, Offset, ProducerId};
+
+use self::{
+    groups::GroupShard,
+    replicas::{BrokerDir, Replicas},
+    target::Target,
+};
+use crate::{
+    plan::{Plan, layout::Node},
+    source::{SavedPartition, Source},
+    workers,
+};
+
+/// What was done for the nodes of one target.
+pub(crate) struct Written {
+    /// The producers that had an open transaction.
+    pub(crate) aborted: BTreeSet<ProducerId>,
+    pub(crate) tiered_objects: usize,
+}
+
+/// Everything is durable when it returns.
+pub(crate) fn all(source: &Source, plan: &Plan, target: &Target) -> Result<Written> {
+    let mut dirs = BTreeMap::new();
+    for (node, path) in &target.directories {
+        match node {
+            Node::Broker(id) => {
+                dirs.insert(*id, BrokerDir::create(path, *id, &plan.cluster_id)?);
+            }
+            Node::Controller(_) => semel_controller::found_among(
+                path,
+                &plan.layout.controllers,
+                plan.image.clone(),
+                plan.attempt.time,
+            )?,
+        }
+    }
+    let dirs_of = |saved: &SavedPartition| {
+        plan.placed(saved).1.iter().filter_map(|id| dirs.get(id)).collect::<Vec<_>>()
+    };
+    let mut partitions: Vec<_> = plan.partitions.iter().filter(|saved| !dirs_of(saved).is_empty()).collect();
+    let bar = workers::progress_bar(plan.cut.number, partitions.iter().map(|saved| saved.bytes()).sum());
+    let (writer, aborted) = (Writer { source, plan, bar }, Mutex::new(BTreeSet::new()));
+
+    partitions.sort_by_key(|saved| Reverse(saved.copy.bytes()));
+    workers::for_each(&partitions, |saved| {
+        let write = || {
+            let replicas = Replicas::create(plan, saved, &dirs_of(saved))?;
+            if saved.name.topic.is_internal() {
+                writer.groups(saved, replicas)
+            } else {
+                writer.log(saved, replicas)
+            }
+        };
+        let open = write().with_context(|| saved.name.to_string())?;
+        aborted.lock().unwrap_or_else(PoisonError::into_inner).extend(open);
+        Ok(())
+    })?;
+
+    // Any replica may come to lead alone, so each makes sure of the objects. With its own partitions first, it mostly finds the rest done.
+    partitions.sort_by_key(|saved| plan.placed(saved).1.iter().position(|id| dirs.contains_key(id)));
+    let copied = partitions.iter().map(|saved| writer.tiered(saved).with_context(|| saved.name.to_string()));
+    let tiered_objects = copied.sum::<Result<_>>()?;
+    dirs.into_values().try_for_each(BrokerDir::close)?;
+    Ok(Written { aborted: aborted.into_inner().unwrap_or_else(PoisonError::into_inner), tiered_objects })
+}
+
+struct Writer<'a> {
+    source: &'a Source,
+    plan: &'a Plan,
+    bar: ProgressBar,
+}
+
+impl Writer<'_> {
+    /// Returns the producers whose transactions it aborted.
+    fn log(&self, saved: &SavedPartition, mut replicas: Replicas<'_>) -> Result<Vec<ProducerId>> {
+        let (copy, extents) = (&saved.copy, self.source.extents(saved)?);
+        for bytes in self.source.download(&extents) {
+            let bytes = bytes?;
+            self.bar.inc(bytes.len() as u64);
+            replicas.append_saved(bytes, copy)?;
+        }
+        replicas.start_at(copy.local_start)?;
+        // In the last batch's epoch, a reader that has seen more of that epoch finds no truncation, and a mirror's producers stay foreign.
+        let epoch =
+            saved.tier.iter().map(|pointer| pointer.last_epoch).fold(copy.last_epoch, LeaderEpoch::max);
+        replicas.skip_to(copy.end, epoch)?;
+        let mut aborted = Vec::new();
+        // The next offsets of a mirror's copy belong to its source, which also ends the transactions.
+        if self.plan.image.mirrored(saved.id.topic).is_none_or(|topic| !topic.cut_offsets.is_empty()) {
+            aborted = replicas.abort_open(epoch, self.plan.cut.time)?;
+            // Nobody has a position in a topic with a new id.
+            if self.plan.image.topic(saved.id.topic).is_some() {
+                replicas.skip_to(replicas.end().plus(self.plan.offset_gap), epoch)?;
+            }
+        }
+        let paths = replicas.close(copy.local_start)?;
+        for file in &copy.key_files {
+            replicas::write_file(&paths, &file.name, self.source.download(&file.extents))?;
+            self.bar.inc(file.size);
+        }
+        Ok(aborted)
+    }
+
+    fn groups(&self, saved: &SavedPartition, mut replicas: Replicas<'_>) -> Result<Vec<ProducerId>> {
+        let (mut shard, extents) = (GroupShard::new(), self.source.extents(saved)?);
+        for bytes in self.source.download(&extents) {
+            let bytes = bytes?;
+            self.bar.inc(bytes.len() as u64);
+            shard.replay(bytes)?;
+        }
+        let (batches, aborted) = shard.restored(self.plan.attempt.time)?;
+        for batch in batches {
+            replicas.append_new(batch, LeaderEpoch::FIRST)?;
+        }
+        replicas.close(Offset::ZERO)?;
+        Ok(aborted)
+    }
+
+    /// Copies a partition's objects to the new cluster's prefix, and returns their number. A copy within the store would not check them.
+    fn tiered(&self, saved: &SavedPartition) -> Result<usize> {
+        let objects = self.source.tiered_objects(saved)?;
+        let Some((dir, _)) = objects.last().and_then(|(key, _)| key.rsplit_once('/')) else { return Ok(0) };
+        let to = self.source.root.under(&self.plan.cluster_id);
+        let present: BTreeMap<_, _> =
+            block_on(to.list(dir))?.into_iter().map(|listed| (listed.key, listed.size)).collect();
+        workers::for_each(&objects, |(key, entry)| {
+            if present.get(key) != Some(&entry.size.into()) {
+                block_on(to.put(key, vec![self.source.download_tiered(key, entry)?]))?;
+            }
+            self.bar.inc(entry.size.into());
+            Ok(())
+        })?;
+        Ok(objects.len())
+    }
+}
