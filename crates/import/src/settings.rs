@@ -141,6 +141,8 @@ fn resource_name(kind: i8, name: &str) -> String {
 /// Whose an entry becomes, if Semel takes it.
 fn resource(kind: i8, whose: &str, key: &str, value: &str) -> Option<ConfigResource> {
     match kind {
+        // Semel cannot read what Kafka has tiered, and would tier to a store of its own.
+        TOPIC if key == "remote.storage.enable" && !value.trim().eq_ignore_ascii_case("false") => None,
         TOPIC => validate_topic(key, value).ok().and(TopicName::new(whose).ok().map(ConfigResource::Topic)),
         BROKER if whose.is_empty() => {
             validate_broker(key, value, true).ok().map(|()| ConfigResource::Cluster)
@@ -307,6 +309,13 @@ mod tests {
         let refused = with("client_id=(?!a).*");
         assert!(refused.notes[0].contains("metrics subscription"), "{:?}", refused.notes);
         assert_eq!(refused.image(), carried_over(CLIENT_METRICS, &[]).image());
+    }
+
+    #[test]
+    fn records_in_kafkas_remote_storage_are_a_loss() {
+        let losses = |value| carried_over(TOPIC, &[("remote.storage.enable", value)]).losses;
+        assert_eq!(losses("TRUE"), ["records that exist only in tiered storage are not imported for: one"]);
+        assert!(losses("false").is_empty());
     }
 
     #[test]

@@ -109,7 +109,7 @@ impl Findings {
                     )
                 }
                 Deviation::NoEffect => {
-                    (Note, "topic_setting_skipped", "has no effect in Semel, and is not copied".to_owned())
+                    (Note, "topic_setting_skipped", "has no effect on a copy, and is not copied".to_owned())
                 }
                 Deviation::LessDurable => (
                     Note,
@@ -126,7 +126,7 @@ impl Findings {
             add(
                 Warning,
                 "tiered_storage",
-                "Semel has no tiered storage, so the brokers' disks must hold all records of these topics",
+                "mirrored topics cannot use tiered storage, so the brokers' disks must hold all records of these topics",
             );
         }
         if text(source, UNCLEAN) == "true" {

@@ -131,6 +131,14 @@ fn value_here(
     replication_factor: i32,
 ) -> Result<String, Deviation> {
     let setting = topic_setting(name).ok_or(Deviation::Unsupported)?;
+    // A mirrored topic cannot be tiered.
+    if name.starts_with("remote.") || name.starts_with("local.retention.") {
+        return Err(if name == "remote.storage.enable" {
+            Deviation::Unsupported
+        } else {
+            Deviation::NoEffect
+        });
+    }
     match setting.support {
         Support::Acts => {}
         Support::NoEffect => return Err(Deviation::NoEffect),

@@ -118,6 +118,7 @@ fn settings_in_force_are_copied() {
             "message.timestamp.after.max.ms=9223372036854775807",
         ),
         ("semel.durability=os flush.ms=9 unclean.leader.election.enable=true", "", ""),
+        ("local.retention.ms=5 local.retention.bytes=5 remote.log.copy.disable=true", "", ""),
         ("remote.storage.enable=true leader.replication.throttled.replicas=* x=1 compression.type=x", "", ""),
     ] {
         let mut configs = translated(source, file, &Configs::new()).unwrap().configs;
