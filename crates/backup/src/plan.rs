@@ -1,0 +1,136 @@
+//! How much of a partition's copy the next cut keeps. The leader then uploads from the copy's end on.
+//!
+//! Small increments of many partitions share an object. They are uploaded again from the log, as one extent, when they get many, old,
+//! or large enough for an object of their own. So a list stays short, and no quiet partition keeps a shared object for ever.
+
+use semel_model::{LeaderEpoch, Offset};
+
+use crate::{Extent, KeyFile, ObjectId, PartitionCopy, cut::total_bytes};
+
+/// Less than this goes into a shared object.
+pub const OWN_BYTES_MIN: u64 = 256 << 10;
+/// Of one log. With fewer, each byte is uploaded more often.
+const SHARED_EXTENTS_MAX: usize = 16;
+
+/// A leader's log just before a cut.
+#[derive(Clone, Copy, Debug)]
+pub struct LeaderLog {
+    /// The log start offset that clients see.
+    pub start: Offset,
+    /// `start`, or the end of the tiered records.
+    pub local_start: Offset,
+    /// Exclusive.
+    pub high_watermark: Offset,
+    /// Of this leadership.
+    pub leader_epoch: LeaderEpoch,
+    /// Who wrote the offset before the copy's end, according to this log.
+    pub epoch_at_copy_end: LeaderEpoch,
+    /// How far it is known to be compacted; 0 if not at all. Each compaction raises it.
+    pub cleaned_to: Offset,
+    /// Of its batches.
+    pub bytes: u64,
+}
+
+impl PartitionCopy {
+    /// Drops what the log has deleted, or everything if the log does not continue this copy.
+    pub fn follow(&mut self, log: &LeaderLog) {
+        let is_prefix = log.local_start < self.end
+            && self.end <= log.high_watermark
+            && log.epoch_at_copy_end == self.last_epoch;
+        let is_tiered = self.start < self.local_start || log.start < log.local_start;
+        if !is_prefix || is_tiered && log.local_start < self.local_start {
+            return self.restart(log);
+        }
+        // A new leader may not have heard of the last deletion. The sweep may have acted on it.
+        if log.local_start >= self.local_start {
+            (self.start, self.local_start) = (log.start, log.local_start);
+        }
+        self.log.retain(|extent| extent.end > log.local_start.0);
+        let is_bloated = log.cleaned_to > Offset::ZERO && total_bytes(&self.log) / 2 > log.bytes;
+        if !self.is_of(log) && (self.end < log.cleaned_to || is_bloated) {
+            self.restart(log);
+        }
+    }
+
+    /// Whether all of it came from this log since its last compaction. If not, it may be continued only with batches from which
+    /// compaction has removed nothing: a tombstone or a marker that the copy needs may be gone.
+    #[must_use]
+    pub fn is_of(&self, log: &LeaderLog) -> bool {
+        self.origin == (log.leader_epoch, log.cleaned_to)
+    }
+
+    /// Drops the shared extents that are due to be uploaded again, together with `new_bytes`.
+    pub fn repack(&mut self, log: &LeaderLog, new_bytes: u64, repack_below: u64) {
+        let own = self.log.iter().take_while(|extent| !extent.is_shared).count();
+        let shared = &self.log[own..];
+        let mut kept = shared.len();
+        if total_bytes(shared) + new_bytes >= OWN_BYTES_MIN
+            || shared.iter().any(|one| one.is_due(repack_below))
+        {
+            kept = 0;
+        } else if kept >= SHARED_EXTENTS_MAX {
+            // An extent joins only if that at least doubles it.
+            kept = SHARED_EXTENTS_MAX - 2;
+            while kept > 0 && shared[kept - 1].bytes <= total_bytes(&shared[kept..]) {
+                kept -= 1;
+            }
+        }
+        if kept < shared.len() {
+            self.truncate(own + kept);
+            if self.log.is_empty() || !self.is_of(log) && self.end < log.cleaned_to {
+                self.restart(log);
+            }
+        }
+    }
+
+    /// Begins the copy of the batches anew.
+    pub fn restart(&mut self, log: &LeaderLog) {
+        (self.start, self.local_start) = (log.start, log.local_start);
+        self.origin = (log.leader_epoch, log.cleaned_to);
+        self.truncate(0);
+    }
+
+    /// Whether the next `bytes` of batches get objects of their own.
+    #[must_use]
+    pub fn takes_own_objects(&self, bytes: u64) -> bool {
+        bytes >= OWN_BYTES_MIN && self.log.last().is_none_or(|last| !last.is_shared)
+    }
+
+    /// Adds the batches from its end on.
+    pub fn push(&mut self, extent: Extent) {
+        self.end = Offset(extent.end);
+        self.log.push(extent);
+    }
+
+    /// What it keeps of a file of idempotency keys.
+    #[must_use]
+    pub fn key_file(&self, name: String, version: u64, size: u64, repack_below: u64) -> KeyFile {
+        let same = self
+            .key_files
+            .iter()
+            .find(|file| (&file.name, file.version, file.size) == (&name, version, size));
+        let extents = same.iter().flat_map(|file| &file.extents).take_while(|one| !one.is_due(repack_below));
+        KeyFile { extents: extents.copied().collect(), name, version, size }
+    }
+
+    /// Ends each list before its first extent in an object that could not be written.
+    pub fn drop_unwritten(&mut self, unwritten: &[ObjectId]) {
+        let written =
+            |extents: &[Extent]| extents.iter().take_while(|one| !unwritten.contains(&one.object)).count();
+        self.truncate(written(&self.log));
+        for file in &mut self.key_files {
+            file.extents.truncate(written(&file.extents));
+        }
+    }
+
+    fn truncate(&mut self, extents: usize) {
+        self.log.truncate(extents);
+        self.end = self.log.last().map_or(self.local_start, |last| Offset(last.end));
+    }
+}
+
+impl Extent {
+    const fn is_due(&self, repack_below: u64) -> bool {
+        self.is_shared && self.object.cut < repack_below
+    }
+}
