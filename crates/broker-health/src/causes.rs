@@ -2,6 +2,7 @@
 
 mod logins;
 mod mirrors;
+pub(crate) mod object_storage;
 mod recoveries;
 #[cfg(test)]
 mod tests;
@@ -259,6 +260,7 @@ impl Diagnosis<'_> {
         }
         if !broker.fenced {
             self.replicas(&subject, broker.id, report);
+            self.object_storage(&subject, report);
         }
         let message = "partitions that it leads have fewer in-sync replicas than min.insync.replicas, and refuse acks=all";
         self.add_if_any(kind::PARTITIONS_UNDER_MIN_ISR, &subject, message, report.under_min_isr.clone());

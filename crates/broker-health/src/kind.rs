@@ -94,6 +94,22 @@ kinds! {
         "fix the reported error; the mirror retries automatically; for details: semel mirror describe NAME";
     MIRROR_SOURCE_WRITTEN = "mirror_source_written", Critical,
         "move the producer that still writes to the source, and produce its records again here; then clear the alarm: semel mirror delete NAME";
+    OBJECT_STORE_FAILING = "object_store_failing", Warning,
+        "check the store, the network and the credentials; the broker retries automatically; see docs/reference/object-stores.md";
+    OBJECT_STORE_SLOW = "object_store_slow", Warning,
+        "check the store's load and request limits, and the network between it and the broker";
+    OBJECT_STORE_MISMATCH = "object_store_mismatch", Critical,
+        "give every broker the same semel.object.store.url, and mount a file:// directory on all of them; see \"Claims\" in docs/reference/object-stores.md";
+    OBJECT_STORE_CONFLICT = "object_store_conflict", Critical,
+        "stop the copy of this cluster, or move it to a copy of the bucket; see \"Claims\" in docs/reference/object-stores.md";
+    TIERED_UPLOAD_FAILING = "tiered_upload_failing", Warning,
+        "fix the reported error before the disk fills; the broker retries automatically";
+    TIERED_UPLOAD_BLOCKED = "tiered_upload_blocked", Warning,
+        "let the transaction's producer finish, or end it: semel txn abort ID; if it has no transactional id: semel txn find-hanging";
+    TIERED_READ_FAILING = "tiered_read_failing", Critical,
+        "restore access to the store, or put back the missing or damaged object; consumers retry automatically";
+    BACKUP_FAILING = "backup_failing", Warning,
+        "fix the reported error; the backup retries automatically; to see the newest cut: semel backup list --from URL";
     LISTENER_OPEN = "listener_open", Warning,
         "see \"Open listeners\" in docs/how-to/security.md";
     CERTIFICATE_EXPIRED = "certificate_expired", Critical,

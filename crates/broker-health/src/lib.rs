@@ -16,6 +16,8 @@ mod recoveries;
 mod replicas;
 mod sample;
 
+#[doc(hidden)]
+pub use causes::object_storage::StorageFaults;
 pub use dead_letters::LetterFailure;
 #[doc(hidden)]
 pub use listeners::AdvertisedListener;

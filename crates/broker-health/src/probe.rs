@@ -29,7 +29,10 @@ use tokio::time::Instant;
 use tonic::{Response, Status, metadata::MetadataMap};
 
 use crate::{
-    causes::{Facts, Probed, diagnose},
+    causes::{
+        Facts, Probed, diagnose,
+        object_storage::{StorageFaults, summarize},
+    },
     dead_letters::{LetterFailure, LetterFailures},
     disk::{self, Inspector},
     listeners::AdvertisedListener,
@@ -59,6 +62,7 @@ pub struct HealthCheck {
     listeners: Vec<AdvertisedListener>,
     /// Gives `max.connections` while that is reached.
     connection_limit: Box<dyn Fn() -> Option<usize> + Send + Sync>,
+    storage_faults: Box<dyn Fn() -> StorageFaults + Send + Sync>,
 }
 
 /// Which nodes are probed.
@@ -297,6 +301,7 @@ impl HealthCheck {
             logins: ListenerLogins::default(),
             listeners: Vec::new(),
             connection_limit: Box::new(|| None),
+            storage_faults: Box::new(StorageFaults::new),
         }
     }
 
@@ -305,6 +310,13 @@ impl HealthCheck {
     #[must_use]
     pub fn with_connection_limit(self, reached: impl Fn() -> Option<usize> + Send + Sync + 'static) -> Self {
         Self { connection_limit: Box::new(reached), ..self }
+    }
+
+    /// With the faults of the object store, tiered partitions and backups. `faults` must not block.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_object_storage(self, faults: impl Fn() -> StorageFaults + Send + Sync + 'static) -> Self {
+        Self { storage_faults: Box::new(faults), ..self }
     }
 
     /// Sets which of this broker's listeners need a login.
@@ -416,6 +428,7 @@ impl HealthCheck {
             stalled: of_kind(&faults, FaultKind::Stalled),
             failing_followers: of_kind(&faults, FaultKind::FailingFollower),
             stalled_copies: of_kind(&faults, FaultKind::StalledCopy),
+            object_storage: summarize((self.storage_faults)()),
             metadata_stale: self
                 .metadata_lag
                 .is_stale(self.membership.metadata.image().index(), Instant::now()),

@@ -112,6 +112,25 @@ impl Config {
         self.review().map(drop)
     }
 
+    pub(crate) fn object_store(&self) -> Result<Option<semel_broker_bucket::Bucket>, ConfigError> {
+        let settings = self.review()?.settings;
+        let bucket =
+            semel_broker_bucket::open(&settings, &self.log_dirs).map_err(ConfigError::InvalidSetting)?;
+        let interval = semel_metadata::config::broker::SEMEL_BACKUP_INTERVAL_MS.name();
+        if bucket.is_none() && settings.get(interval).is_some_and(|ms| ms != "0") {
+            return Err(ConfigError::InvalidSetting(format!("{interval} needs semel.object.store.url")));
+        }
+        Ok(bucket)
+    }
+
+    /// The directory of a `file://` object store, if this broker has never run. Later, a missing one may be an unmounted volume.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new_object_store_dir(&self) -> Option<PathBuf> {
+        let is_new = self.log_dirs.iter().all(|dir| crate::stored_broker_id(dir).is_none());
+        semel_broker_bucket::directory(&self.settings).filter(|_| is_new)
+    }
+
     /// Those of [`settings`](Self::settings) that act, and a warning for the others.
     pub fn review(&self) -> Result<Reviewed, ConfigError> {
         review(Role::Broker, &self.settings).map_err(|error| match error {

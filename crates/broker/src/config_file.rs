@@ -86,6 +86,7 @@ impl Config {
         let effective = resolve_broker(&ClusterImage::new(), self.id, &self.review()?.settings);
         startup::gateway_config(&effective, u64::MAX).validate()?;
         crate::config::schema_source(&effective, has_tls)?;
+        self.object_store()?;
         kafka_listener::check(&ListenerPlans::of(self, has_tls)?)
     }
 

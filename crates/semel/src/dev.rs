@@ -59,6 +59,11 @@ pub(crate) fn run(arguments: &Arguments, certificates: Option<&tls::Settings>) -
     }
     // Before the controller writes anything: the directories may be Kafka's.
     node.broker(UNBOUND).check(node.tls.is_some())?;
+    if let Some(dir) = node.broker(UNBOUND).new_object_store_dir() {
+        RealDisk
+            .create_dir_durably(&dir)
+            .with_context(|| format!("cannot create the object store's directory {}", dir.display()))?;
+    }
     if let Some(path) = own_secret {
         secret::create(&path).with_context(|| format!("cannot create the node secret {}", path.display()))?;
     }

@@ -144,6 +144,17 @@ fn what_a_broker_observes_is_a_cause() {
     check(|facts| Arc::make_mut(&mut facts.image).apply(MetadataIndex(5), &offline), "replicas_offline");
 }
 
+#[test]
+fn storage_faults_are_grouped_by_cause() {
+    let mut facts = healthy();
+    let reasons = |names: &[&str]| names.iter().map(|name| ((*name).to_owned(), "no".to_owned())).collect();
+    let faults = [("backup_failing", reasons(&[""])), ("tiered_read_failing", reasons(&["t-1", "t-0"]))];
+    report(&mut facts).object_storage = object_storage::summarize(faults.into());
+    let causes = diagnose(&facts, &v1::CheckHealthRequest::default().into()).causes;
+    let found: Vec<_> = causes.iter().map(|one| (one.message.as_str(), one.affected_count)).collect();
+    assert_eq!(found, [("tiered records cannot be read; t-0: no", 2), ("the backup is failing; no", 0)]);
+}
+
 /// Gives `t-0` a second replica, on a broker that is down, and this leader and recovery.
 fn recovering(facts: &mut Facts, leader: Option<BrokerId>, recovery: PartitionRecovery) {
     let state = PartitionState { replicas: [ME, BrokerId(2)].into(), leader, ..partition() };
