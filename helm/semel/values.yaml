@@ -165,6 +165,42 @@ rest:
   # The public DNS names under which it is reached without TLS, such as that of an Ingress.
   allowedHosts: []
 
+# The object store for tiered topics and backups.
+objectStore:
+  # s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://ACCOUNT/CONTAINER/PREFIX, or file:///DIRECTORY on a ReadWriteMany volume in extraVolumes.
+  url: ""
+  # The server's URL, such as http://minio:9000. Default: the cloud provider's own.
+  endpoint: ""
+  region: ""
+  # A Secret whose key `credentials` holds the credentials file. Changes to its content need no restart.
+  credentialsSecretName: ""
+  # Instead of that Secret: workload-identity, instance-metadata, or keys for environment variables from extraEnvFrom.
+  authentication: ""
+  # A Secret whose ca.crt has the CAs to trust for the store and its token service. The images include no CA certificates.
+  caSecretName: ""
+  # The brokers' service account. With annotations, the chart creates it (default name: RELEASE-store). Otherwise it must exist.
+  serviceAccount: {name: "", annotations: {}}
+  # The space on each broker's volume for downloaded records. Default: 1GiB.
+  cacheSize: ""
+
+# Continuous backup to the object store.
+backup:
+  # The time between cuts, such as 1m. Default: no backups.
+  interval: ""
+  # How long cuts are kept. Default: 7d.
+  retention: ""
+
+# Fills a new release's volumes from a backup in the object store. Remove these values as soon as the cluster is running.
+restore:
+  # It determines the new cluster id, so use a different name for each restore.
+  name: ""
+  # The backup's cluster id and cut number, from `semel backup list`.
+  clusterId: ""
+  cut: null
+  # --offset-gap and --keep-retention of `semel backup restore`.
+  offsetGap: 0
+  keepRetention: false
+
 # Mirrors, which copy topics from another cluster.
 mirror:
   # A Secret with a key NAME.properties for each `semel mirror create --credentials NAME`, and the certificates that those files refer
@@ -395,6 +431,9 @@ networkPolicy:
   metrics: []
   # Peers that may reach the console. An empty list allows all if the console requires a login, and otherwise only `kubectl port-forward`.
   console: []
+  # NetworkPolicy egress rules. If there are any, brokers can reach only Semel's pods, DNS and these destinations, so include the object
+  # store, mirrors' sources, the identity provider and the collector. They also apply to controllers during a restore.
+  brokerEgress: []
 
 telemetry:
   # In the syntax of RUST_LOG.

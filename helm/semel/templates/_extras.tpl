@@ -41,6 +41,7 @@ envFrom: {{- trim . | nindent 2 }}
 {{- define "semel.extraVolumes" -}}
 {{- $seen := list }}
 {{- if and (eq .component "broker") (.root.Values.mirror).credentialsSecretName }}{{ $seen = append $seen "mirror" }}{{ end }}
+{{- range $name, $_ := include "semel.storeSecrets" .root | fromYaml }}{{ $seen = append $seen $name }}{{ end }}
 {{- range include "semel.extraEntries" (list . "extraVolumes" "name") | fromJsonArray }}
 {{- if or (has .name $seen) (regexMatch "^(config|data|checkpoints|scratch|tls|node|https|oidc|oidc-client|schemas-ca|schemas-login|listener-.*)$" .name) }}
 {{- fail (printf "extraVolumes of the %s: the name %s is taken" $.component .name) }}
@@ -55,6 +56,7 @@ envFrom: {{- trim . | nindent 2 }}
 {{- range include "semel.extraEntries" (list . "extraVolumes" "name") | fromJsonArray }}{{ $volumes = append $volumes .name }}{{ end }}
 {{- $seen := eq .component "toolbox" | ternary (list "/tmp") list }}
 {{- if and (eq .component "broker") (.root.Values.mirror).credentialsSecretName }}{{ $seen = append $seen "/etc/semel-mirror" }}{{ end }}
+{{- range $name, $_ := include "semel.storeSecrets" .root | fromYaml }}{{ $seen = append $seen (print "/etc/semel-" $name) }}{{ end }}
 {{- range include "semel.extraEntries" (list . "extraVolumeMounts" "mountPath") | fromJsonArray }}
 {{- if not (has .name $volumes) }}{{ fail (printf "extraVolumeMounts of the %s: extraVolumes has no %s" $.component .name) }}{{ end }}
 {{- if or (has (clean .mountPath) $seen) (regexMatch "^/etc/semel(-(tls|node|https|oidc|oidc-client|schemas-ca|schemas-login|listener-[^/]*))?(/|$)|^/var/lib/semel(/(broker|controller)(/.*)?)?$" (clean .mountPath)) }}

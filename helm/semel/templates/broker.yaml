@@ -41,7 +41,7 @@ allowed-hosts = {{ concat (list $service (printf "%s.svc.%s" $service .root.Valu
 {{- $security := merge dict (include "semel.listenerSettings" .root | fromYaml) (include "semel.nodeSettings" .root | fromYaml) (include "semel.aclSettings" .root | fromYaml) }}
 {{- if (.root.Values.mirror).credentialsSecretName }}{{ $_ := set $security "semel.mirror.credentials.dir" "/etc/semel-mirror" }}{{ end }}
 
-{{ include "semel.settings" (merge dict .root.Values.broker.settings $security (include "semel.registrySettings" .root | fromYaml) (dict "min.insync.replicas" (include "semel.minInSyncReplicas" .root))) }}
+{{ include "semel.settings" (merge dict .root.Values.broker.settings $security (include "semel.storageSettings" .root | fromYaml) (include "semel.registrySettings" .root | fromYaml) (dict "min.insync.replicas" (include "semel.minInSyncReplicas" .root))) }}
 
 {{ include "semel.telemetry" .root }}
 {{- end }}
@@ -112,6 +112,7 @@ spec:
   template:
     metadata:
       labels: {{- include "semel.selector" $this | nindent 8 }}
+        {{- include "semel.extra" (list "storeLabels" $this 8) }}
       annotations:
         # Without the controllers' addresses: brokers learn of new ones by themselves.
         checksum/config: {{ $config | sha256sum }}
@@ -123,6 +124,7 @@ spec:
       {{- include "semel.placement" $this | nindent 6 }}
       # The patience, then the handover of what it leads, then the logs are closed.
       terminationGracePeriodSeconds: {{ add .Values.broker.stopPatienceSeconds 60 }}
+      {{- include "semel.extra" (list "storePod" $this 6) }}
       containers:
         - name: broker
           image: {{ include "semel.image" (dict "root" . "program" "semel-broker") }}
@@ -170,6 +172,7 @@ spec:
             {{- end }}
             - {name: config, mountPath: /etc/semel, readOnly: true}
             - {name: data, mountPath: /var/lib/semel}
+            {{- include "semel.extra" (list "storeMounts" $this 12) }}
             {{- include "semel.extra" (list "extraVolumeMounts" $this 12) }}
       volumes:
         {{- include "semel.secretVolumes" (list $ 8) }}
@@ -181,6 +184,7 @@ spec:
         {{- end }}
         - name: config
           {{- include "semel.configVolume" (list $this "broker.toml") | nindent 10 }}
+        {{- include "semel.extra" (list "storeVolumes" $this 8) }}
         {{- include "semel.extra" (list "extraVolumes" $this 8) }}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   # The claims exist already, see above. One that is deleted with its pod, because its disk has died, is made again by this.

@@ -71,6 +71,7 @@ spec:
   template:
     metadata:
       labels: {{- include "semel.selector" $this | nindent 8 }}
+        {{- include "semel.extra" (list "storeLabels" $this 8) }}
       annotations:
         # Without the controllers' addresses: those that run have them in their log.
         checksum/config: {{ $config | sha256sum }}
@@ -81,6 +82,7 @@ spec:
       {{- include "semel.podSecurity" . | nindent 6 }}
       {{- include "semel.placement" $this | nindent 6 }}
       terminationGracePeriodSeconds: 60
+      {{- include "semel.extra" (list "storePod" $this 6) }}
       containers:
         - name: controller
           image: {{ include "semel.image" (dict "root" . "program" "semel-controller") }}
@@ -111,6 +113,7 @@ spec:
         {{- include "semel.secretVolumes" (list $ 8) }}
         - name: config
           {{- include "semel.configVolume" (list $this "controller.toml") | nindent 10 }}
+        {{- include "semel.extra" (list "storeVolumes" $this 8) }}
         {{- include "semel.extra" (list "extraVolumes" $this 8) }}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   # The claims exist already, see above. One that is deleted with its pod, because its disk has died, is made again by this.

@@ -34,7 +34,16 @@ metadata:
 spec:
   podSelector:
     matchLabels: {{- include "semel.selector" $this | nindent 6 }}
+  {{- with and (include "semel.usesStore" $this) $root.Values.networkPolicy.brokerEgress }}
+  policyTypes: [Ingress, Egress]
+  egress:
+    - to: {{ toJson $own }}
+    # DNS. OpenShift's listens on 5353.
+    - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}, {port: 5353, protocol: UDP}, {port: 5353, protocol: TCP}]
+    {{- toYaml . | nindent 4 }}
+  {{- else }}
   policyTypes: [Ingress]
+  {{- end }}
   ingress:
     {{- range $port, $from := .ports }}
     - ports: [{port: {{ $port }}}]

@@ -32,6 +32,14 @@ schemaRegistry:
   allowedHosts: [ui.example.com]
   autoscaling: {keda: {enabled: true, prometheus: "http://prometheus.monitoring:9090"}}
   external: {url: "https://schemas.example.com", username: semel, passwordSecretName: schemas-login, caSecretName: schemas-ca}
+objectStore:
+  url: s3://example-semel/production
+  region: eu-west-1
+  authentication: workload-identity
+  caSecretName: store-ca
+  serviceAccount: {annotations: {eks.amazonaws.com/role-arn: "arn:aws:iam::111122223333:role/semel"}}
+  cacheSize: 10GiB
+backup: {interval: 1m, retention: 30d}
 spread: {zones: required}
 topics:
   - {name: orders, partitions: 6, replicationFactor: 3, config: {retention.ms: "604800000"}}

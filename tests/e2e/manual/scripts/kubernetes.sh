@@ -19,3 +19,7 @@ capture helm install semel helm/semel --values "$BLOCKS/docs/how-to/kubernetes/o
 printed 'OTEL_EXPORTER_OTLP_CERTIFICATE'
 capture helm install semel helm/semel --values "$BLOCKS/docs/how-to/kubernetes/schema-registry.yaml"
 printed '"semel.schema.registry.url" = "https://schemas.example.com"'
+capture helm install semel helm/semel --values "$BLOCKS/docs/how-to/kubernetes/backup.yaml" \
+  --values "$BLOCKS/docs/how-to/kubernetes/restore-into-a-new-release.yaml"
+printed '"semel.backup.interval.ms" = "1m"'
+printed 'cut=1440'

@@ -1,0 +1,5 @@
+# A new release from a backup.
+objectStore: {url: "s3://semel", endpoint: "http://minio:9000", credentialsSecretName: store-keys}
+restore: {name: drill, clusterId: MkU3OEVBNTcwNTJENDM2Qg, cut: 1234567, offsetGap: 1000000}
+networkPolicy:
+  brokerEgress: [{to: [{podSelector: {matchLabels: {app: minio}}}], ports: [{port: 9000}]}]
