@@ -2,6 +2,7 @@
 //!
 //! `semel demo bank` runs a small bank on a cluster of its own and kills its processes at random; then it counts the money.
 //! `semel demo orders` kills a service before it hears that its order was stored; then it counts the duplicates.
+//! `semel demo restore` destroys the bank's cluster with its disks, and restores it from a backup.
 //! This crate is a user of [`semel_client`] like any other and must never know more of a node than its addresses.
 //!
 //! Start with [`orders`], then [`bank`].
@@ -35,6 +36,8 @@ pub enum Demonstration {
     /// The order service: `semel demo orders` starts it
     #[command(hide = true)]
     OrdersService(orders::ServiceArguments),
+    /// Destroy a running bank's cluster and all its disks, restore it from a backup, and audit the balances
+    Restore(bank::RestoreArguments),
 }
 
 impl Demonstration {
@@ -42,6 +45,7 @@ impl Demonstration {
     pub async fn run(self, tls: Option<&semel_client::TlsSettings>, json: bool) -> anyhow::Result<ExitCode> {
         match self {
             Self::Bank(command) => run_with_output(command, tls, json).await,
+            Self::Restore(arguments) => bank::restore::run(&arguments, tls, json).await,
             Self::Orders(arguments) => orders::run(&arguments, tls, json).await,
             Self::OrdersService(arguments) => {
                 orders::serve(&arguments, tls).await.map(|()| ExitCode::SUCCESS)

@@ -11,14 +11,22 @@ use std::{
 
 use anyhow::Context as _;
 use semel_client::TlsSettings;
-use tokio::process::{Child, Command};
+use tokio::{
+    process::{Child, Command},
+    time::Instant,
+};
+
+use crate::connection::{LOOK, PATIENCE};
+
+/// The name of a node with every role, and of its data directory.
+pub(crate) const SINGLE_NODE: &str = "node";
 
 /// A program that is kept running.
 pub(crate) struct Process {
-    pub(crate) name: &'static str,
+    pub(crate) name: String,
     program: PathBuf,
     arguments: Vec<String>,
-    variables: Vec<(&'static str, OsString)>,
+    variables: Vec<(String, OsString)>,
     /// What it prints, of all its lives.
     log: PathBuf,
     child: Option<Child>,
@@ -27,9 +35,9 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    pub(crate) fn new(data: &Path, name: &'static str, program: PathBuf, arguments: Vec<String>) -> Self {
+    pub(crate) fn new(data: &Path, name: &str, program: PathBuf, arguments: Vec<String>) -> Self {
         Self {
-            name,
+            name: name.to_owned(),
             program,
             arguments,
             variables: Vec::new(),
@@ -41,7 +49,7 @@ impl Process {
 
     /// From its next start on it speaks TLS.
     pub(crate) fn certify(&mut self, tls: Option<&TlsSettings>) {
-        self.variables.extend(tls_variables(tls));
+        self.variables.extend(tls_variables(tls).into_iter().map(|(name, value)| (name.to_owned(), value)));
     }
 
     pub(crate) fn start(&mut self) -> anyhow::Result<()> {
@@ -58,6 +66,24 @@ impl Process {
         Ok(())
     }
 
+    /// Waits until a node that was started for the first time serves.
+    pub(crate) async fn until_ready(&mut self) -> anyhow::Result<()> {
+        let start = Instant::now();
+        loop {
+            let (has_ended, printed) = (self.has_ended()?, self.printed()?);
+            let last = printed.lines().next_back().unwrap_or_default();
+            anyhow::ensure!(!has_ended && start.elapsed() < PATIENCE, "{} did not start: {last}", self.name);
+            if printed.lines().any(|line| line.split(' ').nth(1) == Some("ready")) {
+                return Ok(());
+            }
+            tokio::time::sleep(LOOK).await;
+        }
+    }
+
+    fn has_ended(&mut self) -> anyhow::Result<bool> {
+        Ok(self.child.as_mut().map(Child::try_wait).transpose()?.flatten().is_some())
+    }
+
     /// SIGKILL: it gets no chance to finish anything.
     pub(crate) async fn kill(&mut self) -> anyhow::Result<()> {
         if let Some(mut child) = self.child.take() {
@@ -68,11 +94,7 @@ impl Process {
 
     /// Starts it again if it ended by itself.
     pub(crate) fn revive(&mut self) -> anyhow::Result<()> {
-        let ended = match &mut self.child {
-            Some(child) => child.try_wait()?.is_some(),
-            None => false,
-        };
-        if ended {
+        if self.has_ended()? {
             self.ends += 1;
             let printed = self.printed()?;
             progress!(
@@ -105,76 +127,119 @@ pub(crate) fn tls_variables(tls: Option<&TlsSettings>) -> Vec<(&'static str, OsS
     [("SEMEL_TLS__DIR", tls.dir.into())].into_iter().chain(name).collect()
 }
 
-/// The nodes of one cluster.
-pub(crate) struct Nodes {
-    pub(crate) processes: Vec<Process>,
-    /// A broker's gRPC address.
-    pub(crate) server: String,
+/// A broker setting as an environment variable, which overrides both files and the user's own variable.
+pub(crate) fn setting_variable((name, value): &(String, String)) -> (String, OsString) {
+    (format!("SEMEL_SETTINGS__{}", name.replace('.', "_").to_uppercase()), value.into())
 }
 
-/// An address for a process that keeps it over restarts. Below the ports that the system gives to connections by itself:
-/// while the process is down, one of those that try to reach it could be given its port.
-fn free_address() -> anyhow::Result<String> {
-    const PORTS: u16 = 16_000;
-    static GIVEN: AtomicU16 = AtomicU16::new(0);
-    let start = u16::try_from(std::process::id() % u32::from(PORTS)).unwrap_or(0);
-    for _ in 0..PORTS {
-        let port = PORTS + (start + GIVEN.fetch_add(1, Ordering::Relaxed)) % PORTS;
-        if let Ok(claim) = UdpSocket::bind(("127.0.0.1", port))
-            && let Ok(listener) = TcpListener::bind(("127.0.0.1", port))
-        {
-            // Held until this process ends, so that another demo passes the port over also while nobody listens on it.
-            std::mem::forget(claim);
-            return Ok(listener.local_addr()?.to_string());
+/// The size and settings of a cluster.
+pub(crate) struct Layout<'a> {
+    /// The parent of the nodes' data directories.
+    pub(crate) disks: &'a Path,
+    /// How many brokers; `None` is a single one, and no ids in the nodes' names.
+    pub(crate) brokers: Option<u32>,
+    /// The brokers' settings.
+    pub(crate) settings: &'a [(String, String)],
+}
+
+/// The nodes of one cluster.
+#[derive(Default)]
+pub(crate) struct Nodes {
+    pub(crate) processes: Vec<Process>,
+    /// The brokers' gRPC addresses, separated by commas.
+    pub(crate) server: String,
+    pub(crate) ports: PortClaims,
+}
+
+/// Until this is dropped, other demos skip these ports, even while nobody listens on them.
+#[derive(Default)]
+pub(crate) struct PortClaims(Vec<UdpSocket>);
+
+impl PortClaims {
+    /// An address for a process that keeps it over restarts. Below the ports that the system gives to connections by itself:
+    /// while the process is down, one of those that try to reach it could be given its port.
+    fn free_address(&mut self) -> anyhow::Result<String> {
+        const PORTS: u16 = 16_000;
+        static GIVEN: AtomicU16 = AtomicU16::new(0);
+        let start = u16::try_from(std::process::id() % u32::from(PORTS)).unwrap_or(0);
+        for _ in 0..PORTS {
+            let port = PORTS + (start + GIVEN.fetch_add(1, Ordering::Relaxed) % PORTS) % PORTS;
+            if let Ok(claim) = UdpSocket::bind(("127.0.0.1", port))
+                && let Ok(listener) = TcpListener::bind(("127.0.0.1", port))
+            {
+                self.0.push(claim);
+                return Ok(listener.local_addr()?.to_string());
+            }
         }
+        anyhow::bail!("127.0.0.1 has no free port at or above {PORTS}")
     }
-    anyhow::bail!("127.0.0.1 has no free port at or above {PORTS}")
+}
+
+/// The controller, broker, transaction coordinator and group coordinator, if all are beside this program.
+pub(crate) fn separate_programs() -> anyhow::Result<Option<[PathBuf; 4]>> {
+    let own = std::env::current_exe().context("cannot find this program")?;
+    let roles = ["controller", "broker", "transaction-coordinator", "group-coordinator"];
+    let programs = roles.map(|role| own.with_file_name(format!("semel-{role}")));
+    Ok(programs.iter().all(|program| program.is_file()).then_some(programs))
 }
 
 /// Prepares a cluster of separate processes if their programs lie beside this one, else one node with every role.
 pub(crate) fn prepare(data: &Path) -> anyhow::Result<Nodes> {
-    let own = std::env::current_exe().context("cannot find this program")?;
-    let beside = |name: &str| Some(own.with_file_name(name)).filter(|program| program.is_file());
-    let programs = (
-        beside("semel-controller"),
-        beside("semel-broker"),
-        beside("semel-transaction-coordinator"),
-        beside("semel-group-coordinator"),
-    );
-    let server = free_address()?;
-    let (Some(controller), Some(broker), Some(transactions), Some(groups)) = programs else {
-        let arguments =
-            ["dev", "--data", &path(data, "node"), "--kafka", &free_address()?, "--grpc", &server]
-                .into_iter()
-                .chain(["--http", "127.0.0.1:0", "--no-console"])
-                .map(str::to_owned)
-                .collect();
-        return Ok(Nodes { processes: vec![Process::new(data, "node", own, arguments)], server });
+    prepare_with(data, &Layout { disks: data, brokers: None, settings: &[] })
+}
+
+/// Like [`prepare`]. `data` gets the nodes' configuration files and output.
+pub(crate) fn prepare_with(data: &Path, layout: &Layout<'_>) -> anyhow::Result<Nodes> {
+    let &Layout { disks, brokers, settings } = layout;
+    let mut ports = PortClaims::default();
+    let with_settings =
+        |process| Process { variables: settings.iter().map(setting_variable).collect(), ..process };
+    let Some([controller, broker, transactions, groups]) = separate_programs()? else {
+        let server = ports.free_address()?;
+        let arguments = [
+            "dev",
+            "--data",
+            &path(disks, SINGLE_NODE),
+            "--kafka",
+            &ports.free_address()?,
+            "--grpc",
+            &server,
+        ]
+        .into_iter()
+        .chain(["--http", "127.0.0.1:0", "--no-console"])
+        .map(str::to_owned)
+        .collect();
+        let node = Process::new(data, SINGLE_NODE, std::env::current_exe()?, arguments);
+        return Ok(Nodes { processes: vec![with_settings(node)], server, ports });
     };
-    let voter = free_address()?;
-    let mut processes = Vec::new();
+    let name_of =
+        |role: &str, id: u32| if brokers.is_some() { format!("{role}-{id}") } else { role.to_owned() };
+    let (voter, name) = (ports.free_address()?, name_of("controller", 1));
     let arguments =
-        ["--node-id", "1", "--data", &path(data, "controller"), "--grpc", &voter, "--http", "127.0.0.1:0"];
-    processes.push(Process::new(data, "controller", controller, arguments.map(str::to_owned).into()));
-    let mut configured = |name, program, head: &str, grpc: &str| -> anyhow::Result<()> {
+        ["--node-id", "1", "--data", &path(disks, &name), "--grpc", &voter, "--http", "127.0.0.1:0"];
+    let mut processes = vec![Process::new(data, &name, controller, arguments.map(str::to_owned).into())];
+    let configured = |name: &str, program, head: &str, grpc: &str| -> anyhow::Result<Process> {
         let file = data.join(format!("{name}.toml"));
         let text = format!(
             "controllers = [{voter:?}]\n{head}\n[grpc]\nlisten = {grpc:?}\n[http]\nlisten = \"127.0.0.1:0\"\n"
         );
         std::fs::write(&file, text)?;
-        let arguments = vec!["--config".to_owned(), file.display().to_string()];
-        processes.push(Process::new(data, name, program, arguments));
-        Ok(())
+        Ok(Process::new(data, name, program, vec!["--config".to_owned(), file.display().to_string()]))
     };
-    let head = format!(
-        "node-id = 1\nlog-dirs = [{:?}]\n[kafka]\nlisten = {:?}\n",
-        path(data, "broker"),
-        free_address()?
-    );
-    configured("broker", broker, &head, &server)?;
-    configured("transaction-coordinator", transactions, "", &free_address()?)?;
-    configured("group-coordinator", groups, "", &free_address()?)?;
-    Ok(Nodes { processes, server })
+    let mut servers = Vec::new();
+    for id in 1..=brokers.unwrap_or(1) {
+        let (name, server) = (name_of("broker", id), ports.free_address()?);
+        let head = format!(
+            "node-id = {id}\nlog-dirs = [{:?}]\n[kafka]\nlisten = {:?}\n",
+            path(disks, &name),
+            ports.free_address()?
+        );
+        processes.push(with_settings(configured(&name, broker.clone(), &head, &server)?));
+        servers.push(server);
+    }
+    processes.push(configured("transaction-coordinator", transactions, "", &ports.free_address()?)?);
+    processes.push(configured("group-coordinator", groups, "", &ports.free_address()?)?);
+    Ok(Nodes { processes, server: servers.join(","), ports })
 }
 
 fn path(data: &Path, name: &str) -> String {

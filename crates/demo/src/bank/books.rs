@@ -90,7 +90,7 @@ pub(super) async fn has_read_all(cluster: &Cluster, group: &str, topic: &str) ->
     Ok(true)
 }
 
-fn committed(cluster: &Cluster, topic: &str, partition: PartitionIndex, from: Offset) -> Reader {
+pub(super) fn committed(cluster: &Cluster, topic: &str, partition: PartitionIndex, from: Offset) -> Reader {
     cluster.read(ReadOptions {
         isolation: Isolation::ReadCommitted,
         stop_at_end: true,

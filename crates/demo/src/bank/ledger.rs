@@ -1,7 +1,7 @@
 //! Keeps the balances in a database, each posting once: the position in the log stands in the same database, and moves in
 //! the same transaction as the balances.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::Path};
 
 use anyhow::Context as _;
 use semel_client::{Cluster, Record};
@@ -30,6 +30,17 @@ macro_rules! with_pool {
             LedgerPool::Other($pool) => $body,
         }
     };
+}
+
+impl LedgerPool {
+    pub(super) async fn close(&self) {
+        with_pool!(self, |pool| pool.close().await);
+    }
+}
+
+/// The default database.
+pub(super) fn sqlite_in(folder: &Path) -> ConnectionString {
+    format!("sqlite://{}?mode=rwc", folder.join("ledger.sqlite").display()).into()
 }
 
 pub(super) async fn open(url: &ConnectionString) -> anyhow::Result<LedgerPool> {

@@ -15,6 +15,7 @@
 mod books;
 mod clerk;
 mod ledger;
+pub(crate) mod restore;
 mod services;
 mod supervisor;
 mod teller;
@@ -26,6 +27,7 @@ use clap::{Args, ValueEnum};
 use semel_client::{Cluster, Consumer, ConsumerConfig, GroupProtocol, Strategy, TlsSettings, TopicPartition};
 use semel_sql::ConnectionString;
 
+pub use self::restore::RestoreArguments;
 use crate::connection::{connect, within};
 
 /// What a bank's things are called in the cluster: several banks may share one.
@@ -113,6 +115,9 @@ pub struct ServiceArguments {
     /// Without transactions
     #[arg(long)]
     at_least_once: bool,
+    /// The teller prints a line for each acknowledged commit
+    #[arg(long)]
+    receipts: bool,
     /// The cluster's node secret
     #[arg(long)]
     node_secret_file: Option<PathBuf>,
@@ -154,7 +159,9 @@ pub(crate) async fn serve(arguments: &ServiceArguments, tls: Option<&TlsSettings
         within("the cluster did not become ready", || connect(&arguments.server, tls, secret)).await?;
     let names = Names::of(&arguments.bank);
     match (arguments.service, arguments.at_least_once) {
-        (Service::Teller, false) => teller::run(&cluster, &names, arguments.accounts).await,
+        (Service::Teller, false) => {
+            teller::run(&cluster, &names, arguments.accounts, arguments.receipts).await
+        }
         (Service::Teller, true) => teller::carelessly(&cluster, &names, arguments.accounts).await,
         (Service::Clerk, false) => clerk::run(&cluster, &names).await,
         (Service::Clerk, true) => clerk::carelessly(&cluster, &names).await,
@@ -216,7 +223,7 @@ impl Transfer {
 }
 
 /// What a transfer does to one account.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Posting {
     transfer: i64,
     account: u32,

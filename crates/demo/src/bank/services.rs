@@ -27,6 +27,7 @@ pub(super) fn process(data: &Path, arguments: &ServiceArguments) -> anyhow::Resu
     if arguments.at_least_once {
         words.push("--at-least-once".to_owned());
     }
+    words.extend(arguments.receipts.then(|| "--receipts".to_owned()));
     words.extend(
         arguments.node_secret_file.iter().map(|file| format!("--node-secret-file={}", file.display())),
     );
@@ -46,6 +47,15 @@ impl Service {
     ) -> ServiceArguments {
         let (server, bank, database) = (server.to_owned(), bank.to_owned(), database.to_owned());
         let node_secret_file = node_secret_file.map(Path::to_owned);
-        ServiceArguments { service: self, server, bank, database, accounts, at_least_once, node_secret_file }
+        ServiceArguments {
+            service: self,
+            server,
+            bank,
+            database,
+            accounts,
+            at_least_once,
+            receipts: false,
+            node_secret_file,
+        }
     }
 }

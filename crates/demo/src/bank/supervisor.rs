@@ -1,6 +1,11 @@
 //! Starts everything, kills at random, waits until the last posting is booked, and audits.
 
-use std::{io::Write as _, path::PathBuf, process::ExitCode, time::Duration};
+use std::{
+    io::Write as _,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    time::Duration,
+};
 
 use anyhow::Context as _;
 use semel_client::{Cluster, TransactionalConfig, v1};
@@ -22,16 +27,13 @@ pub(super) async fn run(
     json: bool,
 ) -> anyhow::Result<ExitCode> {
     semel_signals::install(ProgramKind::Foreground)?;
-    let (data, is_ours) = folder(arguments)?;
-    let database = arguments
-        .database
-        .clone()
-        .unwrap_or_else(|| format!("sqlite://{}?mode=rwc", data.join("ledger.sqlite").display()).into());
+    let (data, is_ours) = folder(arguments.data.as_deref())?;
+    let database = arguments.database.clone().unwrap_or_else(|| ledger::sqlite_in(&data));
     // In a cluster that others use too, each run is a bank of its own.
-    let (Nodes { processes: mut all, server }, bank) = match &arguments.cluster {
+    let (Nodes { processes: mut all, server, ports: _ports }, bank) = match &arguments.cluster {
         Some(server) => {
             let bank = format!("bank-{:08x}", RealEntropy.next_u64() >> 32);
-            (Nodes { processes: Vec::new(), server: server.clone() }, bank)
+            (Nodes { server: server.clone(), ..Nodes::default() }, bank)
         }
         None => (nodes::prepare(&data)?, "bank".to_owned()),
     };
@@ -40,7 +42,7 @@ pub(super) async fn run(
         node.start()?;
     }
     if arguments.cluster.is_none() {
-        let kinds: Vec<_> = all.iter().map(|node| node.name).collect();
+        let kinds: Vec<_> = all.iter().map(|node| node.name.as_str()).collect();
         progress!("cluster of {} at {server}, data in {}", kinds.join(", "), data.display());
     } else {
         progress!("{bank} at {server}, data in {}", data.display());
@@ -67,7 +69,7 @@ pub(super) async fn run(
     let ended = cluster.now().get();
     let mut closed = Vec::new();
     let auditing = async {
-        let taken = close(&cluster, &names, arguments, &mut all, &mut closed).await?;
+        let taken = close(&cluster, &names, arguments.at_least_once, &mut all, &mut closed).await?;
         settle(&cluster, &names, &balances, taken, &mut all).await
     };
     let (audit, mut times) = tokio::select! {
@@ -132,7 +134,7 @@ async fn console(
 }
 
 /// `name=value` words as an object, with numbers as numbers.
-fn as_json(counts: &str) -> serde_json::Value {
+pub(super) fn as_json(counts: &str) -> serde_json::Value {
     let pairs = counts.split(' ').filter_map(|word| word.split_once('='));
     let value = |text: &str| {
         text.parse::<i64>().map_or_else(|_| serde_json::Value::from(text), serde_json::Value::from)
@@ -141,9 +143,9 @@ fn as_json(counts: &str) -> serde_json::Value {
 }
 
 /// Where everything is kept, and whether that is a folder of this run's own.
-fn folder(arguments: &Arguments) -> anyhow::Result<(PathBuf, bool)> {
-    let (folder, is_ours) = match &arguments.data {
-        Some(folder) => (folder.clone(), false),
+pub(super) fn folder(given: Option<&Path>) -> anyhow::Result<(PathBuf, bool)> {
+    let (folder, is_ours) = match given {
+        Some(folder) => (folder.to_owned(), false),
         None => (std::env::temp_dir().join(format!("semel-bank-{}", RealEntropy.uuid())), true),
     };
     std::fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
@@ -212,10 +214,10 @@ async fn havoc(arguments: &Arguments, all: &mut [Process]) -> anyhow::Result<u64
 }
 
 /// No more transfers from here on; how many were taken. The teller is put to `closed`.
-async fn close(
+pub(super) async fn close(
     cluster: &Cluster,
     names: &Names,
-    arguments: &Arguments,
+    at_least_once: bool,
     all: &mut Vec<Process>,
     closed: &mut Vec<Process>,
 ) -> anyhow::Result<i64> {
@@ -224,7 +226,7 @@ async fn close(
         teller.kill().await?;
         closed.push(teller);
     }
-    if !arguments.at_least_once {
+    if !at_least_once {
         // Whatever the teller had open is decided after this.
         within("the outcome of the last transfer is unknown", || async move {
             cluster.transactional(&names.teller, TransactionalConfig::default()).await?;
@@ -236,7 +238,7 @@ async fn close(
 }
 
 /// Waits until every transfer is posted and booked, then audits.
-async fn settle(
+pub(super) async fn settle(
     cluster: &Cluster,
     names: &Names,
     database: &ledger::LedgerPool,

@@ -1,6 +1,6 @@
 //! Takes transfers in: numbered one after the other, each once.
 
-use std::time::Duration;
+use std::{io::Write as _, time::Duration};
 
 use anyhow::Context as _;
 use semel_client::{
@@ -10,6 +10,8 @@ use semel_model::{Offset, PartitionIndex};
 
 use super::{ABORTED, Names, Transfer};
 
+/// Begins the line that reports a commit. The number of transfers so far and the time in milliseconds follow.
+pub(super) const RECEIPT: &str = "committed ";
 /// Transfers taken at once.
 const AT_ONCE: i64 = 10;
 /// Between two of them, so that the clerk keeps up on a small machine.
@@ -31,7 +33,12 @@ fn record(transfer: &Transfer) -> NewRecord {
     NewRecord { key, value: Some(transfer.encode()), ..NewRecord::default() }
 }
 
-pub(super) async fn run(cluster: &Cluster, names: &Names, accounts: u32) -> anyhow::Result<()> {
+pub(super) async fn run(
+    cluster: &Cluster,
+    names: &Names,
+    accounts: u32,
+    receipts: bool,
+) -> anyhow::Result<()> {
     // Only after this is nobody else writing under the id, and what is noted is final.
     let config = TransactionalConfig { timeout: Duration::from_secs(20), ..TransactionalConfig::default() };
     let mut producer = cluster.transactional(&names.teller, config).await?;
@@ -43,7 +50,12 @@ pub(super) async fn run(cluster: &Cluster, names: &Names, accounts: u32) -> anyh
         }
         transaction.send_offsets(&names.teller, [note(names, next + AT_ONCE)]);
         match transaction.commit().await {
-            Ok(()) => next += AT_ONCE,
+            Ok(()) => {
+                next += AT_ONCE;
+                if receipts {
+                    writeln!(std::io::stdout(), "{RECEIPT}{next} {}", cluster.now().get())?;
+                }
+            }
             Err(error @ TransactionError::Aborted(_)) => {
                 eprintln!("{ABORTED}{:#}", anyhow::Error::from(error));
             }

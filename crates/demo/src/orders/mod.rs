@@ -84,8 +84,8 @@ pub(crate) async fn run(
     semel_signals::install(ProgramKind::Foreground)?;
     let stop = stop_requested(None);
     let data = std::env::temp_dir().join(format!("semel-orders-{}", RealEntropy.uuid()));
-    let Nodes { mut processes, server } = match &arguments.cluster {
-        Some(server) => Nodes { processes: Vec::new(), server: server.clone() },
+    let Nodes { mut processes, server, ports: _ports } = match &arguments.cluster {
+        Some(server) => Nodes { server: server.clone(), ..Nodes::default() },
         None => {
             std::fs::create_dir(&data).with_context(|| format!("cannot create {}", data.display()))?;
             nodes::prepare(&data)?
