@@ -67,6 +67,8 @@ pub(crate) struct Reading {
 enum Found {
     /// Nothing to read yet; a message without records, which says where the log ends.
     End(v1::FetchResponse),
+    /// The records are being downloaded from the object store. The same message, but `stop_at_end` does not apply.
+    Loading(v1::FetchResponse),
     /// To be sent as it is.
     Batches(v1::FetchResponse),
     Records(Box<Decoding>),
@@ -163,7 +165,7 @@ impl Reading {
                         Found::Batches(message) => (Piece::undecoded(message), None),
                         Found::Records(decoding) => self.piece(decoding).await?,
                         Found::End(_) if self.stop_at_end => return Ok(()),
-                        Found::End(_) => {
+                        Found::End(_) | Found::Loading(_) => {
                             drop((room, reserved.take()));
                             tokio::select! {
                                 () = changed.notified() => continue,
@@ -204,7 +206,7 @@ impl Reading {
             }
         };
         tokio::pin!(waited);
-        let mut is_over = self.stop_at_end || self.offset >= self.end;
+        let mut is_over = self.offset >= self.end;
         loop {
             self.quotas.throttle(&self.context, QuotaKind::Fetch).await;
             let permit = room.clone().acquire_owned().await;
@@ -214,7 +216,8 @@ impl Reading {
             let piece = match self.read().await? {
                 Found::Batches(message) => Some(Piece::undecoded(message)),
                 Found::Records(decoding) => Some(self.piece(decoding).await?.0),
-                Found::End(message) => is_over.then(|| Piece::undecoded(message)),
+                Found::End(message) if self.stop_at_end => Some(Piece::undecoded(message)),
+                Found::End(message) | Found::Loading(message) => is_over.then(|| Piece::undecoded(message)),
             };
             if let Some(piece) = piece {
                 return Ok((self.charge(&piece), piece.message, permit));
@@ -239,7 +242,9 @@ impl Reading {
             log_start_offset: read.log_start_offset.get(),
             ..Default::default()
         };
-        let Some(slice) = read.slice else { return Ok(Found::End(template)) };
+        let Some(slice) = read.slice else {
+            return Ok(if read.more_follows { Found::Loading(template) } else { Found::End(template) });
+        };
         // Before the read, so that the client's other fetches do not pass meanwhile.
         self.quotas.charge(&self.context, QuotaKind::Fetch, slice.len.into());
         let bytes = if slice.len > READ_IN_PLACE {
