@@ -759,6 +759,10 @@ impl<R: Role, T> Shard<R, T> {
 
     /// It was ours still when the controllers were asked, and [`cluster`](Self::cluster) has been told whatever they said.
     pub fn proven(&mut self, at: Moment) {
+        // An owner that was replaced keeps its callers while it waits for its last append.
+        if self.is_draining() {
+            return self.refuse_unproven();
+        }
         let asked = std::mem::take(&mut self.unproven.asked);
         let proven = self.unproven.answers.drain(..asked);
         self.actions.extend(proven.map(|(caller, answer)| Action::Answer(caller, answer)));

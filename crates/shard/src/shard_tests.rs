@@ -536,6 +536,19 @@ fn what_another_owner_may_have_changed_is_told_only_with_proof() {
 }
 
 #[test]
+fn a_replaced_owner_proves_nothing_while_it_waits_for_its_last_append() {
+    let (mut log, mut rig) = (Log::new(), Rig::new(A));
+    rig.cluster(&cluster(A, 1, None));
+    rig.settle(&mut log);
+    rig.ask(1, Ask::Surely(name("x")));
+    rig.ask(2, Ask::Add(name("y"), 1));
+    rig.cluster(&cluster(B, 2, None));
+    assert_eq!(rig.shard.phase(), Phase::Draining);
+    rig.prove();
+    assert_eq!(rig.answers[&1], Err(Unavailable::NotCoordinator));
+}
+
+#[test]
 fn the_machine_knows_the_newest_metadata_also_if_it_came_while_the_log_was_read() {
     let (mut log, mut rig) = (Log::new(), Rig::new(A));
     let mut image = cluster(A, 1, None);
