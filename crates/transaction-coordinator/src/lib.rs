@@ -13,6 +13,7 @@
 mod fencings;
 mod front;
 mod grpc;
+mod holds;
 mod inspection;
 mod kafka;
 mod markers;
@@ -32,7 +33,10 @@ use semel_coordinator_runtime::{
 };
 use semel_metadata::{CoordinatorKind, config::Role};
 use semel_proto::{
-    internal::v1::transaction_coordinator_service_server::TransactionCoordinatorServiceServer,
+    internal::v1::{
+        commit_hold_service_server::CommitHoldServiceServer,
+        transaction_coordinator_service_server::TransactionCoordinatorServiceServer,
+    },
     v1::{
         transaction_inspection_service_server::TransactionInspectionServiceServer,
         transaction_service_server::TransactionServiceServer,
@@ -100,6 +104,7 @@ impl Coordinator for TransactionCoordinator {
         self.host
             .add_probe_to(server)
             .add_service(calls)
+            .add_service(CommitHoldServiceServer::new(holds::CommitHolds(self.host.clone())))
             .add_service(ChargedToCaller(TransactionInspectionServiceServer::new(inspection)))
             .add_service(ChargedToCaller(
                 TransactionServiceServer::new(Transactions::new(self.front.clone(), self.authorizer.clone()))

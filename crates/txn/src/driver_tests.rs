@@ -267,3 +267,61 @@ fn a_commit_from_before_an_unclean_election_of_the_log_is_repeated_only_if_its_e
         assert_eq!((state.effects().len(), state.invariants()), (markers, Ok(())));
     }
 }
+
+const fn drain(attempt: u64, hold_ms: i64) -> Request {
+    Request::DrainCommits(crate::DrainCommits { attempt, hold: Millis(hold_ms) })
+}
+
+impl Shard {
+    /// Asks, lets the log take the decision, and returns the replies.
+    fn replies(&mut self, request: Request) -> Vec<Reply> {
+        let (batch, ended) = self.ask("anyone", request);
+        let ended = batch.map_or(ended, |batch| self.commit(batch)).into_iter();
+        ended
+            .map(
+                |(_, ended)| if let Ended::Answered(Ok(reply)) = ended { reply } else { panic!("{ended:?}") },
+            )
+            .collect()
+    }
+}
+
+#[test]
+fn a_commit_waits_until_the_hold_is_released_or_lapses() {
+    for ending in [Request::ReleaseCommits(1), Request::Fired(crate::Timer::Hold(1))] {
+        let mut shard = Shard::open();
+        assert_eq!(shard.replies(drain(1, 200)), [Reply::Drained(BTreeSet::new())]);
+        assert_eq!(shard.replies(commit()), []);
+        assert!(matches!(shard.ask("another", drain(2, 200)).1[..], [(_, Ended::Answered(Err(_)))]));
+        assert_eq!(shard.replies(Request::ReleaseCommits(2)), [Reply::Released(false)]);
+        assert_eq!(shard.state(), State::Ongoing);
+        assert_eq!(shard.replies(ending), [Reply::Released(true), Reply::AskAgain]);
+        assert_eq!(shard.replies(Request::ReleaseCommits(1)), [Reply::Released(false)]);
+        assert_eq!(shard.replies(commit()), [Reply::Producer(PRODUCER.next())]);
+    }
+}
+
+#[test]
+fn an_abort_is_neither_held_nor_drained() {
+    let mut shard = Shard::open();
+    shard.replies(drain(1, 200));
+    let Request::End(end) = commit() else { unreachable!() };
+    shard.replies(Request::End(EndTransaction { commit: false, ..end }));
+    assert_eq!(shard.state(), State::PrepareAbort);
+    assert_eq!(shard.replies(drain(2, 0)), [Reply::Drained(BTreeSet::new())]);
+}
+
+#[test]
+fn a_drain_waits_for_the_markers_of_a_commit_in_flight() {
+    for hold_ms in [0, 200] {
+        let mut shard = Shard::open();
+        let batches = [shard.ask("client", commit()).0, shard.ask("cut", drain(1, hold_ms)).0];
+        assert_eq!(batches.map(|batch| shard.commit(batch.unwrap()).len()), [1, 0]);
+        assert_eq!(shard.replies(commit()), [Reply::Producer(PRODUCER.next())], "a retry decides nothing");
+        let results =
+            MarkerResults { written: shard.driver.effects().into_iter().collect(), ..Default::default() };
+        assert_eq!(
+            shard.replies(Request::MarkerResults(results)),
+            [Reply::Done, Reply::Drained(BTreeSet::new())]
+        );
+    }
+}

@@ -45,6 +45,8 @@ pub use config::Config;
 pub use error::Error;
 pub use guard::{Connection, Sent};
 pub use machine::{Reply, Request, Timer, Totals, Transactions, Wait};
+#[doc(hidden)]
+pub use ops::hold::DrainCommits;
 pub use ops::{
     abort::AbortTransaction,
     add_offsets::AddOffsets,

@@ -4,7 +4,7 @@ use semel_model::Timestamp;
 use std::{collections::BTreeSet, sync::Arc};
 
 use imbl::{OrdMap, OrdSet};
-use semel_model::{PartitionIndex, ProducerId};
+use semel_model::{PartitionIndex, ProducerId, TopicId};
 use semel_rsm::{Ctx, Outcome, StateMachine, TimerOp};
 
 use crate::{
@@ -17,6 +17,7 @@ use crate::{
         add_partitions::{AddPartitions, VerifyPartitions},
         describe::{Describe, Description},
         end::EndTransaction,
+        hold::{CommitHold, DrainCommits},
         init_producer::InitProducer,
         list::{List, Listed},
         markers::{Marker, MarkerResults},
@@ -41,13 +42,14 @@ pub struct Transactions {
     // Follows from it: partitions of decided transactions without a marker that is known to stand.
     pub(crate) owed: OrdMap<TransactionalId, Arc<BTreeSet<Partition>>>,
     // The same as markers to write.
-    markers: OrdSet<Marker>,
+    pub(crate) markers: OrdSet<Marker>,
     // Lost with the lease.
     pub(crate) placed_aborts: OrdMap<TransactionalId, Arc<Vec<(Partition, LastAbort)>>>,
     pub(crate) waiting: OrdMap<TransactionalId, Arc<Vec<Wait>>>,
     pub(crate) unproven: OrdMap<TransactionalId, Arc<Unproven>>,
     pub(crate) timed_out: OrdMap<TransactionalId, Timestamp>,
     pub(crate) totals: Totals,
+    pub(crate) hold: CommitHold,
 }
 
 /// What there is in a shard, and what it has seen since its log was read.
@@ -96,6 +98,12 @@ pub enum Request {
     Activated,
     /// As [`Activated`](Self::Activated), also at a later time, with the settings from then on.
     Configured(Arc<Config>),
+    /// A cut waits for the markers of decided commits, and may hold new ones.
+    #[doc(hidden)]
+    DrainCommits(DrainCommits),
+    /// The hold of this attempt at a cut ends.
+    #[doc(hidden)]
+    ReleaseCommits(u64),
 }
 
 impl Request {
@@ -146,9 +154,15 @@ pub enum Reply {
     /// To a request of an older client that may be a late one: whoever lives repeats it ([`crate::guard`]).
     /// COORDINATOR_LOAD_IN_PROGRESS, or CONCURRENT_TRANSACTIONS when partitions are added.
     Unproven,
+    /// To [`Request::DrainCommits`]: the topics that still lack a commit marker, because they were deleted when it was due.
+    #[doc(hidden)]
+    Drained(BTreeSet<TopicId>),
+    /// To [`Request::ReleaseCommits`]: whether the hold lasted until now.
+    #[doc(hidden)]
+    Released(bool),
 }
 
-/// What a parked request waits for: the end of a transaction's last marker.
+/// What a parked request waits for: a transaction's last marker, or the end of a hold or a drain.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Wait {
     /// Whose transaction.
@@ -164,6 +178,9 @@ pub enum Timer {
     Timeout(TransactionalId, Timestamp),
     /// Ids may have expired.
     Expiry,
+    /// The hold of this attempt at a cut lapses.
+    #[doc(hidden)]
+    Hold(u64),
 }
 
 impl StateMachine for Transactions {
@@ -176,7 +193,7 @@ impl StateMachine for Transactions {
     type Effect = Marker;
 
     fn handle(&self, ctx: &Ctx, request: Request) -> Result<Outcome<Self>, Error> {
-        match request {
+        let outcome = match request {
             Request::InitProducer(request) => self.init_producer(ctx, request),
             Request::AddPartitions(request) => self.add_partitions(ctx, request),
             Request::VerifyPartitions(request) => self.verify_partitions(request),
@@ -201,11 +218,18 @@ impl StateMachine for Transactions {
                 outcome.records.insert(0, Record::Configured(config));
                 Ok(outcome)
             }
-        }
+            Request::DrainCommits(request) => self.drain_commits(ctx, request),
+            Request::ReleaseCommits(attempt) | Request::Fired(Timer::Hold(attempt)) => {
+                Ok(self.release_commits(attempt))
+            }
+        };
+        outcome.map(|outcome| self.waking_drains(outcome))
     }
 
     fn apply(&mut self, record: &Record) {
+        self.hold.apply(record);
         match record {
+            Record::Hold(_) => {}
             // Written again, to see whether the log still takes it.
             Record::Put { id, transaction } if self.by_id.get(id) == Some(transaction) => {}
             Record::Put { id, transaction } => {
@@ -282,6 +306,7 @@ impl Transactions {
             unproven: OrdMap::new(),
             timed_out: OrdMap::new(),
             totals: Totals::default(),
+            hold: CommitHold::default(),
         }
     }
 

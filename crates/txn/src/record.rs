@@ -25,6 +25,7 @@ use crate::{
     deferred::Deferred,
     guard::{Connection, Sent, Unproven},
     machine::{Transactions, Wait},
+    ops::hold::HoldChange,
     placing::Address,
     transaction::{LastAbort, Partition, Producer, State, Transaction, TransactionVersion, TransactionalId},
 };
@@ -69,6 +70,9 @@ pub enum Record {
         /// Which request.
         unproven: Arc<Unproven>,
     },
+    /// Commits are held or released for a cut. Not written.
+    #[doc(hidden)]
+    Hold(HoldChange),
 }
 
 /// The version of keys; another one is another kind of record.
@@ -88,6 +92,7 @@ impl Stored for Transactions {
             | Record::AbortsPlaced(..)
             | Record::Waits(_)
             | Record::Gone(_)
+            | Record::Hold(_)
             | Record::Configured(_)
             | Record::Unproven { .. }
             | Record::TimedOut(_) => Entry::Soft,

@@ -88,6 +88,8 @@ impl Role for TransactionRole {
             )) => true,
             // Its partition is not in the transaction.
             Ok(Reply::Verified(touched)) => touched.is_empty(),
+            // The next owner would have decided commits during the hold.
+            Ok(Reply::Released(was_held)) => *was_held,
             Ok(_) | Err(_) => false,
         }
     }

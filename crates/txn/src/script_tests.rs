@@ -211,7 +211,9 @@ impl Script {
         for timer in outcome.timers {
             match timer {
                 TimerOp::Set(Timer::Timeout(..), Millis(ms)) => write!(answer, ", timeout in {ms}").unwrap(),
-                TimerOp::Set(Timer::Expiry, Millis(ms)) => write!(answer, ", look in {ms}").unwrap(),
+                TimerOp::Set(Timer::Expiry | Timer::Hold(_), Millis(ms)) => {
+                    write!(answer, ", look in {ms}").unwrap()
+                }
                 TimerOp::Cancel(_) => answer.push_str(", no timeout"),
             }
         }

@@ -44,6 +44,9 @@ impl Transactions {
             // Its timer is about to abort it.
             return Err(Error::ConcurrentTransactions(request.id));
         }
+        if let Some(parked) = self.park_if_held(ctx, &request) {
+            return Ok(parked);
+        }
         match request.version {
             TransactionVersion::V0 => self.end_older(ctx, &request),
             TransactionVersion::V2 => self.end_newer(ctx, &request),
