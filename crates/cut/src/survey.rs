@@ -1,0 +1,64 @@
+//! What the metadata says about who takes part in a cut.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use semel_metadata::{ClusterImage, CoordinatorKind, Shard, Topic};
+use semel_model::{BrokerId, PartitionIndex, TopicId, TopicPartition};
+
+use crate::{Leaders, Void};
+
+/// Transaction shards by the address of their owner.
+pub(crate) type Owners = BTreeMap<Arc<str>, Vec<PartitionIndex>>;
+
+/// The broker that takes the cuts: the live one with the lowest id. Safety does not rest on there being only one.
+#[must_use]
+pub fn taker(image: &ClusterImage) -> Option<BrokerId> {
+    image.alive_brokers().map(|broker| broker.id).min()
+}
+
+pub(crate) fn owners(image: &ClusterImage) -> Result<Owners, Void> {
+    let (kind, mut owners) = (CoordinatorKind::Transaction, Owners::new());
+    for index in partitions_of(image, kind).map(|id| id.partition) {
+        let owner = image.lease(Shard { kind, index }).and_then(|lease| image.coordinator(lease.owner?));
+        owners.entry(owner.ok_or(Void::NoCoordinator(index))?.grpc_address.clone()).or_default().push(index);
+    }
+    Ok(owners)
+}
+
+/// Which transaction shards exist.
+pub(crate) fn shards(image: &ClusterImage) -> Option<(TopicId, i32)> {
+    image.topic_by_name(CoordinatorKind::Transaction.topic()).map(|topic| (topic.id, topic.partition_count()))
+}
+
+pub(crate) fn partitions_of(
+    image: &ClusterImage,
+    kind: CoordinatorKind,
+) -> impl Iterator<Item = TopicPartition> {
+    image.topic_by_name(kind.topic()).into_iter().flat_map(Topic::iter).map(|(id, _)| id)
+}
+
+/// The partitions of a cut. Restored coordinators' logs would send markers again, which under transaction version 1 commit a part of the
+/// next transaction.
+pub(crate) fn partitions(image: &ClusterImage) -> impl Iterator<Item = TopicPartition> {
+    let topics = image.topics().filter(|topic| topic.name.as_str() != CoordinatorKind::Transaction.topic());
+    topics.flat_map(Topic::iter).map(|(id, _)| id)
+}
+
+pub(crate) fn leader(image: &ClusterImage, id: TopicPartition) -> Result<BrokerId, Void> {
+    image.partition(id).and_then(|state| state.leader).ok_or_else(|| Void::NoLeader(name(image, id)))
+}
+
+pub(crate) fn leaders(
+    image: &ClusterImage,
+    ids: impl Iterator<Item = TopicPartition>,
+) -> Result<Leaders, Void> {
+    let mut leaders = Leaders { index: image.index(), partitions: BTreeMap::new() };
+    for id in ids {
+        leaders.partitions.entry(leader(image, id)?).or_default().push(id);
+    }
+    Ok(leaders)
+}
+
+pub(crate) fn name(image: &ClusterImage, id: TopicPartition) -> String {
+    image.topic(id.topic).map_or_else(|| id.to_string(), |topic| format!("{}-{}", topic.name, id.partition))
+}
