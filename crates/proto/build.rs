@@ -17,6 +17,7 @@ const PUBLIC: &[&str] = &[
     "semel/keys/v1/keys.proto",
     "semel/queue/v1/queue.proto",
     "semel/mirror/v1/mirror.proto",
+    "semel/storage/v1/storage.proto",
     "semel/diagnosis/v1/diagnosis.proto",
 ];
 
@@ -26,7 +27,10 @@ const INTERNAL: &[&str] = &[
     "semel/internal/v1/controller.proto",
     "semel/internal/v1/history.proto",
     "semel/internal/v1/mirror.proto",
+    "semel/internal/v1/tier.proto",
     "semel/internal/v1/once.proto",
+    "semel/internal/v1/backup.proto",
+    "semel/internal/v1/hold.proto",
     "semel/internal/v1/raft.proto",
     "semel/internal/v1/coordinator.proto",
     "semel/internal/v1/replication.proto",

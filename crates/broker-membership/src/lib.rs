@@ -10,6 +10,7 @@ mod membership;
 mod metadata_cache;
 mod registration;
 mod settings;
+mod tiers;
 
 pub use membership::Membership;
 pub use metadata_cache::MetadataCache;

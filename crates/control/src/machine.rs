@@ -133,6 +133,9 @@ pub enum Request {
     /// A change of a mirror.
     #[doc(hidden)]
     ChangeMirror(Box<semel_metadata::mirror::ChangeMirror>),
+    /// Changes of tiered partitions' pointers.
+    #[doc(hidden)]
+    ChangeTiers(semel_metadata::tier::ChangeTiers),
 }
 
 /// What the controller answers, variant for variant.
@@ -171,6 +174,9 @@ pub enum Reply {
     /// To [`Request::ChangeMirror`].
     #[doc(hidden)]
     ChangedMirror(crate::ops::mirrors::ChangedMirror),
+    /// To [`Request::ChangeTiers`].
+    #[doc(hidden)]
+    ChangedTiers(crate::ops::tiers::ChangedTiers),
 }
 
 impl StateMachine for Control {
@@ -198,6 +204,7 @@ impl StateMachine for Control {
             Request::RecordFile(request) => Ok(self.record_file(ctx, request)),
             Request::CreatePartitions(request) => self.create_partitions(ctx, &request),
             Request::ChangeMirror(request) => self.change_mirror(ctx, *request),
+            Request::ChangeTiers(request) => Ok(self.change_tiers(ctx, request)),
             Request::AlterAcls(request) => self.alter_acls(ctx, &request),
             Request::AlterConfigs(request) => self.alter_configs(ctx, &request),
             Request::AllocateProducerIds(request) => self.allocate_producer_ids(ctx, &request),

@@ -554,6 +554,11 @@ pub(crate) fn altered_acls(reply: Reply, _: ControllerEpoch) -> Result<pb::Alter
     })
 }
 
+pub(crate) fn changed_tiers(reply: Reply, _: ControllerEpoch) -> Result<pb::ChangeTiersResponse, Status> {
+    let Reply::ChangedTiers(changed) = reply else { return Err(mismatched(&reply)) };
+    Ok(pb::ChangeTiersResponse { metadata_index: changed.index.0, accepted: changed.accepted })
+}
+
 pub(crate) fn changed_mirror(reply: Reply, _: ControllerEpoch) -> Result<pb::ChangeMirrorResponse, Status> {
     let Reply::ChangedMirror(changed) = reply else { return Err(mismatched(&reply)) };
     Ok(pb::ChangeMirrorResponse { metadata_index: changed.index.0, refusals: changed.refusals })

@@ -235,6 +235,15 @@ impl ControllerService for ControllerRpc {
         .await
     }
 
+    async fn change_tiers(
+        &self,
+        request: Rpc<pb::ChangeTiersRequest>,
+    ) -> Result<Response<pb::ChangeTiersResponse>, Status> {
+        let permit = self.clients.admit(request.metadata()).await;
+        let changes = request.into_inner().try_into().map_err(malformed)?;
+        self.call(permit, Request::ChangeTiers(changes), convert::changed_tiers).await
+    }
+
     async fn change_mirror(
         &self,
         request: Rpc<pb::ChangeMirrorRequest>,

@@ -135,6 +135,13 @@ impl<D: Disk> PartitionLog<D> {
         Some(DigestCheck { segment, file: Arc::clone(&slice.file), bounds })
     }
 
+    /// The check of a slice that is a whole closed segment.
+    pub(crate) fn seal_check(&self, slice: &Slice<D>) -> Option<DigestCheck<D>> {
+        let end = PrefixDigest::sealed(self.seals.of(slice.start_offset)?)?;
+        let bounds = Some((PrefixDigest::default(), end));
+        Some(DigestCheck { segment: slice.start_offset, file: Arc::clone(&slice.file), bounds })
+    }
+
     /// All that is recorded of a segment's digest: at least its start and its end, or nothing.
     pub(crate) fn recorded_digests(&self, segment: Offset) -> Vec<PrefixDigest> {
         let (digests, end) = match self.closed.get(&segment) {

@@ -62,6 +62,7 @@ mod epochs;
 mod error;
 mod flush;
 mod head_seal;
+mod hold;
 mod index;
 mod journal;
 pub mod keys;
@@ -102,6 +103,8 @@ pub use digests::DigestCheck;
 pub use epochs::EpochEntry;
 pub use error::{AppendError, Reach, ReadError, StorageError};
 pub use flush::FlushTicket;
+#[doc(hidden)]
+pub use hold::{HeldSlice, LogHold};
 pub use journal::{Journal, JournalTicket, Replayed, Routing};
 #[doc(hidden)]
 pub use log_dir::NotedEnd;

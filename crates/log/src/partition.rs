@@ -81,6 +81,7 @@ pub struct PartitionLog<D: Disk> {
     pub(crate) truncations: u64,
     /// Files under their last name, with the time from which they may go.
     pub(crate) doomed: VecDeque<(Timestamp, PathBuf)>,
+    pub(crate) holder: crate::hold::Holder<D>,
     pub(crate) failed: bool,
     pub(crate) awaits_checkpoint: bool,
     /// A read found damage in the active segment: the next append goes to a new one, where reads can get at it.
@@ -430,6 +431,7 @@ impl<D: Disk> PartitionLog<D> {
 
     /// Makes `next` the active segment and what was active a closed one.
     pub(crate) fn replace_active(&mut self, next: Active<D>) {
+        self.extend_hold();
         self.damaged_active.store(false, Ordering::Release);
         let old = std::mem::replace(&mut self.active, next);
         if self.flushed_end < old.tally.next_offset || old.txn_unsynced {

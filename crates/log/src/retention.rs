@@ -1,7 +1,7 @@
 //! Letting old segments go: by time, by size, and by the log's start (DeleteRecords).
 
 use semel_env::{Disk, DiskFile, Open};
-use semel_model::{Offset, Timestamp};
+use semel_model::{Millis, Offset, Timestamp};
 
 use crate::{
     error::{Doing, ReadError, StorageError},
@@ -87,10 +87,40 @@ impl<D: Disk> PartitionLog<D> {
     pub fn expired_segments(&self, now: Timestamp, high_watermark: Offset) -> Result<Expired, ReadError> {
         let policy = self.config.cleanup_policy;
         let retention_ms = self.config.retention_ms.filter(|_| policy.delete);
-        let mut excess = match self.config.retention_bytes.filter(|_| policy.delete) {
-            Some(max) => self.size_in_bytes().saturating_sub(max),
-            None => 0,
+        self.expired_by(
+            now,
+            high_watermark,
+            retention_ms,
+            self.config.retention_bytes.filter(|_| policy.delete),
+        )
+    }
+
+    /// The size of the batches from the one at `offset` on. A damaged segment counts as a whole.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn bytes_from(&self, offset: Offset) -> u64 {
+        if offset >= self.log_end_offset() {
+            return 0;
+        }
+        let Some(base) = self.segments().take_while(|base| *base <= offset).last() else {
+            return self.size_in_bytes();
         };
+        let before: u64 = self.closed.range(..base).map(|(_, segment)| u64::from(segment.size)).sum();
+        let within =
+            (base < offset).then(|| self.read(offset, 0, self.log_end_offset(), true).ok()).flatten();
+        self.size_in_bytes().saturating_sub(before + within.map_or(0, |slice| slice.position))
+    }
+
+    /// As [`expired_segments`](Self::expired_segments), by other limits than the log's own.
+    #[doc(hidden)]
+    pub fn expired_by(
+        &self,
+        now: Timestamp,
+        high_watermark: Offset,
+        retention_ms: Option<Millis>,
+        retention_bytes: Option<u64>,
+    ) -> Result<Expired, ReadError> {
+        let mut excess = retention_bytes.map_or(0, |max| self.size_in_bytes().saturating_sub(max));
         let mut expired = Expired::default();
         for (&base, segment) in &self.closed {
             let end = self.segment_end(base);

@@ -21,6 +21,7 @@ use crate::{
     record::{ConfigResource, Delta, DirectoryId, IncarnationId, PartitionState, Record, RegisterBroker},
     recovery::PartitionRecovery,
     tally::Tally,
+    tier::TierPointer,
     trash::{Trash, TrashedTopic},
     version::{NodeId, NodeVersion},
 };
@@ -68,6 +69,7 @@ pub struct ClusterImage {
     pub(crate) files: OrdMap<FileOwner, Configs>,
     pub(crate) history: History,
     pub(crate) mirrors: Mirrors,
+    pub(crate) tiers: OrdMap<TopicPartition, TierPointer>,
 }
 
 /// A controller that has the metadata log.
@@ -245,6 +247,7 @@ impl ClusterImage {
             files: OrdMap::new(),
             history: History::default(),
             mirrors: Mirrors::default(),
+            tiers: OrdMap::new(),
         }
     }
 
@@ -549,6 +552,8 @@ impl ClusterImage {
                     self.mirrors.topics.insert(*id, topic.clone());
                 }
             }
+            Record::Tier(id, Some(pointer)) => drop(self.tiers.insert(*id, pointer.clone())),
+            Record::Tier(id, None) => drop(self.tiers.remove(id)),
             Record::Leadership(leadership) => self.history.begin(*leadership),
             Record::Restore(restore) => self.history.restore = Some(restore.clone()),
             Record::Checkpoints(stored) => {
@@ -669,6 +674,7 @@ impl ClusterImage {
         records.extend(self.history.restore.clone().map(|restore| (at, Record::Restore(restore))));
         records.extend(self.history.checkpoints.values().map(|one| (at, Record::Checkpoints(one.clone()))));
         records.extend(self.mirrors.records().map(|record| (at, record)));
+        records.extend(self.tiers().map(|(id, pointer)| (at, Record::Tier(id, Some(pointer.clone())))));
         records.extend(self.coordination.records(at));
         records.extend(self.controllers().map(|controller| (at, controller.record())));
         records.extend(

@@ -35,6 +35,8 @@ pub mod registration;
 pub mod retention;
 pub mod session;
 mod tally;
+#[doc(hidden)]
+pub mod tier;
 pub mod trash;
 pub mod version;
 

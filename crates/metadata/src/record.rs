@@ -173,6 +173,9 @@ pub enum Record {
     /// The whole state of a mirrored topic, also in the trash. From [`crate::version::MIRRORS`] on.
     #[doc(hidden)]
     MirroredTopic(TopicId, Arc<crate::mirror::MirroredTopic>),
+    /// A tiered partition's pointer; `None` removes it. From [`crate::version::OBJECT_STORAGE`] on.
+    #[doc(hidden)]
+    Tier(TopicPartition, Option<crate::tier::TierPointer>),
 }
 
 /// A broker as it registers.

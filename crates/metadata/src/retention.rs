@@ -14,7 +14,7 @@ use crate::{
     history::{Lineage, Seen, lineage},
 };
 
-const COUNT: usize = 7;
+const COUNT: usize = 8;
 
 /// In the order in which they are stored.
 fn names() -> [&'static str; COUNT] {
@@ -26,6 +26,7 @@ fn names() -> [&'static str; COUNT] {
         MIN_COMPACTION_LAG_MS.name(),
         SEMEL_IDEMPOTENCY_WINDOW_MS.name(),
         SEMEL_IDEMPOTENCY_KEYS.name(),
+        REMOTE_STORAGE_ENABLE.name(),
     ]
 }
 
@@ -125,7 +126,9 @@ impl Retentions {
             let (topic, index) =
                 (TopicId::parse(fields.next()?)?, MetadataIndex(fields.next()?.parse().ok()?));
             let leadership = fields.next()?.parse().ok()?;
-            let values = fields.take(COUNT).map(str::to_owned).collect::<Vec<_>>().try_into().ok()?;
+            // Earlier formats lack the last one.
+            let values =
+                fields.chain(["false"]).take(COUNT).map(str::to_owned).collect::<Vec<_>>().try_into().ok()?;
             Some((topic, Noted { index, leadership, values }))
         };
         for (topic, noted) in text.lines().filter_map(parse) {
@@ -160,7 +163,7 @@ pub fn keeps_more(name: &str, had: &str, now: &str) -> bool {
     if name == CLEANUP_POLICY.name() {
         now.split(',')
             .any(|policy| !policy.is_empty() && had.split(',').all(|kept| kept.trim() != policy.trim()))
-    } else if name == SEMEL_IDEMPOTENCY_KEYS.name() {
+    } else if name == SEMEL_IDEMPOTENCY_KEYS.name() || name == REMOTE_STORAGE_ENABLE.name() {
         had == "true" && now != "true"
     } else {
         names().contains(&name) && limit(had) > limit(now)

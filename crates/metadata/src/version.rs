@@ -26,6 +26,9 @@ pub const SCHEMA_VALIDATION: i16 = RECOVERY;
 /// Topics can be mirrors of another cluster's. An earlier build would let clients write to them.
 #[doc(hidden)]
 pub const MIRRORS: i16 = RECOVERY;
+/// Topics can be tiered, and the cluster backed up. An earlier build would take tiered records for deleted.
+#[doc(hidden)]
+pub const OBJECT_STORAGE: i16 = RECOVERY;
 /// The newest level that this build supports.
 pub const LATEST: i16 = RECOVERY;
 

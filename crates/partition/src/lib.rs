@@ -44,6 +44,8 @@ pub mod replica;
 mod reports;
 pub mod role;
 pub mod throttle;
+#[doc(hidden)]
+pub mod tiered;
 mod transactions;
 mod truncation;
 pub mod verification;

@@ -148,6 +148,8 @@ struct Producer {
     current_txn_first_offset: Option<Offset>,
     /// In memory: when the last transaction of this epoch began that ended here, by its coordinator's clock.
     ended: Timestamp,
+    /// In memory: where its last marker is; 0 if only a snapshot tells of it.
+    marker_offset: Offset,
     // In memory: when it was last heard of, by the broker's clock. Expiry by the producer's own timestamps would
     // forget at once whoever writes old data.
     last_used: Timestamp,
@@ -166,6 +168,7 @@ impl Producer {
             coordinator_epoch: NO_COORDINATOR,
             current_txn_first_offset: None,
             ended: Timestamp::NONE,
+            marker_offset: Offset::ZERO,
             last_used: Timestamp::NONE,
             used_at: 0,
         }
@@ -389,6 +392,7 @@ impl ProducerTable {
         let producer = self.used(header, now);
         producer.move_to(header.producer_epoch);
         producer.coordinator_epoch = marker.coordinator_epoch;
+        producer.marker_offset = header.base_offset;
         producer.timestamp = header.max_timestamp;
         producer.current_txn_first_offset.take()
     }

@@ -7,7 +7,8 @@ use semel_model::{
 use semel_record::{BatchHeader, ProducerSnapshotEntry};
 
 use crate::{
-    Config, Error, TruncationRules, leader::Leadership, producers::ProducerTable, transactions::Transactions,
+    Config, Error, TruncationRules, leader::Leadership, producers::ProducerTable, tiered::TierState,
+    transactions::Transactions,
 };
 
 /// What recovery found on disk.
@@ -79,6 +80,9 @@ pub struct Replica {
     pub(crate) partition_epoch: PartitionEpoch,
     pub(crate) role: Role,
     pub(crate) mirror: MirrorRole,
+    /// What is in the object store.
+    #[doc(hidden)]
+    pub tier: TierState,
     /// Which committed records it may give up as a follower.
     #[doc(hidden)]
     pub truncation_rules: TruncationRules,
@@ -124,6 +128,7 @@ impl Replica {
             partition_epoch: PartitionEpoch(-1),
             role: Role::Unassigned,
             mirror: MirrorRole::NONE,
+            tier: TierState::default(),
             truncation_rules: TruncationRules::default(),
             completeness: Completeness::Complete,
             log_start_offset: log.log_start_offset,
@@ -367,7 +372,7 @@ impl Replica {
         }
     }
 
-    /// Up to where retention may delete, exclusive: not into a transaction that may yet be decided.
+    /// Up to where retention may delete, exclusive: not into a transaction that may yet be decided, or what is not tiered yet.
     ///
     /// One whose producer has been silent for `late` or longer was forgotten by its coordinator. It holds readers back until
     /// an operator ends it, but no disk space.
@@ -375,7 +380,10 @@ impl Replica {
     pub fn retention_bound(&self, now: Timestamp, late: Millis) -> Offset {
         let alive = |producer| self.producers.idle(producer, self.time(now)).is_some_and(|idle| idle < late);
         let open = self.transactions.open().find(|(_, producer)| alive(*producer));
-        open.map_or(self.high_watermark, |(first, _)| first.min(self.high_watermark))
+        open.map(|(first, _)| first)
+            .into_iter()
+            .chain(self.tiered_bound())
+            .fold(self.high_watermark, Offset::min)
     }
 
     /// Where the first transaction without a marker begins: compaction must not pass it.

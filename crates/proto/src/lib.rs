@@ -23,6 +23,8 @@ pub mod pieces;
 #[doc(hidden)]
 pub mod recovery;
 #[cfg(feature = "internal")]
+mod tier;
+#[cfg(feature = "internal")]
 pub mod version;
 
 #[allow(
@@ -63,6 +65,11 @@ mod generated {
                 tonic::include_proto!("semel.recovery.v1");
             }
         }
+        pub mod storage {
+            pub mod v1 {
+                tonic::include_proto!("semel.storage.v1");
+            }
+        }
         #[cfg(feature = "internal")]
         pub mod internal {
             pub mod v1 {
@@ -87,6 +94,9 @@ pub use generated::semel::queue::v1 as queue_v1;
 /// The public package `semel.recovery.v1`. Its messages may gain fields, so the client does not re-export them.
 #[doc(hidden)]
 pub use generated::semel::recovery::v1 as recovery_v1;
+/// The public package `semel.storage.v1`. Its messages may gain fields.
+#[doc(hidden)]
+pub use generated::semel::storage::v1 as storage_v1;
 pub use generated::semel::v1;
 
 /// Between Semel's own nodes: may change with each release.

@@ -19,7 +19,7 @@ use semel_model::{
     TopicPartition,
 };
 
-use crate::{files, internal::v1 as pb, mirror, version};
+use crate::{files, internal::v1 as pb, mirror, tier, version};
 
 /// Why bytes or a message are no metadata.
 #[derive(Debug, thiserror::Error)]
@@ -259,6 +259,7 @@ impl From<&Record> for pb::MetadataRecord {
             Record::Leadership(leadership) => P::Leadership(leadership.into()),
             Record::Restore(restore) => P::Restore(restore.into()),
             Record::Mirror(name, state) => P::Mirror(mirror::mirror_record(name, state.as_deref())),
+            Record::Tier(id, pointer) => P::Tier(tier::encode(*id, pointer.as_ref())),
             Record::MirroredTopic(id, topic) => P::MirroredTopic(mirror::topic_record(*id, topic)),
             Record::PartitionRecovery { partition, recovery } => {
                 P::PartitionRecovery(crate::recovery::to_record(*partition, recovery))
@@ -369,6 +370,7 @@ impl TryFrom<pb::MetadataRecord> for Record {
             }
             P::Leadership(leadership) => Self::Leadership(leadership.into()),
             P::Restore(restore) => Self::Restore(restore.into()),
+            P::Tier(record) => tier::decode(record)?,
             P::Mirror(record) => mirror::mirror(record)?,
             P::MirroredTopic(record) => mirror::topic(record)?,
             P::PartitionRecovery(record) => crate::recovery::from_record(record)?,

@@ -40,9 +40,9 @@ impl DeleteRecordsError {
 }
 
 impl<D: Disk> Store<D> {
-    /// Deletes the records below `before`, of which -1 means the high watermark. Returns the log start offset, which may have
-    /// moved a part of the way after [`DeleteRecordsError::Log`] too.
-    pub fn delete_records(&mut self, before: Offset) -> Result<Offset, DeleteRecordsError> {
+    /// The offset below which [`delete_records`](Self::delete_records) would delete.
+    #[doc(hidden)]
+    pub fn check_delete_records(&mut self, before: Offset) -> Result<Offset, DeleteRecordsError> {
         self.replica.validate_fetch_epoch(None, ServedBy::Leader)?;
         self.enforce_invariants()?;
         let high_watermark = self.replica.high_watermark();
@@ -50,6 +50,13 @@ impl<D: Disk> Store<D> {
         if offset < Offset::ZERO || offset > high_watermark {
             return Err(DeleteRecordsError::OffsetOutOfRange { offset, high_watermark });
         }
+        Ok(offset)
+    }
+
+    /// Deletes the records below `before`, of which -1 means the high watermark. Returns the log start offset, which may have
+    /// moved a part of the way after [`DeleteRecordsError::Log`] too.
+    pub fn delete_records(&mut self, before: Offset) -> Result<Offset, DeleteRecordsError> {
+        let (offset, high_watermark) = (self.check_delete_records(before)?, self.replica.high_watermark());
         if self.log.corrupt_ranges().iter().any(|range| range.start < offset) {
             // Otherwise a start after a crash meets the damage again, and reports the loss of its producers.
             let _ = self.log.snapshot_producers(&self.replica.snapshot_producers());

@@ -212,7 +212,7 @@ impl<D: Disk> Store<D> {
             && !self.log.copy_state().is_ok_and(|noted| noted.is_some_and(|noted| !noted.is_whole))
     }
 
-    fn cut_to(&mut self, to: Offset, now: Timestamp) -> Result<(), FollowError> {
+    pub(crate) fn cut_to(&mut self, to: Offset, now: Timestamp) -> Result<(), FollowError> {
         if to < self.log.log_start_offset() {
             return self.restart_at(to, now);
         }

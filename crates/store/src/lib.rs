@@ -38,6 +38,7 @@ mod recovery;
 pub mod scheduler;
 #[cfg(test)]
 mod testing;
+mod tiered;
 
 use std::sync::Arc;
 

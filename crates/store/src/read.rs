@@ -60,6 +60,10 @@ pub enum FetchError {
     /// The same, and the partition has other in-sync replicas.
     #[error(transparent)]
     ReplicatedLog(ReadError),
+    /// The shell has to read it from the object store.
+    #[doc(hidden)]
+    #[error("offset {0} is in the object store")]
+    Tiered(Offset),
 }
 
 impl FetchError {
@@ -69,6 +73,7 @@ impl FetchError {
         match self {
             Self::Refused(error) => error.code(),
             Self::NeedsReadIndex(_) => ErrorCode::OffsetNotAvailable,
+            Self::Tiered(_) => ErrorCode::KafkaStorageError,
             Self::Log(error) => read_error_code(error),
             Self::ReplicatedLog(error) => match read_error_code(error) {
                 // Another replica is about to serve it: clients retry after this error, and give up after CORRUPT_MESSAGE.
@@ -82,7 +87,7 @@ impl FetchError {
     #[must_use]
     pub const fn read_error(&self) -> Option<&ReadError> {
         match self {
-            Self::Refused(_) | Self::NeedsReadIndex(_) => None,
+            Self::Refused(_) | Self::NeedsReadIndex(_) | Self::Tiered(_) => None,
             Self::Log(error) | Self::ReplicatedLog(error) => Some(error),
         }
     }
@@ -112,6 +117,7 @@ impl<D: Disk> Store<D> {
         if spec.offset == bound {
             return Ok((self.read_result(None, bound, Vec::new()), None));
         }
+        self.check_local(spec.offset)?;
         let (slice, loaded) = self.slice(spec, bound, load_bytes).map_err(|error| {
             let has_others = self.replica.isr().is_none_or(|isr| isr.len() > 1);
             if has_others { FetchError::ReplicatedLog(error) } else { FetchError::Log(error) }
@@ -175,7 +181,7 @@ impl<D: Disk> Store<D> {
             slice,
             high_watermark: self.replica.high_watermark(),
             last_stable_offset: self.replica.last_stable_offset(),
-            log_start_offset: self.replica.log_start_offset(),
+            log_start_offset: self.replica.earliest_offset(),
             aborted,
         }
     }

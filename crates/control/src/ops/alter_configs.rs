@@ -5,7 +5,9 @@ use std::{collections::BTreeSet, sync::Arc};
 use semel_metadata::{
     ClusterImage, ConfigResource, Configs, Record,
     config::{
-        ConfigDef, InvalidConfig, Kind, Support, broker_def, broker_setting, client_metrics, dead_letters,
+        ConfigDef, FileOwner, InvalidConfig, Kind, Support,
+        broker::{SEMEL_BACKUP_INTERVAL_MS, SEMEL_OBJECT_STORE_URL},
+        broker_def, broker_setting, client_metrics, dead_letters,
         group::ERRORS_DEADLETTERQUEUE_TOPIC_NAME,
         group_setting, quota, split_list,
         topic::{CLEANUP_POLICY, SEMEL_IDEMPOTENCY_KEYS, enables_schema_validation},
@@ -143,6 +145,7 @@ pub(crate) fn alter(
             mirrors::check_is_writable(changes.image(), topic.as_str(), policy)?;
         }
         validate_topic_together(|name| next.get(name).map(|value| &**value))?;
+        super::tiers::check_settings(changes.image(), topic, &next)?;
     }
     if matches!(resource, ConfigResource::ClientMetrics(_)) && now.is_empty() && !next.is_empty() {
         check_new_subscription(changes.image())?;
@@ -189,19 +192,32 @@ fn check_new_subscription(image: &ClusterImage) -> Result<(), Error> {
     Ok(())
 }
 
-/// Errors: [`Error::InvalidConfig`] for a setting that a node of an earlier build would not act on.
+/// Errors: [`Error::InvalidConfig`] for a setting that a node of an earlier build, or without an object store, would not act on.
 pub(crate) fn require_level_for(image: &ClusterImage, name: &str, value: &str) -> Result<(), Error> {
     let level = image.metadata_version();
+    let enables_backups = name == SEMEL_BACKUP_INTERVAL_MS.name() && value != "0";
     let needed = if name == SEMEL_IDEMPOTENCY_KEYS.name() && value == "true" {
         version::IDEMPOTENCY_KEYS
     } else if enables_schema_validation(name, value) {
         version::SCHEMA_VALIDATION
+    } else if enables_backups {
+        version::OBJECT_STORAGE
     } else {
         version::FIRST
     };
     if level < needed {
         return Err(Error::InvalidConfig(format!(
             "{name} needs metadata.version {needed}, and the cluster is at {level}: finish its upgrade first"
+        )));
+    }
+    let url = SEMEL_OBJECT_STORE_URL.name();
+    let has_store = |id| {
+        image.file(FileOwner::Broker(id)).and_then(|file| file.get(url)).is_some_and(|url| !url.is_empty())
+    };
+    if enables_backups && let Some(broker) = image.alive_brokers().find(|broker| !has_store(broker.id)) {
+        return Err(Error::InvalidConfig(format!(
+            "{name} needs an object store, and broker {} has no {url}",
+            broker.id
         )));
     }
     if name == ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name()

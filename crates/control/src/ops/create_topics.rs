@@ -88,6 +88,7 @@ impl Control {
                 self.create_topic(&mut changes, &mut random, &mut budget, topic)
             };
             let result = result.map(|mut created| {
+                super::tiers::enable_by_default(&mut changes, created.id);
                 if request.validate_only {
                     created.id = TopicId::ZERO;
                 }
@@ -117,6 +118,9 @@ impl Control {
         for (name, value) in &configs {
             super::alter_configs::require_level_for(&self.image, name, value)?;
         }
+        let given =
+            configs.iter().map(|(key, value)| (Arc::<str>::from(*key), Arc::<str>::from(value.as_str())));
+        super::tiers::check_settings(&self.image, &name, &given.collect())?;
         let placed = if topic.assignments.is_empty() {
             let count = topic
                 .partitions

@@ -26,6 +26,8 @@ pub mod producer_ids;
 pub mod register_broker;
 #[doc(hidden)]
 pub mod report_logs;
+#[doc(hidden)]
+pub mod tiers;
 pub mod trash;
 pub mod unregister_broker;
 pub mod update_features;

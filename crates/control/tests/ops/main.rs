@@ -9,6 +9,7 @@ mod model;
 mod reassignments;
 mod recoveries;
 mod restored;
+mod tiers;
 mod trash;
 mod versions;
 

@@ -19,6 +19,7 @@ mod budget;
 mod chunks;
 mod folder;
 mod format;
+mod held;
 mod lifecycle;
 mod log;
 mod manifest;
@@ -44,6 +45,8 @@ use semel_env::{Disk, blocking};
 use semel_model::{LeaderEpoch, Millis, Offset, ProducerId, Regression, Timestamp};
 use semel_record::{BatchHeader, idempotency::KeyedRecord};
 
+#[doc(hidden)]
+pub use self::held::{HeldKeys, HeldRun};
 pub use self::{
     budget::{KeyBudget, KeyLimits, KeysFull},
     log::KeyStart,

@@ -89,6 +89,7 @@ impl<D: Disk> Opening<D> {
             dir_synced: 0,
             truncations: 0,
             doomed: VecDeque::new(),
+            holder: std::sync::Weak::new(),
             failed: false,
             awaits_checkpoint: false,
             cache: Mutex::new(Cache::default()),

@@ -226,6 +226,10 @@ settings! {
     LOG_INDEX_INTERVAL_BYTES: i32 = bytes("log.index.interval.bytes", "4096").at_least(0).live();
     /// The largest size of a segment's offset index.
     LOG_INDEX_SIZE_MAX_BYTES: i32 = bytes("log.index.size.max.bytes", "10485760").at_least(4).live();
+    /// The default of local.retention.bytes for tiered topics.
+    LOG_LOCAL_RETENTION_BYTES: i64 = bytes("log.local.retention.bytes", "-2").live();
+    /// The default of local.retention.ms for tiered topics.
+    LOG_LOCAL_RETENTION_MS: i64 = millis("log.local.retention.ms", "-2").live();
     /// How far a record's timestamp may be ahead of the broker's clock.
     LOG_MESSAGE_TIMESTAMP_AFTER_MAX_MS: i64 = millis("log.message.timestamp.after.max.ms", "3600000").at_least(0).live();
     /// How far a record's timestamp may be behind the broker's clock.
@@ -235,6 +239,10 @@ settings! {
         plain("log.message.timestamp.type", "CreateTime").one_of(&["CreateTime", "LogAppendTime"]).live();
     /// Has no effect in Semel: it always reserves disk space ahead of the writes.
     LOG_PREALLOCATE: bool = plain("log.preallocate", "false").live().no_effect();
+    /// The default of remote.copy.lag.bytes for tiered topics.
+    LOG_REMOTE_COPY_LAG_BYTES: i64 = bytes("log.remote.copy.lag.bytes", "-1").live();
+    /// The default of remote.copy.lag.ms for tiered topics.
+    LOG_REMOTE_COPY_LAG_MS: i64 = millis("log.remote.copy.lag.ms", "0").live();
     /// How many bytes a partition keeps; a negative value is no limit.
     LOG_RETENTION_BYTES: i64 = bytes("log.retention.bytes", "-1").live();
     /// How often the broker checks for segments that retention should delete.
@@ -298,6 +306,20 @@ settings! {
     PRODUCER_ID_EXPIRATION_MS: i32 = millis("producer.id.expiration.ms", "86400000").at_least(1).live();
     /// How many bytes of requests may wait before connections are no longer read.
     QUEUED_MAX_REQUEST_BYTES: i64 = bytes("queued.max.request.bytes", "-1").at_least(-1).of_node();
+    /// How long a fetch that has nothing else to return waits for the object store, even if the client asked for a shorter wait.
+    REMOTE_FETCH_MAX_WAIT_MS: i32 = millis("remote.fetch.max.wait.ms", "500").at_least(1).live();
+    /// How long a lookup by time waits for the object store.
+    REMOTE_LIST_OFFSETS_REQUEST_TIMEOUT_MS: i64 = millis("remote.list.offsets.request.timeout.ms", "30000").at_least(1).live();
+    /// The maximum rate at which a broker uploads tiered records.
+    REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND: i64 =
+        bytes_per_second("remote.log.manager.copy.max.bytes.per.second", NO_LIMIT).at_least(1).live();
+    /// The maximum rate at which a broker downloads tiered records.
+    REMOTE_LOG_MANAGER_FETCH_MAX_BYTES_PER_SECOND: i64 =
+        bytes_per_second("remote.log.manager.fetch.max.bytes.per.second", NO_LIMIT).at_least(1).live();
+    /// How often a broker looks for segments to upload and for tiered records to delete.
+    REMOTE_LOG_MANAGER_TASK_INTERVAL_MS: i64 = millis("remote.log.manager.task.interval.ms", "5000").at_least(1).live();
+    /// Whether remote.storage.enable can be turned on for topics. That also needs semel.object.store.url.
+    REMOTE_LOG_STORAGE_SYSTEM_ENABLE: bool = plain("remote.log.storage.system.enable", "true");
     /// How fast replicas are copied between the directories of a broker.
     REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND: i64 =
         bytes_per_second("replica.alter.log.dirs.io.max.bytes.per.second", NO_LIMIT).at_least(1).live();
@@ -329,6 +351,10 @@ settings! {
     /// With `log`, requests that ACLs would deny are logged and allowed. Use this while enabling ACLs in a running cluster.
     /// Unauthorized changes to ACLs, users and broker settings are still denied.
     SEMEL_ACL_MODE: String = plain("semel.acl.mode", "enforce").one_of(&["enforce", "log"]).live().decided_by(Controller);
+    /// How often the cluster is backed up to semel.object.store.url. 0 disables backups.
+    SEMEL_BACKUP_INTERVAL_MS: i64 = millis("semel.backup.interval.ms", "0").at_least(0).live().decided_by(Controller);
+    /// How far back in time a backup can be restored. While backups are enabled, the newest cut is always kept.
+    SEMEL_BACKUP_RETENTION_MS: i64 = millis("semel.backup.retention.ms", "604800000").at_least(1).live().decided_by(Controller);
     /// The maximum number of replicas on a broker. New topics and partitions that would exceed it are rejected. Reassignments and
     /// restores are exempt.
     SEMEL_BROKER_MAX_REPLICAS: i32 = plain("semel.broker.max.replicas", "32000").at_least(1).live().decided_by(Controller);
@@ -392,12 +418,33 @@ settings! {
     SEMEL_OAUTHBEARER_JWKS_CA_FILE: String = plain("semel.oauthbearer.jwks.ca.file", UNSET).of_node();
     /// Claims that every token must have, as a list of NAME=VALUE. If a name is repeated, any of its values is accepted.
     SEMEL_OAUTHBEARER_REQUIRED_CLAIMS: Vec<String> = plain("semel.oauthbearer.required.claims", UNSET).of_node();
+    /// The source of the object store's credentials. `keys` reads semel.object.store.credentials.file, or else the environment.
+    /// `workload-identity` and `instance-metadata` request them from the cloud provider.
+    SEMEL_OBJECT_STORE_AUTHENTICATION: String =
+        plain("semel.object.store.authentication", "keys").one_of(&["keys", "workload-identity", "instance-metadata"]).of_node();
+    /// A PEM file with the CAs to trust for semel.object.store.endpoint. If unset, the system's CAs are used.
+    SEMEL_OBJECT_STORE_CA_FILE: String = plain("semel.object.store.ca.file", UNSET).of_node();
+    /// A file with the object store's keys. A changed file takes effect without a restart.
+    SEMEL_OBJECT_STORE_CREDENTIALS_FILE: String = plain("semel.object.store.credentials.file", UNSET).of_node();
+    /// The https or http URL of the object store's server. If unset, the cloud provider's own is used.
+    SEMEL_OBJECT_STORE_ENDPOINT: String = plain("semel.object.store.endpoint", UNSET).of_node();
+    /// The region of an S3 bucket. If unset, it is AWS_REGION, AWS_DEFAULT_REGION or us-east-1.
+    SEMEL_OBJECT_STORE_REGION: String = plain("semel.object.store.region", UNSET).of_node();
+    /// How long one request to the object store may take, including its retries.
+    SEMEL_OBJECT_STORE_REQUEST_TIMEOUT_MS: i32 = millis("semel.object.store.request.timeout.ms", "30000").at_least(100).of_node();
+    /// Whether S3 requests name the bucket in the path or in the host name.
+    SEMEL_OBJECT_STORE_S3_ADDRESSING: String = plain("semel.object.store.s3.addressing", "path").one_of(&["path", "virtual"]).of_node();
+    /// The location of tiered topics and backups: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX`, `az://ACCOUNT/CONTAINER/PREFIX` or
+    /// `file:///DIRECTORY`. Set it on every broker.
+    SEMEL_OBJECT_STORE_URL: String = plain("semel.object.store.url", UNSET).decided_by(Controller);
     /// The names of listeners that intentionally accept unauthenticated clients while other listeners require a login. Use GRPC for the
     /// gRPC listener. Any other such listener is reported as a health problem. This setting does not change authentication.
     SEMEL_OPEN_LISTENERS: Vec<String> = plain("semel.open.listeners", UNSET).live();
     /// The maximum number of producer state entries on a broker, one for each producer and partition. At the limit, new producers are
     /// rejected until others expire.
     SEMEL_PRODUCER_STATE_MAX_ENTRIES: i32 = plain("semel.producer.state.max.entries", "1000000").within(1, 40_000_000).of_node();
+    /// Whether new topics get remote.storage.enable=true, unless they set it themselves or cannot be tiered.
+    SEMEL_REMOTE_STORAGE_DEFAULT: bool = plain("semel.remote.storage.default", "false").live().decided_by(Controller);
     /// A PEM file with the CAs to trust for semel.schema.registry.url. If unset, the system's CAs are used.
     SEMEL_SCHEMA_REGISTRY_CA_FILE: String = plain("semel.schema.registry.ca.file", UNSET).of_node();
     /// A file with the password of semel.schema.registry.username.
@@ -408,6 +455,8 @@ settings! {
     SEMEL_SCHEMA_REGISTRY_URL: Vec<String> = plain("semel.schema.registry.url", UNSET).of_node();
     /// The user name with which the broker logs in to the schema registry.
     SEMEL_SCHEMA_REGISTRY_USERNAME: String = plain("semel.schema.registry.username", UNSET).of_node();
+    /// The disk space that a broker uses in its log directories for records that it has downloaded from the object store.
+    SEMEL_TIERED_CACHE_BYTES: i64 = bytes("semel.tiered.cache.bytes", "1073741824").at_least(1 << 20).live();
     /// Migrates gRPC to TLS with rolling restarts. In both modes the node accepts TLS and plaintext. Its outgoing connections use
     /// plaintext with `accept`, and TLS with `prefer`. Set it on each node.
     SEMEL_TLS_MODE: String = plain("semel.tls.mode", "required").one_of(&["required", "accept", "prefer"]).of_node();

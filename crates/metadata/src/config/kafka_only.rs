@@ -59,27 +59,19 @@ const FAMILIES: &[Family] = &[
         names: "log.cleaner.enable=true",
     },
     Family {
-        support: Support::Critical,
-        doc: "Not supported by Semel: it has no tiered storage.",
-        names: "remote.log.storage.system.enable=false",
-    },
-    Family {
         support: Support::NoEffect,
-        doc: "Has no effect in Semel: it has no tiered storage.",
+        doc: "Has no effect in Semel: its tiered storage is built in, and has no plug-ins or thread pools.",
         names: "\
-            follower.fetch.last.tiered.offset.enable log.local.retention.bytes log.local.retention.ms log.remote.copy.lag.bytes \
-            log.remote.copy.lag.ms remote.fetch.max.wait.ms remote.list.offsets.request.timeout.ms \
-            remote.log.index.file.cache.total.size.bytes remote.log.index.file.cache.ttl.ms \
-            remote.log.manager.copier.thread.pool.size remote.log.manager.copy.max.bytes.per.second \
-            remote.log.manager.copy.quota.window.num remote.log.manager.copy.quota.window.size.seconds \
-            remote.log.manager.expiration.thread.pool.size remote.log.manager.fetch.max.bytes.per.second \
+            follower.fetch.last.tiered.offset.enable remote.log.index.file.cache.total.size.bytes remote.log.index.file.cache.ttl.ms \
+            remote.log.manager.copier.thread.pool.size remote.log.manager.copy.quota.window.num \
+            remote.log.manager.copy.quota.window.size.seconds remote.log.manager.expiration.thread.pool.size \
             remote.log.manager.fetch.quota.window.num remote.log.manager.fetch.quota.window.size.seconds \
-            remote.log.manager.follower.thread.pool.size remote.log.manager.task.interval.ms \
-            remote.log.manager.task.retry.backoff.max.ms remote.log.manager.task.retry.backoff.ms \
-            remote.log.manager.task.retry.jitter remote.log.manager.thread.pool.size remote.log.metadata.custom.metadata.max.bytes \
-            remote.log.metadata.manager.class.name remote.log.metadata.manager.class.path remote.log.metadata.manager.impl.prefix \
-            remote.log.metadata.manager.listener.name remote.log.reader.max.pending.tasks remote.log.reader.threads \
-            remote.log.storage.manager.class.name remote.log.storage.manager.class.path remote.log.storage.manager.impl.prefix",
+            remote.log.manager.follower.thread.pool.size remote.log.manager.task.retry.backoff.max.ms \
+            remote.log.manager.task.retry.backoff.ms remote.log.manager.task.retry.jitter remote.log.manager.thread.pool.size \
+            remote.log.metadata.custom.metadata.max.bytes remote.log.metadata.manager.class.name \
+            remote.log.metadata.manager.class.path remote.log.metadata.manager.impl.prefix remote.log.metadata.manager.listener.name \
+            remote.log.reader.max.pending.tasks remote.log.reader.threads remote.log.storage.manager.class.name \
+            remote.log.storage.manager.class.path remote.log.storage.manager.impl.prefix",
     },
     Family {
         support: Support::NoEffect,

@@ -77,7 +77,7 @@ pub fn review(role: Role, file: &StaticConfigs) -> Result<Reviewed, InvalidConfi
             Support::Acts if OF_EVERY_NODE.contains(&setting.def.name) => {
                 reviewed.settings.insert(name.clone(), setting.canonical(value)?);
             }
-            Support::Acts if setting.scope == Scope::Node && role != Role::Broker => {
+            Support::Acts if is_of_brokers(setting) && role != Role::Broker => {
                 passed_over.entry(OF_BROKERS).or_default().push(name);
             }
             Support::Acts => reviewed.take(role, setting, value)?,
@@ -90,6 +90,11 @@ pub fn review(role: Role, file: &StaticConfigs) -> Result<Reviewed, InvalidConfi
         reviewed.keep_sessions_alive();
     }
     Ok(reviewed)
+}
+
+/// The object store's URL is cluster-wide, but each broker opens the one in its own file, and checks that it contains no secret.
+fn is_of_brokers(setting: &Setting) -> bool {
+    setting.scope == Scope::Node || setting.def.name == broker::SEMEL_OBJECT_STORE_URL.name()
 }
 
 /// A super user that is misspelt would be found out when it is locked out.

@@ -66,10 +66,10 @@ settings! {
     /// Replicas whose replication is throttled on the leader's side, as partition:broker, or *.
     LEADER_REPLICATION_THROTTLED_REPLICAS: Vec<String> =
         plain("leader.replication.throttled.replicas", UNSET).bound(Bound::Replicas).live().or_broker(&[]);
-    /// Has no effect in Semel: it has no tiered storage.
-    LOCAL_RETENTION_BYTES: i64 = bytes("local.retention.bytes", "-2").live().no_effect();
-    /// Has no effect in Semel: it has no tiered storage.
-    LOCAL_RETENTION_MS: i64 = millis("local.retention.ms", "-2").live().no_effect();
+    /// How many bytes a tiered partition keeps on the brokers' disks; -1 is no limit, and -2 is the same as retention.bytes.
+    LOCAL_RETENTION_BYTES: i64 = bytes("local.retention.bytes", "-2").live().or_broker(&[("log.local.retention.bytes", 1)]);
+    /// How long a tiered partition keeps records on the brokers' disks; -1 is no limit, and -2 is the same as retention.ms.
+    LOCAL_RETENTION_MS: i64 = millis("local.retention.ms", "-2").live().or_broker(&[("log.local.retention.ms", 1)]);
     /// The maximum time before a record becomes eligible for compaction.
     MAX_COMPACTION_LAG_MS: i64 =
         millis("max.compaction.lag.ms", NO_LIMIT).at_least(1).live().or_broker(&[("log.cleaner.max.compaction.lag.ms", 1)]);
@@ -101,16 +101,16 @@ settings! {
     MIN_INSYNC_REPLICAS: i32 = plain("min.insync.replicas", "1").at_least(1).live().or_broker(&[("min.insync.replicas", 1)]);
     /// Has no effect in Semel: it always reserves disk space ahead of the writes.
     PREALLOCATE: bool = plain("preallocate", "false").live().or_broker(&[("log.preallocate", 1)]).no_effect();
-    /// Has no effect in Semel: it has no tiered storage.
-    REMOTE_COPY_LAG_BYTES: i64 = bytes("remote.copy.lag.bytes", "-1").live().no_effect();
-    /// Has no effect in Semel: it has no tiered storage.
-    REMOTE_COPY_LAG_MS: i64 = millis("remote.copy.lag.ms", "0").live().no_effect();
-    /// Has no effect in Semel: it has no tiered storage.
-    REMOTE_LOG_COPY_DISABLE: bool = plain("remote.log.copy.disable", "false").live().no_effect();
-    /// Has no effect in Semel: it has no tiered storage.
-    REMOTE_LOG_DELETE_ON_DISABLE: bool = plain("remote.log.delete.on.disable", "false").live().no_effect();
-    /// Not supported by Semel: it has no tiered storage.
-    REMOTE_STORAGE_ENABLE: bool = plain("remote.storage.enable", "false").live().unsupported();
+    /// A closed segment is uploaded once so many bytes follow it, or by remote.copy.lag.ms; -1 is the same as local.retention.bytes.
+    REMOTE_COPY_LAG_BYTES: i64 = bytes("remote.copy.lag.bytes", "-1").live().or_broker(&[("log.remote.copy.lag.bytes", 1)]);
+    /// A closed segment is uploaded once it is so old, or by remote.copy.lag.bytes; -1 is the same as local.retention.ms.
+    REMOTE_COPY_LAG_MS: i64 = millis("remote.copy.lag.ms", "0").live().or_broker(&[("log.remote.copy.lag.ms", 1)]);
+    /// Stops a tiered topic's uploads. Its tiered records stay readable until retention deletes them.
+    REMOTE_LOG_COPY_DISABLE: bool = plain("remote.log.copy.disable", "false").live();
+    /// Allows turning remote.storage.enable off, which deletes the topic's tiered records.
+    REMOTE_LOG_DELETE_ON_DISABLE: bool = plain("remote.log.delete.on.disable", "false").live();
+    /// Whether closed segments are uploaded to the object store, so that they can leave the brokers' disks.
+    REMOTE_STORAGE_ENABLE: bool = plain("remote.storage.enable", "false").live();
     /// How many bytes a partition keeps; a negative value is no limit.
     RETENTION_BYTES: i64 = bytes("retention.bytes", "-1").live().or_broker(&[("log.retention.bytes", 1)]);
     /// How long a partition keeps records; -1 is no limit.

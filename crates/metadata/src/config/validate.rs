@@ -191,7 +191,7 @@ mod tests {
         assert_eq!(check("preallocate", "TRUE"), "ok");
         assert_eq!(check("semel.durability", "interval"), "ok");
         assert!(check("semel.durability", "maybe").contains("fsync, interval, os"));
-        assert!(check("remote.storage.enable", "true").contains("not supported"));
+        assert_eq!(check("remote.storage.enable", "true"), "ok");
         assert_eq!(check("semel.coordinator.skip.damaged", "0:1-2, 3:40-50"), "ok");
         for wrong in ["0:1", "1-2", "0:2-2", "0:1-2,x"] {
             assert!(check("semel.coordinator.skip.damaged", wrong).contains("PARTITION:FROM-TO"), "{wrong}");

@@ -1,0 +1,140 @@
+//! A tiered partition's local log: what of it is uploaded, and how it follows the pointer.
+
+use bytes::Bytes;
+use semel_env::Disk;
+use semel_log::{ReadError, RetentionError};
+use semel_metadata::ClusterImage;
+use semel_model::{LeaderEpoch, Millis, Offset, OffsetRange, Timestamp, TopicPartition};
+use semel_partition::{Error, RoleKind, TruncationRules};
+use semel_record::BatchHeader;
+
+use crate::{FollowError, Store, read::FetchError};
+
+#[doc(hidden)]
+impl<D: Disk> Store<D> {
+    /// Takes the pointer from `image`.
+    pub fn follow_tier(&mut self, id: TopicPartition, image: &ClusterImage) {
+        self.replica.tier.pointer = image.tier(id).cloned();
+        self.replica.tier.is_stale = image.is_tier_stale(id);
+    }
+
+    /// Whether `image` elects this replica although its log lacks uploaded records, or has others in their place. It then
+    /// has to follow nobody until it has [replayed](Self::replay_tiered) them or [started over](Self::yield_to_tier).
+    #[must_use]
+    pub fn must_yield_to_tier(&self, id: TopicPartition, image: &ClusterImage) -> bool {
+        let me = self.replica.broker();
+        let (Some(pointer), Some(state)) = (image.tier(id), image.partition(id)) else { return false };
+        let own = self.tip_at(pointer.end).leader_epoch;
+        let (last, forced) =
+            (own.max(pointer.last_epoch), image.recovery(id).and_then(|one| one.forced_epoch));
+        // Without an election that explains a difference, it is damage, and the log's tail may be the only copy.
+        let differs = own != pointer.last_epoch
+            && own.min(pointer.last_epoch) != LeaderEpoch::NONE
+            && (TruncationRules::of(id, me, image).is_overruled(last) || forced > Some(last));
+        let may_have_missed_uploads = match self.replica.role() {
+            RoleKind::Unassigned | RoleKind::Follower => state.leader_epoch >= self.replica.leader_epoch(),
+            RoleKind::Leader => state.leader_epoch > self.replica.leader_epoch().next(),
+            RoleKind::Offline => false,
+        };
+        state.leader == Some(me)
+            && may_have_missed_uploads
+            && (self.log.log_end_offset() < pointer.end || differs)
+    }
+
+    /// Takes an object's `batches` into the producers' state and the idempotency keys, and drops them again. What the log has in their
+    /// place is set aside. `continues`: the log is known to be the same as the objects before them.
+    pub fn replay_tiered(
+        &mut self,
+        batches: &Bytes,
+        continues: bool,
+        now: Timestamp,
+    ) -> Result<(), FollowError> {
+        let (mut rest, mut next) = (batches.clone(), BatchHeader::parse(batches)?);
+        let (start, end) = (self.log.log_start_offset(), self.log.log_end_offset());
+        while next.next_offset() <= start
+            || next.next_offset() <= end && self.log.epoch_at(next.last_offset()) == next.leader_epoch
+        {
+            rest = rest.slice(next.size_in_bytes().min(rest.len())..);
+            if rest.is_empty() {
+                return Ok(());
+            }
+            next = BatchHeader::parse(&rest)?;
+        }
+        let from = next.base_offset;
+        let is_same_before = continues
+            || rest.len() < batches.len()
+            || from == start
+            || self.tip_at(from.min(end)).leader_epoch == next.leader_epoch;
+        if !is_same_before || from < start || from > end && !continues {
+            self.log.keep_all(now)?;
+            self.restart_at(from, now)?;
+        } else if from < end {
+            self.log.truncate_and_keep(from, now)?;
+            self.cut_to(from, now)?;
+        }
+        self.replicate(&rest, now)?;
+        self.log.flush().map_err(FollowError::StartOver)?;
+        let end = self.log.log_end_offset();
+        self.leader_moved(end, end)?;
+        let Self { replica, log } = self;
+        log.free_space(now, log.log_start_offset(), &|| replica.snapshot_producers())?;
+        replica.log_start_moved(log.log_start_offset());
+        Ok(())
+    }
+
+    /// Sets the log aside and starts over at the pointer's end, so that no uploaded offset is given twice. After an error the replica
+    /// is offline.
+    pub fn yield_to_tier(&mut self, now: Timestamp) -> Result<(), FollowError> {
+        let kept = self.log.keep_all(now).map_err(FollowError::from);
+        kept.and_then(|_| self.restart_at(self.replica.tier.end(), now)).inspect_err(|_| {
+            self.log.mark_failed();
+            self.replica.go_offline();
+        })
+    }
+
+    /// The offsets that are not uploaded and in closed segments. With a `lag`, only in those that are so old, or have so many bytes
+    /// behind them. The active segment is closed if local retention would delete it.
+    pub fn due_for_upload(
+        &mut self,
+        now: Timestamp,
+        lag: Option<(Option<Millis>, Option<u64>)>,
+    ) -> Result<OffsetRange, RetentionError> {
+        let Self { replica, log } = self;
+        let (start, log_end) = (replica.tier.end().max(log.log_start_offset()), log.log_end_offset());
+        let active = |log: &semel_log::PartitionLog<D>| log.segments().last().unwrap_or(log_end);
+        // While uploads fail, more segments would not help.
+        if start >= active(log) && log.expired_segments(now, log_end)?.active_too {
+            log.roll(now, &|| replica.snapshot_producers())?;
+        }
+        let end = match lag {
+            Some((age, bytes)) => {
+                log.segments().nth(log.expired_by(now, log_end, age, bytes)?.segments.len())
+            }
+            None => Some(active(log)),
+        };
+        Ok(OffsetRange { start, end: end.unwrap_or(start).max(start) })
+    }
+
+    /// Uploads end here: every transaction before it is decided, and no power cut takes the log back behind it.
+    #[must_use]
+    pub fn upload_bound(&self) -> Offset {
+        self.replica.last_stable_offset().min(self.log.durable_end())
+    }
+
+    /// Errors: the offset is deleted, or is not in the local log.
+    pub(crate) fn check_local(&self, offset: Offset) -> Result<(), FetchError> {
+        let Self { replica, log } = self;
+        let (earliest, is_local) = (replica.earliest_offset(), offset >= log.log_start_offset());
+        if !is_local && replica.tier.is_in_use() && replica.role() != RoleKind::Leader {
+            // Its pointer may be older than its log start offset, which it has from the leader.
+            Err(Error::NotLeaderOrFollower.into())
+        } else if offset < earliest {
+            let log_end_offset = log.log_end_offset();
+            Err(ReadError::OffsetOutOfRange { offset, log_start_offset: earliest, log_end_offset }.into())
+        } else if is_local {
+            Ok(())
+        } else {
+            Err(FetchError::Tiered(offset))
+        }
+    }
+}
