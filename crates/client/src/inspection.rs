@@ -342,7 +342,7 @@ impl Inspector {
         Ok(self.attempt(address, call).await.map_err(|failed| *failed.error)?.partitions)
     }
 
-    async fn ask_brokers<T, Call: Future<Output = Result<Response<T>, Status>>>(
+    pub(crate) async fn ask_brokers<T, Call: Future<Output = Result<Response<T>, Status>>>(
         &self,
         doing: &str,
         call: &impl Fn(Channel) -> Call,

@@ -48,6 +48,7 @@ mod producer;
 mod reader;
 mod recovery;
 mod replay;
+mod storage;
 #[cfg(test)]
 mod tests;
 mod transaction;
@@ -99,6 +100,8 @@ pub use semel_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp};
 pub use semel_proto::diagnosis_v1;
 #[doc(hidden)]
 pub use semel_proto::mirror_v1;
+#[doc(hidden)]
+pub use semel_proto::storage_v1;
 pub use semel_proto::v1;
 pub use semel_record::Codec;
 pub use semel_sasl::Unacceptable;

@@ -22,10 +22,17 @@ use super::table::{Case, Table};
 /// A public method as the table names it: only those of `semel.v1` lack their package. `None` for an internal one.
 fn public(method: &str) -> Option<&str> {
     method.strip_prefix("semel.v1.").or_else(|| {
-        ["semel.diagnosis.v1.", "semel.keys.v1.", "semel.mirror.v1.", "semel.queue.v1.", "semel.recovery.v1."]
-            .iter()
-            .any(|package| method.starts_with(package))
-            .then_some(method)
+        [
+            "semel.diagnosis.v1.",
+            "semel.keys.v1.",
+            "semel.mirror.v1.",
+            "semel.queue.v1.",
+            "semel.recovery.v1.",
+            "semel.storage.v1.",
+        ]
+        .iter()
+        .any(|package| method.starts_with(package))
+        .then_some(method)
     })
 }
 
