@@ -357,6 +357,7 @@ pageTest("what is missing or out of reach is said", `${home}/topics/missing`, as
     "/transaction?id=missing": "Not found.",
     "/brokers/99": "Broker 99 is not registered",
     "/nowhere": "no page at this address",
+    "/storage": "No object store",
     "/acls": "ACLs are not enabled",
     "/topics?offset=999": "This page is past the end of the list",
   })) {

@@ -16,8 +16,10 @@ use serde_json::Value;
 const LIMIT: Duration = Duration::from_secs(60);
 /// What Prometheus adds to each series, and `le` of histograms.
 const ADDED: [&str; 5] = ["namespace", "pod", "instance", "job", "le"];
-/// A node without logins, ACLs, dead letters, schemas and mirrors has no series of these, so their labels are taken from its catalog.
-const FROM_CATALOG: [&str; 7] = [
+/// A node without logins, ACLs, dead letters, schemas, mirrors and an object store has no series of these, so their labels are taken from its catalog.
+const FROM_CATALOG: [&str; 9] = [
+    "semel_broker_object_store_requests_total",
+    "semel_broker_object_store_request_seconds",
     "semel_share_dead_letters_waiting",
     "semel_share_dead_letter_failures_total",
     "semel_kafka_logins_total",

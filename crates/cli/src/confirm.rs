@@ -121,6 +121,10 @@ pub(crate) async fn retention_losses(
                 entry.source() == v1::describe_configs_response::Source::Topic
             }
             ("retention.ms" | "retention.bytes", Some(value)) => limit(value)? < limit(now)?,
+            ("remote.storage.enable", _) => {
+                let is_true = |value: &str| value.trim().eq_ignore_ascii_case("true");
+                is_true(now) && !value.is_some_and(is_true)
+            }
             ("cleanup.policy", Some(value)) => {
                 semel_input::list(value).any(|one| !now.contains(&one.to_lowercase()))
             }

@@ -160,6 +160,9 @@ impl Failure {
             | E::NotLeaderOrFollower => {
                 format!("see the leaders and the ISR: semel topic describe {topic}{server}")
             }
+            E::KafkaStorageError if error.kafka().is_some_and(|said| said.message.contains("object store")) => {
+                format!("check the object store: semel cluster health{server}")
+            }
             E::KafkaStorageError => format!("see the log directories: semel cluster log-dirs{server}"),
             E::GroupIdNotFound => format!("list the groups: semel group list{server}"),
             E::NonEmptyGroup | E::UnknownMemberId => {

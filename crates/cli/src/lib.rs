@@ -59,6 +59,7 @@ mod scale;
 mod schema;
 mod startup;
 mod throttle;
+mod tiering;
 mod time;
 mod topic;
 mod trash;
@@ -102,6 +103,7 @@ pub use reassign::ReassignArgs;
 pub use scale::{MakeWayArgs, SettleArgs, Size};
 #[doc(hidden)]
 pub use schema::SchemaArgs;
+pub use time::parse_time;
 pub use topic::TopicCommand;
 pub use trash::RestoreArgs;
 pub use txn::TxnCommand;

@@ -14,7 +14,7 @@ use crate::{
     output::{Io, Table, count, list, many, size, span},
     position::Position,
     reassign::{self, ReassignArgs},
-    time,
+    tiering, time,
     trash::{self, RestoreArgs},
 };
 
@@ -458,8 +458,10 @@ async fn describe(cluster: &Cluster, names: &[String], json: bool, io: &mut Io) 
         }
         topics
     };
+    let tiered = tiering::describe(cluster, names).await?;
     if json {
-        return io.json(&topics.iter().map(topic_json).collect());
+        let described = |topic| tiering::add_to_json(topic_json(topic), tiered.get(&topic.name));
+        return io.json(&topics.iter().map(described).collect());
     }
     for (at, topic) in topics.iter().enumerate() {
         if at > 0 {
@@ -472,16 +474,21 @@ async fn describe(cluster: &Cluster, names: &[String], json: bool, io: &mut Io) 
             many(topic.partitions.len() as i64, "partition"),
             Health::of(topic)
         ))?;
-        let mut table = Table::new(&[">PARTITION", ">LEADER", ">EPOCH", "REPLICAS", "ISR", "OFFLINE"]);
-        for one in &topic.partitions {
-            table.row([
+        let tiered = tiered.get(&topic.name);
+        let mut titles = vec![">PARTITION", ">LEADER", ">EPOCH", "REPLICAS", "ISR", "OFFLINE"];
+        titles.extend(tiered.iter().flat_map(|_| tiering::TITLES));
+        let mut table = Table::new(&titles);
+        for (index, one) in topic.partitions.iter().enumerate() {
+            let cells = [
                 one.partition.to_string(),
                 if one.leader < 0 { "-".to_owned() } else { one.leader.to_string() },
                 one.leader_epoch.to_string(),
                 list(&one.replicas),
                 list(&one.isr),
                 list(&one.offline_replicas),
-            ]);
+            ];
+            let tiered = tiered.map(|all| tiering::cells(all.get(index).copied().unwrap_or_default()));
+            table.row(cells.into_iter().chain(tiered.into_iter().flatten()));
         }
         io.print(&table.render())?;
     }

@@ -63,6 +63,8 @@ export interface Get {
   "/api/mirrors": { query: Paging<never>; response: Page<MirrorRow> };
   /** `offset` pages the topics. `partitions` and `evidence` are the offsets of the other two pages. */
   "/api/mirror": { query: { id: string; partitions?: number; evidence?: number } & Paging<never>; response: Mirror };
+  "/api/storage": { query: {}; response: ObjectStore };
+  "/api/storage/topics": { query: Paging<never>; response: Page<TieredTopic> };
 
   "/api/users": { query: Paging<never>; response: Page<User> };
   /** Fails with the code SECURITY_DISABLED in a cluster without ACLs. */
@@ -177,7 +179,7 @@ export interface TopicRow {
   sizeBytes: number | null;
 }
 
-export interface Topic extends TopicRow { id: string; duplicatesDropped?: number | null; partitionPage: Page<Partition> }
+export interface Topic extends TopicRow { id: string; duplicatesDropped?: number | null; /** Only for a tiered topic. */ tieredBytes?: number; partitionPage: Page<Partition> }
 export interface Partition {
   partition: number;
   leader: number | null;
@@ -187,6 +189,8 @@ export interface Partition {
   highWatermark: number | null;
   sizeBytes: number | null;
   duplicatesDropped?: number | null;
+  /** Only for a tiered topic. The end is exclusive. */
+  tiered?: { startOffset: number; endOffset: number; sizeBytes: number; localStartOffset: number | null };
   replicas: { broker: number; inSync: boolean; offline: boolean; logStartOffset: number | null; logEndOffset: number | null }[];
 }
 export interface Setting { name: string; value: string; source: "topic" | "broker" | "cluster" | "file" | "default" | "group"; readOnly: boolean; documentation: string; /** The node whose file sets it. */ fileOf: string | null }
@@ -326,6 +330,23 @@ export interface GroupPartition {
   /** The id of the member that has it. */
   member: string | null;
 }
+
+export interface ObjectStore {
+  configured: boolean;
+  url: string | null;
+  tieredBytes: number;
+  /** 0: backups are off. */
+  backupIntervalMs: number;
+  backupRetentionMs: number;
+  /** At most 20, the newest first. */
+  cuts: BackupCut[];
+  cutCount: number;
+  oldestCut: BackupCut | null;
+  listError: string | null;
+  problems: Health["causes"];
+}
+export interface BackupCut { number: string; time: number; ageMs: number }
+export interface TieredTopic { name: string; partitions: number; offsets: number; sizeBytes: number }
 
 export interface MirrorRow {
   id: string;

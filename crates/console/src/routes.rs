@@ -11,8 +11,8 @@ use axum::{
 
 use crate::{
     api::{
-        brokers, cluster, dead_letters, groups, mirrors, reset, security, topic_changes, topics, traffic,
-        transactions,
+        brokers, cluster, dead_letters, groups, mirrors, reset, security, storage, topic_changes, topics,
+        traffic, transactions,
     },
     assets, auth, guard,
     records::{browse, export, follow, produce, search},
@@ -74,6 +74,8 @@ pub(crate) fn router(shared: &Arc<Shared>) -> Router {
         .route("/api/dead-letters/replay", post(dead_letters::replay))
         .route("/api/mirrors", get(mirrors::list))
         .route("/api/mirror", get(mirrors::describe))
+        .route("/api/storage", get(storage::describe))
+        .route("/api/storage/topics", get(storage::topics))
         .route("/api/users", get(security::users))
         .route("/api/user/set", post(security::set_user))
         .route("/api/user/delete", post(security::delete_user))

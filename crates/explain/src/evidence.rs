@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use semel_client::{
     diagnosis_v1::{RefusedRequests, TopicReader},
     mirror_v1::MirrorStatus,
+    storage_v1::PartitionTiering,
     v1,
 };
 
@@ -37,6 +38,8 @@ pub(crate) struct Partition {
     pub(crate) uncommitted: Option<v1::ReadableRecords>,
     /// Whether its high watermark stayed below the end of its log, without moving, for several seconds.
     pub(crate) is_stalled: bool,
+    /// `None` unless its topic is tiered.
+    pub(crate) tiering: Option<PartitionTiering>,
 }
 
 /// The facts around a subject.
@@ -145,6 +148,14 @@ impl Partition {
     /// Whether an open transaction keeps its last stable offset below its high watermark.
     pub(crate) fn is_held(&self) -> bool {
         self.offsets().is_some_and(|log| log.last_stable_offset < log.high_watermark)
+    }
+
+    /// Whether its leader must read this offset from the object store.
+    pub(crate) fn is_remote(&self, offset: i64) -> bool {
+        self.tiering.is_some_and(|tiered| {
+            (tiered.start_offset..tiered.end_offset).contains(&offset)
+                && tiered.local_start_offset.is_none_or(|local| offset < local)
+        })
     }
 
     /// The producer whose transaction holds it, if the caller may know.

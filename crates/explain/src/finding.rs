@@ -172,6 +172,12 @@ causes! {
     MirrorLagging = "mirror_lagging",
     /// A mirrored topic refuses writes, before a cutover or after a rollback.
     ReadOnlyMirror = "read_only_mirror",
+    /// Records that are only in the object store cannot be read, or the store is slow or failing.
+    TieredReadFailing = "tiered_read_failing",
+    /// A tiered topic's new records are not being uploaded.
+    TieredUploadFailing = "tiered_upload_failing",
+    /// A group's next records are only in the object store.
+    ReadingTiered = "reading_tiered",
 }
 
 impl Severity {

@@ -15,6 +15,7 @@ const SECTIONS = [
   ["/groups", "Groups", "groups"],
   ["/dead-letters", "Dead letters", "letters"],
   ["/mirrors", "Mirrors", "mirrors"],
+  ["/storage", "Storage", "storage"],
   ["/users", "Users", "users"],
   ["/acls", "ACLs", "acls"],
   ["/quotas", "Quotas", "quotas"],

@@ -14,6 +14,7 @@ import { quotasView } from "./quotas.js";
 import { recordsView } from "./records.js";
 import { schemasView, topicSchemasView } from "./schemas.js";
 import { settingsView } from "./settings.js";
+import { storageView } from "./storage.js";
 import { compareView, schemaView, subjectView } from "./subject.js";
 import { topicView } from "./topic.js";
 import { deletedTopicsView, topicsView } from "./topics.js";
@@ -49,6 +50,7 @@ const ROUTES = [
   [/^\/dead-letters$/, "/dead-letters", deadLettersView],
   [/^\/mirrors$/, "/mirrors", mirrorsView],
   [/^\/mirror$/, "/mirrors", mirrorView],
+  [/^\/storage$/, "/storage", storageView],
   [/^\/users$/, "/users", usersView],
   [/^\/acls$/, "/acls", aclsView],
   [/^\/quotas$/, "/quotas", quotasView],

@@ -71,7 +71,8 @@ function summary(topic) {
     Partitions: count(topic.partitions),
     "Replication factor": count(topic.replicationFactor),
     Offsets: count(topic.offsets),
-    Size: bytes(topic.sizeBytes),
+    [topic.tieredBytes == null ? "Size" : "Local size"]: bytes(topic.sizeBytes),
+    "Tiered size": topic.tieredBytes != null && bytes(topic.tieredBytes),
     "Duplicates dropped": topic.duplicatesDropped != null && count(topic.duplicatesDropped),
   });
 }
@@ -80,6 +81,7 @@ function summary(topic) {
 function partitions({ name, partitionPage }) {
   const { rows } = partitionPage;
   const longest = Math.max(...rows.map(logLength));
+  const isTiered = rows.some((row) => row.tiered);
   const content = pagedTable(partitionPage, {
     label: "Partitions",
     key: (row) => row.partition,
@@ -90,9 +92,12 @@ function partitions({ name, partitionPage }) {
       { title: "Replicas", cell: replicas },
       { title: "Log", kind: "wide", cell: (row) => drawing(row, longest) },
       { title: "Log start", kind: "number", cell: (row) => count(row.logStartOffset) },
+      isTiered && { title: "Local start", kind: "number", cell: (row) => count(row.tiered?.localStartOffset) },
+      isTiered && { title: "Tiered end", kind: "number", cell: ({ tiered }) => count(tiered?.sizeBytes ? tiered.endOffset : null) },
       { title: "Last stable", kind: "number", cell: (row) => count(row.lastStableOffset) },
       { title: "High watermark", kind: "number", cell: (row) => count(row.highWatermark) },
-      { title: "Size", kind: "number", cell: (row) => bytes(row.sizeBytes) },
+      { title: isTiered ? "Local" : "Size", kind: "number", cell: (row) => bytes(row.sizeBytes) },
+      isTiered && { title: "Tiered", kind: "number", cell: (row) => bytes(row.tiered?.sizeBytes) },
       rows.some((row) => row.duplicatesDropped != null) && {
         title: "Duplicates dropped",
         kind: "number",
@@ -100,7 +105,10 @@ function partitions({ name, partitionPage }) {
       },
     ],
   });
+  /** @type {[string, string][]} */
+  const remote = isTiered ? [["remote", "Only in the object store"]] : [];
   const key = legend([
+    ...remote,
     ["stable", "Stable"],
     ["pending", "Blocked by an open transaction"],
     ["quiet", "Replica in sync"],
@@ -136,16 +144,19 @@ function replicas(row) {
 function drawing(row, longest) {
   const { logStartOffset: start, lastStableOffset: stable, highWatermark: end } = row;
   if (start === null || stable === null || end === null) return UNKNOWN;
+  const local = Math.min(Math.max(row.tiered?.localStartOffset ?? start, start), stable);
+  const remote = local > start ? ` (${count(local - start)} only in the object store)` : "";
   const ends = row.replicas.map((replica) => `broker ${replica.broker} ends at ${count(replica.logEndOffset)}`);
   return offsetBar(
-    `${count(stable - start)} stable offsets, ${count(end - stable)} blocked by an open transaction; ${ends.join(", ")}`,
+    `${count(stable - start)} stable offsets${remote}, ${count(end - stable)} blocked by an open transaction; ${ends.join(", ")}`,
     start,
     longest,
     [
-      { from: start, to: stable, kind: "stable", y: 0, height: 10 },
+      ...(local > start ? [{ from: start, to: local, kind: "remote", y: 0, height: 10 }] : []),
+      { from: local, to: stable, kind: "stable", y: 0, height: 10 },
       { from: stable, to: end, kind: "pending", y: 0, height: 10 },
       ...row.replicas.map((replica, index) => ({
-        from: replica.logStartOffset ?? start,
+        from: replica.broker === row.leader ? local : (replica.logStartOffset ?? start),
         to: replica.logEndOffset ?? start,
         kind: replica.inSync ? "quiet" : "vacant",
         y: 12 + 4 * index,

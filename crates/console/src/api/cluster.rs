@@ -72,18 +72,19 @@ pub(crate) async fn describe(Caller(session): Caller) -> Reply {
 
 pub(crate) async fn health(Caller(session): Caller) -> Reply {
     let health = session.cluster.admin().check_health(v1::CheckHealthRequest::default()).await?;
-    let causes = health.causes.iter().map(|cause| {
-        json!({
-            "kind": cause.kind,
-            "severity": if cause.severity() == v1::HealthSeverity::Critical { "critical" } else { "warning" },
-            "subject": cause.subject,
-            "message": cause.message,
-            "remedy": cause.remedy,
-            "affected": cause.affected,
-            "affectedCount": cause.affected_count,
-        })
-    });
-    Ok(Json(json!({"causes": causes.collect::<Value>()})))
+    Ok(Json(json!({"causes": health.causes.iter().map(health_cause).collect::<Value>()})))
+}
+
+pub(super) fn health_cause(cause: &v1::HealthCause) -> Value {
+    json!({
+        "kind": cause.kind,
+        "severity": if cause.severity() == v1::HealthSeverity::Critical { "critical" } else { "warning" },
+        "subject": cause.subject,
+        "message": cause.message,
+        "remedy": cause.remedy,
+        "affected": cause.affected,
+        "affectedCount": cause.affected_count,
+    })
 }
 
 pub(crate) async fn shards(Caller(session): Caller) -> Reply {

@@ -9,6 +9,7 @@ pub(crate) mod mirrors;
 pub(crate) mod reset;
 pub(crate) mod security;
 mod settings;
+pub(crate) mod storage;
 pub(crate) mod topic_changes;
 pub(crate) mod topics;
 pub(crate) mod traffic;

@@ -11,6 +11,7 @@ use semel_client::{
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::storage;
 use crate::{
     error::Reply,
     extract::{Caller, Params},
@@ -71,14 +72,30 @@ pub(crate) async fn describe(
     Params(paging): Params<Paging>,
     Params(Named { name }): Params<Named>,
 ) -> Reply {
-    let topic = session.cluster.admin().describe_topic(&name).await?;
-    let logs = Logs::gather(&session.cluster, std::slice::from_ref(&topic)).await;
+    let admin = session.cluster.admin();
+    let topic = admin.describe_topic(&name).await?;
+    let (logs, tiered) = tokio::join!(
+        Box::pin(Logs::gather(&session.cluster, std::slice::from_ref(&topic))),
+        Box::pin(admin.tiered_topics_at_leaders(std::slice::from_ref(&name))),
+    );
+    // As with the sizes, the page does without what it cannot get.
+    let tiered = tiered.unwrap_or_default().pop();
+    let row = |partition: &v1::Partition| {
+        let mut row = logs.partition_row(&name, partition);
+        if let Some(one) = tiered.as_ref().and_then(|all| all.partitions.get(partition.partition as usize)) {
+            row["tiered"] = storage::partition(one);
+        }
+        row
+    };
     let (partitions, total) = paging.select(topic.partitions.iter().collect());
-    let partitions =
-        paging.json(partitions.into_iter().map(|partition| logs.partition_row(&name, partition)), total);
+    let partitions = paging.json(partitions.into_iter().map(row), total);
     let leaders = topic.partitions.iter().filter_map(|one| logs.replica(&name, one, one.leader));
     let dropped = leaders.filter_map(duplicates_dropped).reduce(i64::saturating_add);
-    let details = json!({"id": topic.topic_id, "duplicatesDropped": dropped, "partitionPage": partitions});
+    let mut details =
+        json!({"id": topic.topic_id, "duplicatesDropped": dropped, "partitionPage": partitions});
+    if let Some(tiered) = &tiered {
+        details["tieredBytes"] = storage::size(tiered).into();
+    }
     Ok(Json(merged(logs.topic_row(&topic), details)))
 }
 

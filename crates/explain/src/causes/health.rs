@@ -2,7 +2,7 @@
 
 use semel_client::v1::{ErrorCode, HealthCause, HealthSeverity};
 
-use super::{Case, Draft, partitions};
+use super::{Case, Draft, partitions, tiering};
 use crate::{
     addresses,
     evidence::Partition,
@@ -49,7 +49,9 @@ enum Effect {
 
 /// The reports that can become findings.
 pub(super) fn reports<'a>(case: &Case<'a>) -> impl Iterator<Item = &'a HealthCause> {
-    case.evidence.health.iter().filter(|one| !SKIPPED.contains(&&*one.kind) && !DETAILS.contains(&&*one.kind))
+    case.evidence.health.iter().filter(|one| {
+        !SKIPPED.contains(&&*one.kind) && !DETAILS.contains(&&*one.kind) && !tiering::is_storage_cause(one)
+    })
 }
 
 /// Adds to the findings about the subject itself.
@@ -244,14 +246,14 @@ fn cause(report: &HealthCause) -> Cause {
     }
 }
 
-fn broker(report: &HealthCause) -> Option<i32> {
+pub(super) fn broker(report: &HealthCause) -> Option<i32> {
     report.subject.strip_prefix("broker ")?.split(' ').next()?.parse().ok()
 }
 
-const fn is_truncated(report: &HealthCause) -> bool {
+pub(super) const fn is_truncated(report: &HealthCause) -> bool {
     report.affected_count > report.affected.len() as u64
 }
 
-fn line(report: &HealthCause) -> String {
+pub(super) fn line(report: &HealthCause) -> String {
     format!("{}: {}", report.subject, report.message)
 }

@@ -12,6 +12,7 @@ mod ranking;
 mod refusals;
 #[cfg(test)]
 mod tests;
+mod tiering;
 mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,6 +63,7 @@ pub(crate) fn of_group(
         offsets::stalled(&case, group),
         clients::of_group(&case, group),
         mirrors::all(&case),
+        tiering::of_group(&case, group),
         refusals::all(&case, Some(group)),
     ];
     let (members, lag) = (many(group.inspection.members, "member"), offsets::lag_in_words(&case, group));
@@ -84,6 +86,7 @@ pub(crate) fn of_topic(name: &str, evidence: &Evidence, options: &Options) -> Op
         Vec::from_iter(partitions::under_replicated(&case)),
         transactions::in_the_way(&case, None),
         clients::of_topic(&case),
+        tiering::of_topic(&case),
         mirrors::all(&case),
         refusals::all(&case, None),
     ];

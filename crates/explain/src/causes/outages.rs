@@ -10,7 +10,8 @@ use crate::{
 };
 
 /// Critical causes in the health check that do not make any client wait.
-const NOT_OUTAGES: [&str; 3] = ["logs_set_aside", "mirror_source_written", "truncation_refused"];
+const NOT_OUTAGES: [&str; 4] =
+    ["logs_set_aside", "mirror_source_written", "object_store_conflict", "truncation_refused"];
 /// How long a producer may need to resume after a retriable error.
 const RETRY_MS: i64 = 60_000;
 

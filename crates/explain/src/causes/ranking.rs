@@ -35,6 +35,7 @@ pub(super) const ORDER: [Cause; Cause::ALL.len()] = [
     Cause::Denied,
     Cause::Fenced,
     Cause::WritesRefused,
+    Cause::TieredReadFailing,
     Cause::ReadsRefused,
     Cause::MissingTopic,
     Cause::NoMembers,
@@ -49,6 +50,8 @@ pub(super) const ORDER: [Cause; Cause::ALL.len()] = [
     Cause::AddressUnreachable,
     Cause::MemberStalled,
     Cause::DiskSlow,
+    Cause::ReadingTiered,
+    Cause::TieredUploadFailing,
     Cause::IdleMembers,
     Cause::UnderReplicated,
 ];

@@ -2,6 +2,7 @@
 
 mod mirrors;
 mod pairs;
+mod tiering;
 
 use expect_test::expect;
 use semel_client::diagnosis_v1::TopicReader;

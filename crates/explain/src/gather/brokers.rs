@@ -6,6 +6,7 @@ use semel_client::{
     Cluster,
     diagnosis_v1::{DescribeActivityRequest, DescribeActivityResponse},
     mirror_v1::MirrorStatus,
+    storage_v1::TopicTiering,
     v1,
 };
 use semel_metadata::{CoordinatorKind, shard_of};
@@ -55,7 +56,7 @@ impl Gathering<'_> {
         request.topics.sort_unstable();
         request.topics.dedup();
         let (cluster, inspector, admin) = (self.cluster, self.cluster.inspector(), self.cluster.admin());
-        let (health, activity, (addresses, unchecked), throttles, denials, stalled, mirrors) = tokio::join!(
+        let (health, activity, (addresses, unchecked), throttles, denials, stalled, mirrors, tiered) = tokio::join!(
             within(admin.check_health(v1::CheckHealthRequest::default())),
             Box::pin(inspector.activity(&request)),
             Box::pin(addresses::check(cluster)),
@@ -63,6 +64,7 @@ impl Gathering<'_> {
             within(async { Ok(inspector.denials().await) }),
             within(stalled(cluster, &self.evidence)),
             within(mirrors(cluster, &self.evidence)),
+            within(tiered(cluster, &request.topics)),
         );
         if mirrors.is_err() {
             // They may be transactions of a mirror's source.
@@ -83,9 +85,13 @@ impl Gathering<'_> {
         self.evidence.denials =
             self.responses("Denied clients", denials).into_iter().flat_map(|(_, denials)| denials).collect();
         let stalled = self.or_gap("The progress of replication", stalled).unwrap_or_default();
+        let tiered = self.or_gap("Tiered records", tiered).unwrap_or_default();
         let Evidence { partitions, state_partition, other_partitions, .. } = &mut self.evidence;
         for partition in partitions.iter_mut().chain(state_partition).chain(other_partitions) {
             partition.is_stalled = stalled.contains(&partition.name());
+            if let Ok(at) = tiered.binary_search_by(|topic| topic.name.cmp(&partition.topic)) {
+                partition.tiering = tiered[at].partitions.get(partition.index() as usize).copied();
+            }
         }
     }
 
@@ -113,6 +119,11 @@ impl Gathering<'_> {
             }
         }
     }
+}
+
+async fn tiered(cluster: &Cluster, topics: &[String]) -> Result<Vec<TopicTiering>, semel_client::Error> {
+    // An empty list would mean every topic.
+    if topics.is_empty() { Ok(Vec::new()) } else { cluster.admin().tiered_topics_at_leaders(topics).await }
 }
 
 async fn mirrors(cluster: &Cluster, evidence: &Evidence) -> Result<Vec<MirrorStatus>, semel_client::Error> {

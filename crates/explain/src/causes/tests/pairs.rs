@@ -190,6 +190,10 @@ const FAULTS: &[(Cause, &[Kind], Change)] = &[
     (Cause::WritesRefused, &[Kind::Topic, Kind::Txn], |it| {
         it.refuse(true, v1::ErrorCode::MessageTooLarge, 0)
     }),
+    (Cause::TieredReadFailing, READERS, |it| {
+        it.partition().tiering.get_or_insert_default().end_offset = 8;
+        it.on_leader("tiered_read_failing");
+    }),
     (Cause::ReadsRefused, READERS, |it| it.refuse(false, v1::ErrorCode::UnsupportedCompressionType, 0)),
     (Cause::Rebalancing, GROUP, |it| it.group.inspection.state = "PreparingRebalance".into()),
     (Cause::HangingTransaction, READERS, |it| {
