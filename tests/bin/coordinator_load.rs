@@ -142,6 +142,7 @@ fn transactions(load: &Load) -> Result<Value> {
         "commits": whole.len(), "commits_per_s": whole.len() as f64 / load.seconds as f64,
         "p50_us": whole.value_at_quantile(0.5), "p99_us": whole.value_at_quantile(0.99),
         "commit_p50_us": commits.value_at_quantile(0.5), "commit_p99_us": commits.value_at_quantile(0.99),
+        "commit_max_us": commits.max(),
     }))
 }
 

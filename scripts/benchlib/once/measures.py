@@ -1,7 +1,7 @@
 """The list of comparisons."""
 from functools import partial
 
-from . import keys, messaging, mirror, registry, validation
+from . import keys, messaging, mirror, registry, storage, validation
 from .compare import Bound, Comparison
 
 THROUGHPUT = (Bound("keys", "mb_per_s", 0.7, is_upper=False),)
@@ -38,4 +38,16 @@ ALL = [
                partial(mirror.copy_rate, record=100, size=150 * mirror.MB), MIRROR_RATE, quick=False),
     Comparison("mirror-cutover", f"from the last write at Kafka to the first at Semel, {mirror.CUTOVER_PARTITIONS:,} partitions; "
                "includes the quiet period of 2 s", mirror.cutover_wait, CUTOVER_WAIT, quick=False),
+    Comparison("storage-commit-pause", "one small transaction after another, without backups and with a cut every 250 ms; three brokers, "
+               "separate coordinators, fsync", storage.commit_pause,
+               (Bound("backup", "pause_mean_ms", 20, is_upper=True, is_ratio=False, kind="aim"),), quick=False),
+    Comparison("storage-write-cost", "16 KB batches into the page cache, without and with tiering and backup to a directory; the net rate "
+               "leaves out the CPU time of the store's threads, divided by the cores", storage.write_cost,
+               (Bound("both", "net_mb_per_s", 0.9, is_upper=False, kind="aim"),), quick=False),
+    Comparison("storage-cold-replay", f"one tiered partition in MinIO: its objects on {storage.PARALLEL_DOWNLOADS} connections, and its "
+               "records through a broker with an empty cache", storage.cold_replay,
+               (Bound("replay", "mb_per_s", 0.8, is_upper=False, kind="aim"),), quick=False),
+    Comparison("storage-replace-broker", "from a broker's start on an empty disk until it is in sync: a tiered partition, one with ten "
+               "times the data, and that one without tiering", storage.replacement,
+               (Bound("tiered, 10x", "in_sync_s", 1.25, is_upper=True, kind="aim"),), quick=False),
 ]
