@@ -1,0 +1,61 @@
+"""The procedures of docs/how-to/recovery.md, after which the metadata does not list all objects."""
+import shutil
+
+import clients
+import raw
+from clusters import until
+from deployment import Deployment
+from lifecycle import check_after_restart
+from model import Topic, await_sweep
+from readers import with_transactions
+
+
+def check_recovered(*topics: Topic) -> None:
+    for topic in topics:
+        topic.check()
+    await_sweep(topics[0].cluster)
+    for topic in topics:
+        topic.alter(topic.settings)
+        topic.producer = clients.producer(topic.cluster)
+        topic.fill(1)
+        check_after_restart(topic)
+
+
+def old_metadata(cluster: Deployment) -> None:
+    """The controller is recovered from a backup that is older than uploads, than a topic's tiering, and than a topic."""
+    grown, empty = with_transactions(cluster, "grown"), Topic(cluster, "empty")
+    enabled = Topic(cluster, "enabled", {"remote.storage.enable": "false"})
+    log = cluster.work / "controller/raft.log"
+    backup = log.read_bytes()
+    enabled.alter({"remote.storage.enable": "true"})
+    unknown = Topic(cluster, "unknown")
+    for topic in (grown, empty, enabled, unknown):
+        topic.fill(2)
+    await_sweep(cluster)
+    only_copies = unknown.objects(".batches")
+    cluster.nodes["controller"].kill()
+    shutil.rmtree(log.parent)
+    log.parent.mkdir()
+    log.write_bytes(backup)
+    cluster.run("semel-controller", "--config=controller.toml", "--recover", "--accept-loss")
+    cluster.nodes["controller"].restart()
+    until("the stray logs", lambda: "logs_set_aside" in cluster.causes())
+    check_recovered(grown, empty, enabled)
+    assert only_copies and only_copies <= unknown.objects(), "the objects of a topic that the backup lacks were deleted"
+    for stray in cluster.work.glob("broker-*/*-stray"):
+        shutil.rmtree(stray)
+
+
+def imported(cluster: Deployment) -> None:
+    """`semel import` rebuilds the metadata from the brokers' directories. Deleted records stay deleted."""
+    transactions, trimmed = with_transactions(cluster, "imported"), Topic(cluster, "trimmed")
+    trimmed.fill()
+    trimmed.start = 13
+    assert raw.delete_records(cluster, trimmed.name, trimmed.start) == 0
+    trimmed.offload()
+    cluster.stop(*reversed(cluster.nodes))
+    shutil.rmtree(cluster.work / "controller")
+    cluster.semel("import", *(f"broker-{number}" for number in cluster.listeners), "--in-place", "--to=rebuilt")
+    (cluster.work / "rebuilt/controller").rename(cluster.work / "controller")
+    cluster.restart()
+    check_recovered(transactions, trimmed)

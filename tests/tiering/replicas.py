@@ -1,0 +1,159 @@
+"""Leaders that change, and replicas that start empty."""
+import shutil
+
+import clients
+import raw
+from clusters import until
+from deployment import Deployment
+from model import EAGER, EARLIEST_LOCAL, LATEST, LATEST_TIERED, RETRIABLE, Record, Topic, await_sweep, now_ms
+from oraclelib import batches
+from oraclelib.codec import Message
+from oraclelib.errors import code
+from readers import with_transactions
+
+KEYS = {"semel.idempotency.keys": "true"}
+
+
+def leaders(cluster: Deployment) -> None:
+    """Leaders are stopped, killed and frozen while they upload."""
+    topic = with_transactions(cluster, "leaders")
+    topic.alter(EAGER | {"min.insync.replicas": 2, "segment.ms": 200})
+    # By default, it would wait a minute for a frozen leader.
+    topic.producer = clients.producer(cluster, {"socket.timeout.ms": 4000, "topic.metadata.refresh.interval.ms": 1000})
+
+    def await_uploads(old_leader: int) -> None:
+        until("a new leader", lambda: raw.leaders(cluster, topic.name)[0] not in (None, cluster.listeners[old_leader].kafka))
+        end = topic.offset(LATEST)
+        until("the new leader's uploads", lambda: topic.offset(EARLIEST_LOCAL) > end)
+
+    with clients.repeating(topic.write, 0.1):
+        for how in ("stop", "kill", "freeze") * 2:
+            leader = topic.state()["leader"]
+            # Requests go to the first address that responds.
+            cluster.bootstrap = ",".join(cluster.listeners[one].kafka for one in sorted(cluster.listeners, key=leader.__eq__))
+            if how == "freeze":
+                with cluster.broker(leader).frozen():
+                    await_uploads(leader)
+            else:
+                if how == "stop":
+                    cluster.stop(f"broker-{leader}")
+                cluster.broker(leader).kill()
+                await_uploads(leader)
+                cluster.broker(leader).restart()
+            cluster.await_health()
+    await_sweep(cluster)
+    for replicas in ((1, 2, 3), (2, 3, 1), (3, 1, 2)):
+        topic.move(*replicas)
+        topic.check()
+
+
+class IdleProducers:
+    """An idempotent producer in its second epoch, and a record with an idempotency key. Their records are only in the bucket."""
+
+    def __init__(self, topic: Topic) -> None:
+        self.topic, self.id, self.time = topic, raw.new_producer_id(topic.cluster), now_ms()
+        self.store("first epoch", 0, 0)
+        self.last = self.store("second epoch", 1, 0)
+        self.keyed = self.store(f"keyed {self.id}")
+
+    def send(self, value: str, epoch: int = -1, sequence: int = -1) -> Message:
+        record = batches.Record(None, value.encode(), 0, ((b"idempotency-key", value.encode()),) if epoch < 0 else ())
+        data = batches.encode(batches.Batch((record,)), self.time, -1 if epoch < 0 else self.id, epoch, sequence)
+        request = {"Acks": -1, "TimeoutMs": 5000,
+                   "TopicData": [{"Name": self.topic.name, "PartitionData": [{"Index": 0, "Records": data}]}]}
+
+        def attempt() -> Message | None:
+            response = raw.at_leader(self.topic.cluster, self.topic.name, 0, lambda address: raw.call(address, "Produce", 8, request))
+            return None if response["ErrorCode"] in RETRIABLE | {code("NOT_ENOUGH_REPLICAS")} else response
+
+        return until("a response to Produce", attempt)
+
+    def store(self, value: str, epoch: int = -1, sequence: int = -1) -> Record:
+        response = self.send(value, epoch, sequence)
+        assert response["ErrorCode"] == 0, response
+        self.topic.records.append(record := Record(0, response["BaseOffset"], self.time, value))
+        return record
+
+    def check(self) -> None:
+        assert (response := self.send("zombie", 0, 1))["ErrorCode"] == code("INVALID_PRODUCER_EPOCH"), f"not fenced: {response}"
+        assert (response := self.send(self.last.value, 1, 0))["BaseOffset"] == self.last.offset, f"a retry is new: {response}"
+        assert (response := self.send("gap", 1, 5))["ErrorCode"] == code("OUT_OF_ORDER_SEQUENCE_NUMBER"), response
+        assert (response := self.send(self.keyed.value))["BaseOffset"] == self.keyed.offset, f"a key is forgotten: {response}"
+        self.topic.check()
+
+
+def check_only_tail(topic: Topic, broker: int) -> None:
+    """The objects have 1 MB each."""
+    size = sum(len(path.read_bytes().rstrip(b"\0")) for path in (topic.cluster.work / f"broker-{broker}/{topic.name}-0").glob("*.log"))
+    assert size < 100_000, f"broker {broker} has copied {size} bytes"
+    assert topic.cluster.metric("semel_broker_tiered_downloaded_bytes_total", broker) < 100_000
+
+
+def erased(cluster: Deployment) -> None:
+    """Each broker in turn loses its disk. It copies only the tail, and knows retries, fences and idempotency keys."""
+    topic, transactions = Topic(cluster, "erased", KEYS), with_transactions(cluster, "erased-transactions")
+    producers = IdleProducers(topic)
+    topic.fill(2, size=100_000)
+    for replicas in ((2, 3, 1), (3, 1, 2), (1, 2, 3)):
+        cluster.broker(replicas[0]).kill()
+        shutil.rmtree(cluster.work / f"broker-{replicas[0]}")
+        cluster.broker(replicas[0]).restart()
+        cluster.await_health()
+        check_only_tail(topic, replicas[0])
+        topic.move(*replicas)
+        producers.check()
+        transactions.move(*replicas)
+        transactions.check()
+    producers.store("next", 1, 1)
+    topic.fill(1)
+    topic.check()
+
+
+def reassigned(cluster: Deployment) -> None:
+    """The only replica moves, with a tail and without one, and needs no bucket for that. It keeps the producers' state in a crash."""
+    topic = Topic(cluster, "reassigned", KEYS, replicas=[1])
+    producers = IdleProducers(topic)
+    topic.fill(2, size=100_000)
+    for broker in (2, 3):
+        with cluster.store.outage():
+            topic.move(broker)
+        check_only_tail(topic, broker)
+        producers.check()
+        cluster.broker(broker).restart()
+        producers.check()
+        topic.offload()
+    producers.store("next", 1, 1)
+    topic.check()
+
+
+def unclean(cluster: Deployment) -> None:
+    """A replica that lacks uploaded records is elected. They stay with their producers' state, and their offsets are not given out again."""
+    topic = Topic(cluster, "unclean", KEYS | {"min.insync.replicas": 1}, replicas=[1, 2])
+
+    def elect(broker: int) -> None:
+        def leads() -> bool:
+            cluster.semel("topic", "elect-leaders", topic.name, "--unclean", "--yes", check=False)
+            return topic.state()["leader"] == broker
+
+        cluster.broker(3 - broker).kill()
+        cluster.broker(broker).restart()
+        until("the unclean election", leads, 0.5)
+
+    topic.fill(1)
+    cluster.stop("broker-2")
+    # Broker 2 ends before the bucket does. Then broker 1 ends after it, with records that the bucket has replaced.
+    for broker in (2, 1):
+        producers = IdleProducers(topic)
+        uploaded = topic.fill(1)
+        topic.write(100)
+        assert topic.offset(LATEST_TIERED) == uploaded - 1
+        elect(broker)
+        topic.records = [record for record in topic.records if record.offset < uploaded]
+        topic.producer = clients.producer(cluster)
+        assert (first := topic.write()[0].offset) >= uploaded, f"offset {first} was given out again"
+        producers.check()
+    cluster.broker(2).restart()
+    topic.move(2, 1)
+    topic.check()
+    topic.fill(1)
+    topic.check()
