@@ -53,7 +53,11 @@ struct Stage {
 
 impl Stage {
     fn new(postgres: Option<Postgres>) -> Result<Self> {
-        let (runtime, node) = (Runtime::new()?, Dev::set(&["group.initial.rebalance.delay.ms=0"])?);
+        Self::on(Dev::set(&["group.initial.rebalance.delay.ms=0"])?, postgres)
+    }
+
+    fn on(node: Dev, postgres: Option<Postgres>) -> Result<Self> {
+        let runtime = Runtime::new()?;
         let file = format!("sqlite://{}/test.db?mode=rwc", node.scratch().display());
         let url = postgres.as_ref().map_or(file, Postgres::url);
         sqlx::any::install_default_drivers();
