@@ -15,6 +15,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("console", &["semel console", "semel console --server broker-1:9190 --read-only"]),
     ("demo bank", &["semel demo bank --seconds 2m", "semel demo bank --console"]),
     ("demo orders", &["semel demo orders --orders 1000 --kills 20"]),
+    ("demo restore", &["semel demo restore --rounds 10", "semel demo restore --store s3://backups/demo"]),
     ("import", &["semel import /var/lib/kafka --dry-run", "semel import /var/lib/kafka --to /var/lib/semel"]),
     (
         "topic create",
@@ -247,7 +248,8 @@ mod tests {
     use super::*;
 
     /// The binary declares these, and tests them.
-    const OF_THE_BINARY: [&str; 6] = ["", "dev", "console", "demo bank", "demo orders", "import"];
+    const OF_THE_BINARY: [&str; 7] =
+        ["", "dev", "console", "demo bank", "demo orders", "demo restore", "import"];
 
     fn leaves(command: &clap::Command, path: &str) -> Vec<String> {
         if !command.has_subcommands() {
