@@ -1,5 +1,8 @@
 //! Each cause of ill health, brought about on real processes: `semel cluster health` names it, and the other views agree.
 
+mod claims;
+mod store_settings;
+
 use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::{FileExt as _, symlink};

@@ -103,7 +103,7 @@ kinds! {
     OBJECT_STORE_CONFLICT = "object_store_conflict", Critical,
         "stop the copy of this cluster, or move it to a copy of the bucket; see \"Claims\" in docs/reference/object-stores.md";
     TIERED_UPLOAD_FAILING = "tiered_upload_failing", Warning,
-        "fix the reported error before the disk fills; the broker retries automatically";
+        "fix the reported error; the broker retries automatically, and keeps records on its disk until they are uploaded";
     TIERED_UPLOAD_BLOCKED = "tiered_upload_blocked", Warning,
         "let the transaction's producer finish, or end it: semel txn abort ID; if it has no transactional id: semel txn find-hanging";
     TIERED_READ_FAILING = "tiered_read_failing", Critical,

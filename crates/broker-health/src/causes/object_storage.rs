@@ -18,7 +18,7 @@ const EFFECTS: [(Kind, &str); 8] = [
     (kind::OBJECT_STORE_SLOW, "the object store is slow"),
     (kind::OBJECT_STORE_MISMATCH, "it does not upload or delete objects"),
     (kind::OBJECT_STORE_CONFLICT, "it does not upload or delete objects"),
-    (kind::TIERED_UPLOAD_FAILING, "uploads fail, so records stay on the local disk"),
+    (kind::TIERED_UPLOAD_FAILING, "tiered objects cannot be uploaded or deleted"),
     (kind::TIERED_UPLOAD_BLOCKED, "uploads wait for a transaction, so records stay on the local disk"),
     (kind::TIERED_READ_FAILING, "tiered records cannot be read"),
     (kind::BACKUP_FAILING, "the backup is failing"),

@@ -1,0 +1,104 @@
+//! The object store's settings, as a server sees them.
+
+use std::io::{BufRead as _, BufReader, Read, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::sync::{Arc, mpsc};
+use std::thread;
+
+use rustls::pki_types::PrivateKeyDer;
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
+
+use super::*;
+
+/// A server that never responds. `read` returns a connection's request.
+fn silent_server(
+    read: impl Fn(&TcpStream) -> Result<String> + Send + 'static,
+) -> Result<(String, mpsc::Receiver<String>)> {
+    let (listener, (sender, requests)) = (TcpListener::bind("127.0.0.1:0")?, mpsc::channel());
+    let url = format!("http://{}", listener.local_addr()?);
+    thread::spawn(move || {
+        let mut open = Vec::new();
+        for stream in listener.incoming().map_while(Result::ok) {
+            if let Some(head) = read(&stream).ok().filter(|head| !head.is_empty()) {
+                drop(sender.send(head));
+            }
+            open.push(stream);
+        }
+    });
+    Ok((url, requests))
+}
+
+fn read_head(stream: impl Read) -> String {
+    let lines = BufReader::new(stream).lines().map_while(Result::ok);
+    lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join("\n")
+}
+
+#[test]
+fn requests_follow_the_settings_and_a_silent_store_is_reported() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let [ca, keys] = ["ca.crt", "keys"].map(|name| dir.path().join(name));
+    let own = rcgen::generate_simple_self_signed(["logs.store.test".to_owned()])?;
+    fs::write(&ca, own.cert.pem())?;
+    fs::write(&keys, "AWS_ACCESS_KEY_ID=alice\nAWS_SECRET_ACCESS_KEY=hunter2")?;
+    let tls = ServerConfig::builder_with_provider(semel_tls::provider())
+        .with_safe_default_protocol_versions()?
+        .with_no_client_auth()
+        .with_single_cert(
+            vec![own.cert.der().clone()],
+            PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into()),
+        )?;
+    let tls = Arc::new(tls);
+    // It is also the proxy, so no host name is resolved.
+    let (proxy, requests) = silent_server(move |mut stream| {
+        read_head(stream);
+        stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n")?;
+        Ok(read_head(StreamOwned::new(ServerConnection::new(tls.clone())?, stream)))
+    })?;
+    let programs =
+        Programs::default().with_variable("https_proxy", &proxy).with_variable("no_proxy", "other.test");
+    let mut node = Dev::planned(
+        programs,
+        &[
+            "--set=semel.object.store.url=s3://logs/production",
+            "--set=semel.object.store.endpoint=https://store.test",
+            "--set=semel.object.store.s3.addressing=virtual",
+            "--set=semel.object.store.region=north-7",
+            "--set=semel.object.store.request.timeout.ms=500",
+            &format!("--set=semel.object.store.ca.file={}", ca.display()),
+            &format!("--set=semel.object.store.credentials.file={}", keys.display()),
+        ],
+    )?;
+    node.launch()?;
+    let head = requests.recv_timeout(LIMIT)?;
+    for expected in ["host: logs.store.test", "prefix=production", "Credential=alice/", "/north-7/s3/"] {
+        ensure!(head.contains(expected), "{head}");
+    }
+    let cause = Cli(node.addresses().grpc, String::new()).names("object_store_failing", "broker")?;
+    ensure!(cause.to_string().contains("timed out"), "{cause}");
+    node.stop()?;
+    ensure!(!crate::logins::log(&node)?.contains("hunter2"));
+    Ok(())
+}
+
+#[test]
+fn workload_identity_exchanges_the_pods_token() -> Result<()> {
+    let token = tempfile::NamedTempFile::new()?;
+    fs::write(&token, "pod-token")?;
+    let (url, requests) = silent_server(|stream| Ok(read_head(stream)))?;
+    let (issuer, path) = (format!("{url}/credentials"), token.path().display().to_string());
+    let programs = Programs::default()
+        .with_variable("AWS_CONTAINER_CREDENTIALS_FULL_URI", &issuer)
+        .with_variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", &path);
+    let mut node = Dev::planned(
+        programs,
+        &[
+            "--set=semel.object.store.url=s3://logs",
+            "--set=semel.object.store.authentication=workload-identity",
+            &format!("--set=semel.object.store.endpoint={url}"),
+        ],
+    )?;
+    node.launch()?;
+    let head = requests.recv_timeout(LIMIT)?;
+    ensure!(head.starts_with("GET /credentials ") && head.contains("pod-token"), "{head}");
+    node.stop()
+}
