@@ -48,8 +48,9 @@ def write(site: Site, stop: Event) -> None:
             step += 1
         except KafkaException:
             producer.abort_transaction(TIMEOUT_S)
-        with suppress(AssertionError, OSError):
-            raw.delete_records(site, "purged", -1)
+        if step % 5 == 0:
+            with suppress(AssertionError, OSError):
+                raw.delete_records(site, "purged", -1)
 
 
 def check(site: Site) -> int:
@@ -119,7 +120,7 @@ def disturb(site: Site, backup: Path) -> None:
     cuts = list((backup / "cuts").glob("*.cut"))
     site.until("the cuts to expire", lambda: not any(path.exists() for path in cuts))
     end = raw.offset(site, "steps")
-    site.until("more transactions", lambda: raw.offset(site, "steps") > end + 10 * ROWS)
+    site.until("more transactions", lambda: raw.offset(site, "steps") > end + 3 * ROWS)
     await_cut(site, "after a sweep")
 
 

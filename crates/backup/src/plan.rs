@@ -3,7 +3,8 @@
 //! Small increments of many partitions share an object. They are uploaded again from the log, as one extent, when they get many, old,
 //! or large enough for an object of their own. So a list stays short, and no quiet partition keeps a shared object for ever.
 
-use semel_model::{LeaderEpoch, Offset};
+pub use semel_cut::copy::LeaderLog;
+use semel_model::Offset;
 
 use crate::{Extent, KeyFile, ObjectId, PartitionCopy, cut::total_bytes};
 
@@ -12,31 +13,10 @@ pub const OWN_BYTES_MIN: u64 = 256 << 10;
 /// Of one log. With fewer, each byte is uploaded more often.
 const SHARED_EXTENTS_MAX: usize = 16;
 
-/// A leader's log just before a cut.
-#[derive(Clone, Copy, Debug)]
-pub struct LeaderLog {
-    /// The log start offset that clients see.
-    pub start: Offset,
-    /// `start`, or the end of the tiered records.
-    pub local_start: Offset,
-    /// Exclusive.
-    pub high_watermark: Offset,
-    /// Of this leadership.
-    pub leader_epoch: LeaderEpoch,
-    /// Who wrote the offset before the copy's end, according to this log.
-    pub epoch_at_copy_end: LeaderEpoch,
-    /// How far it is known to be compacted; 0 if not at all. Each compaction raises it.
-    pub cleaned_to: Offset,
-    /// Of its batches.
-    pub bytes: u64,
-}
-
 impl PartitionCopy {
     /// Drops what the log has deleted, or everything if the log does not continue this copy.
     pub fn follow(&mut self, log: &LeaderLog) {
-        let is_prefix = log.local_start < self.end
-            && self.end <= log.high_watermark
-            && log.epoch_at_copy_end == self.last_epoch;
+        let is_prefix = log.continues(self.end, self.last_epoch);
         let is_tiered = self.start < self.local_start || log.start < log.local_start;
         if !is_prefix || is_tiered && log.local_start < self.local_start {
             return self.restart(log);
@@ -47,7 +27,7 @@ impl PartitionCopy {
         }
         self.log.retain(|extent| extent.end > log.local_start.0);
         let is_bloated = log.cleaned_to > Offset::ZERO && total_bytes(&self.log) / 2 > log.bytes;
-        if !self.is_of(log) && (self.end < log.cleaned_to || is_bloated) {
+        if log.has_overtaken(self.origin, self.end) || is_bloated && !self.is_of(log) {
             self.restart(log);
         }
     }
@@ -56,7 +36,7 @@ impl PartitionCopy {
     /// compaction has removed nothing: a tombstone or a marker that the copy needs may be gone.
     #[must_use]
     pub fn is_of(&self, log: &LeaderLog) -> bool {
-        self.origin == (log.leader_epoch, log.cleaned_to)
+        self.origin == log.origin()
     }
 
     /// Drops the shared extents that are due to be uploaded again, together with `new_bytes`.
@@ -77,7 +57,7 @@ impl PartitionCopy {
         }
         if kept < shared.len() {
             self.truncate(own + kept);
-            if self.log.is_empty() || !self.is_of(log) && self.end < log.cleaned_to {
+            if self.log.is_empty() || log.has_overtaken(self.origin, self.end) {
                 self.restart(log);
             }
         }
@@ -86,7 +66,7 @@ impl PartitionCopy {
     /// Begins the copy of the batches anew.
     pub fn restart(&mut self, log: &LeaderLog) {
         (self.start, self.local_start) = (log.start, log.local_start);
-        self.origin = (log.leader_epoch, log.cleaned_to);
+        self.origin = log.origin();
         self.truncate(0);
     }
 

@@ -99,10 +99,7 @@ impl<D: Disk> BatchReader<'_, D> {
                 self.finish()?;
                 break;
             }
-            if self.must_be_dense
-                && (header.base_offset > self.offsets.start
-                    || header.record_count <= header.last_offset_delta)
-            {
+            if self.must_be_dense && !semel_cut::copy::is_dense(self.offsets.start, &header) {
                 return Err(Stop::Compacted);
             }
             (self.offsets.start, slice.start_offset) = (header.next_offset(), header.next_offset());
