@@ -291,7 +291,7 @@ type Readers = StreamMap<PartitionKey, semel_client::Reader>;
 async fn start(cluster: &Cluster, args: &ConsumeArgs) -> Result<(Readers, Option<u64>), Failure> {
     let isolation = Isolation::from(args.isolation);
     let ends = args.exit_at_end || args.to.is_some();
-    let mut readers = StreamMap::new();
+    let mut reads = Vec::new();
     let mut ahead = 0_u64;
     let mut partitions = Vec::new();
     for (index, topic) in args.topics.iter().enumerate() {
@@ -320,8 +320,10 @@ async fn start(cluster: &Cluster, args: &ConsumeArgs) -> Result<(Readers, Option
             isolation,
             ..ReadOptions::new(topic, partition, from)
         };
-        readers.insert((index, partition.get()), cluster.read(options));
+        reads.push(((index, partition.get()), options));
     }
+    // Only now: records that nobody takes yet would fill the connection's window, and hold up the lookups.
+    let readers = reads.into_iter().map(|(key, options)| (key, cluster.read(options))).collect();
     Ok((readers, ends.then_some(ahead)))
 }
 
