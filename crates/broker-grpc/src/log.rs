@@ -84,22 +84,22 @@ impl LogService for LogApi {
             quotas.throttle(&context, semel_broker_ops::QuotaKind::RequestTime).await;
         }
         let principal = (&context).into();
-        let list = move |mut searches: Searches| {
+        let list = move |searches: &mut Searches| {
             let _timed = quotas.as_ref().map(|quotas| quotas.time(&context));
             let isolation = isolation(request.isolation());
             request
                 .queries
-                .into_iter()
-                .map(|query| list_offset(&gate, &context, query, isolation, &mut searches))
+                .iter()
+                .map(|query| list_offset(&gate, &context, query, isolation, searches))
                 .collect()
         };
         let answers = match self.gate.get() {
             Ok(ops) if needs_records => ops
                 .records
-                .search(principal, list)
+                .search_tiers(principal, None, list)
                 .await
                 .map_err(|error| Status::internal(error.to_string()))?,
-            _ => CLIENT_THREADS.run(principal, async { list(Searches::default()) }).await,
+            _ => CLIENT_THREADS.run(principal, async { list(&mut Searches::default()) }).await,
         };
         Ok(Response::new(v1::ListOffsetsResponse { answers }))
     }
@@ -145,16 +145,18 @@ fn position(query: &v1::list_offsets_request::Query) -> Result<Position, Failure
 fn list_offset(
     gate: &Gate<Operations>,
     context: &RequestContext,
-    query: v1::list_offsets_request::Query,
+    query: &v1::list_offsets_request::Query,
     isolation: Isolation,
     searches: &mut Searches,
 ) -> v1::list_offsets_response::Answer {
-    let found = position(&query).and_then(|position| {
-        let position = searches.admit((&query.topic, query.partition), position)?;
-        gate.get()?.records.list_offset(context, (&query.topic, query.partition), position, isolation, None)
+    let found = position(query).and_then(|position| {
+        let partition = (&*query.topic, query.partition);
+        searches.find(partition, position, || {
+            gate.get()?.records.list_offset(context, partition, position, isolation, None)
+        })
     });
     let mut answer = v1::list_offsets_response::Answer {
-        topic: query.topic,
+        topic: query.topic.clone(),
         partition: query.partition,
         offset: -1,
         timestamp_ms: -1,

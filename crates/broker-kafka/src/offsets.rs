@@ -1,6 +1,5 @@
 //! ListOffsets, OffsetForLeaderEpoch, DeleteRecords.
 
-use semel_acl::{Operation, Resource};
 use std::sync::Arc;
 
 use futures::future::join_all;
@@ -39,43 +38,48 @@ pub(crate) fn isolation(level: i8) -> Isolation {
     if level == 1 { Isolation::ReadCommitted } else { Isolation::ReadUncommitted }
 }
 
-/// The negative timestamps with a meaning; `None` for those of tiered storage, which has no data here.
-fn position(timestamp: i64) -> Result<Option<Position>, Failure> {
+/// The negative timestamps with a meaning.
+fn position(timestamp: i64) -> Result<Position, Failure> {
     const LATEST: i64 = -1;
     const EARLIEST: i64 = -2;
     const MAX_TIMESTAMP: i64 = -3;
     const EARLIEST_LOCAL: i64 = -4;
     const LATEST_TIERED: i64 = -5;
     const EARLIEST_PENDING_UPLOAD: i64 = -6;
-    Ok(Some(match timestamp {
+    Ok(match timestamp {
         0.. => Position::At(Timestamp(timestamp)),
         LATEST => Position::Latest,
-        EARLIEST | EARLIEST_LOCAL => Position::Earliest,
+        EARLIEST => Position::Earliest,
+        EARLIEST_LOCAL => Position::EarliestLocal,
         MAX_TIMESTAMP => Position::MaxTimestamp,
-        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => return Ok(None),
+        LATEST_TIERED => Position::LatestTiered,
+        EARLIEST_PENDING_UPLOAD => Position::EarliestPendingUpload,
         other => {
             return Err(Failure::new(
                 ErrorCode::UnsupportedVersion,
                 format!("no offset is defined for timestamp {other}"),
             ));
         }
-    }))
+    })
 }
 
 /// Whether batches must be looked into: a search by time decodes some, which may take a while.
 fn needs_records(request: &ListOffsetsRequest) -> bool {
     let mut positions = request.topics.iter().flat_map(|topic| &topic.partitions);
-    positions.any(|asked| position(asked.timestamp).is_ok_and(|at| at.is_some_and(Position::needs_records)))
+    positions.any(|asked| position(asked.timestamp).is_ok_and(Position::needs_records))
 }
 
 pub(crate) fn list_offsets(records: &Arc<Records>, call: Call, request: ListOffsetsRequest) -> Reply<Range> {
     if !needs_records(&request) {
-        return Reply::now(list_all(records, &call, &request, Searches::default()));
+        return Reply::now(list_all(records, &call, &request, &mut Searches::default()));
     }
     let records = records.clone();
     Reply::later(async move {
         let (principal, searched) = ((&call.context).into(), records.clone());
-        match records.search(principal, move |searches| list_all(&searched, &call, &request, searches)).await
+        let timeout = (request.timeout_ms > 0).then(|| within(request.timeout_ms));
+        match records
+            .search_tiers(principal, timeout, move |searches| list_all(&searched, &call, &request, searches))
+            .await
         {
             Ok(response) => Reply::now(response),
             Err(error) => Reply::Close { reason: format!("the response was abandoned: {error}") },
@@ -87,7 +91,7 @@ fn list_all(
     records: &Records,
     call: &Call,
     request: &ListOffsetsRequest,
-    mut searches: Searches,
+    searches: &mut Searches,
 ) -> ListOffsetsResponse {
     let isolation = if request.replica_id == DEBUGGING_REPLICA {
         Isolation::LogEnd
@@ -102,7 +106,7 @@ fn list_all(
             partitions: topic
                 .partitions
                 .iter()
-                .map(|asked| list_offset(records, call, &topic.name, asked, isolation, &mut searches))
+                .map(|asked| list_offset(records, call, &topic.name, asked, isolation, searches))
                 .collect(),
         })
         .collect();
@@ -119,15 +123,11 @@ fn list_offset(
 ) -> ListOffsetsPartitionResponse {
     let mut answer =
         ListOffsetsPartitionResponse { partition_index: asked.partition_index, ..Default::default() };
-    let found = position(asked.timestamp).and_then(|position| match position {
-        None => Ok(call.rights.require(Operation::Describe, Resource::topic(topic)).map(|()| None)?),
-        Some(position) => records.list_offset(
-            &call.context,
-            (topic, asked.partition_index),
-            searches.admit((topic, asked.partition_index), position)?,
-            isolation,
-            told(asked.current_leader_epoch),
-        ),
+    let found = position(asked.timestamp).and_then(|position| {
+        let (partition, leader_epoch) = ((topic, asked.partition_index), told(asked.current_leader_epoch));
+        searches.find(partition, position, || {
+            records.list_offset(&call.context, partition, position, isolation, leader_epoch)
+        })
     });
     match found {
         Ok(Some(Found { offset, timestamp, leader_epoch })) => {

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use semel_broker_replicas::{Failure, Position};
+use semel_broker_replicas::{Failure, Found, Position};
 use semel_budget::Permit;
 use semel_kafka_wire::ErrorCode;
 use tokio::task::{JoinError, spawn_blocking};
@@ -20,6 +20,10 @@ pub struct Searches {
     repeats: usize,
     /// Of a request on a blocking thread, which nothing else would stop.
     caller: Option<Weak<()>>,
+    /// Of this attempt and earlier ones, in the order of the lookups; `None` while one waits for a download. The cache may not hold the
+    /// objects of all of them at once.
+    pub(crate) answers: Vec<Option<Result<Option<Found>, Failure>>>,
+    next_answer: usize,
 }
 
 impl Searches {
@@ -34,6 +38,25 @@ impl Searches {
             search(searches)
         })
         .await
+    }
+
+    /// [Admits](Self::admit) a lookup and runs it, unless an earlier attempt of the request has its answer.
+    #[doc(hidden)]
+    pub fn find(
+        &mut self,
+        partition: (&str, i32),
+        position: Position,
+        look: impl FnOnce() -> Result<Option<Found>, Failure>,
+    ) -> Result<Option<Found>, Failure> {
+        if !self.admit(partition, position)?.needs_records() {
+            return look();
+        }
+        self.next_answer += 1;
+        self.answers.resize(self.answers.len().max(self.next_answer), None);
+        let known = &mut self.answers[self.next_answer - 1];
+        let answer = known.take().unwrap_or_else(look);
+        *known = (!answer.as_ref().is_err_and(Failure::is_loading)).then(|| answer.clone());
+        answer
     }
 
     /// Errors: INVALID_REQUEST; REQUEST_TIMED_OUT if nobody waits for the answer.

@@ -26,11 +26,26 @@ pub struct Failure {
 
 /// No topic has a longer one, and a response may repeat a message for each partition.
 const NAME_BYTES_MAX: usize = 256;
+const LOADING: &str = "the records are still being downloaded from the object store";
 
 impl Failure {
     /// `message` says what was being done, to what.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: message.into(), records: Box::default(), reason: None, end_offset: None }
+    }
+
+    /// KAFKA_STORAGE_ERROR, for a reader that cannot wait any longer for a download.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn loading() -> Self {
+        Self::new(ErrorCode::KafkaStorageError, LOADING)
+    }
+
+    /// Whether a download is under way, at whose end the partition's waiters are woken.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_loading(&self) -> bool {
+        self.message == LOADING
     }
 
     /// UNKNOWN_TOPIC_OR_PARTITION, of a topic.

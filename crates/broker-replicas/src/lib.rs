@@ -37,6 +37,7 @@ mod reserve;
 pub mod schemas;
 mod scrubber;
 mod slow_checks;
+mod tier_settings;
 mod topic_settings;
 mod waiters;
 mod wakeups;
@@ -68,5 +69,9 @@ pub use wakeups::DeferredWakeups;
 pub use {
     partition::admission::Writer,
     partition::holes::{AtHoles, Splice},
+    partition::tiered::{TierStatus, TieredPartition, TieredReads},
     refused_producers::RefusedProducers,
+    semel_log::TimestampOffset,
+    semel_partition::tiered::TierMode,
+    tier_settings::TierSettings,
 };

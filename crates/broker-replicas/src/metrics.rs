@@ -46,6 +46,9 @@ pub struct PartitionMetrics {
     pub(crate) slow_checks: SlowChecks,
     /// `None` if the broker has no schema registry.
     pub(crate) schemas: Option<Arc<dyn SchemaValidator>>,
+    /// Set once the broker can read from the object store.
+    #[doc(hidden)]
+    pub tiered: std::sync::OnceLock<Arc<dyn crate::TieredReads>>,
     pub(crate) schema_invalid: IntCounter,
     pub(crate) schema_unchecked: IntCounter,
     pub(crate) registry_outage: RegistryOutage,
@@ -61,6 +64,7 @@ impl PartitionMetrics {
     #[must_use]
     pub fn new(registry: &Registry, producers_max: i64) -> Self {
         Self {
+tiered: std::sync::OnceLock::new(),
             producers: ProducerBudget::new(registry, producers_max),
             key_reserve: Reserve::new("idempotency_reserve_bytes", 0),
             unverified_bytes: Budget::new("unverified_batch_bytes", UNVERIFIED_BYTES_MAX),

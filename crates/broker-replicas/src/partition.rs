@@ -13,6 +13,7 @@ mod deleted;
 mod deleted_batches;
 mod durable;
 mod failures;
+mod held;
 pub(crate) mod holes;
 mod key_snapshot;
 mod keys;
@@ -22,6 +23,7 @@ mod offsets;
 mod readable;
 mod relocated;
 mod replicated;
+pub(crate) mod tiered;
 mod validation;
 mod verified;
 
@@ -124,6 +126,8 @@ struct State {
     moved_keys: moved_keys::MovedKeys,
     /// Whether a leader has told of producers that are in no snapshot yet.
     has_unstored_producers: bool,
+    /// Whether it is elected, and has to replay tiered records before it leads.
+    awaits_tier: bool,
     /// When something was first seen that is not synced yet; for `flush.ms`.
     unflushed_from: Option<Timestamp>,
     /// The partition is no longer this broker's: its directory has another name or another owner by now, and nothing
@@ -152,8 +156,9 @@ impl Partition {
         settings: Arc<TopicSettings>,
         metrics: Arc<PartitionMetrics>,
         clock: Arc<dyn Clock>,
-        store: DiskStore,
+        mut store: DiskStore,
     ) -> Self {
+        store.replica.tier.mode = settings.tier.mode;
         Self {
             id,
             topic,
@@ -184,6 +189,7 @@ impl Partition {
                 unflushed_from: None,
                 retired: false,
                 has_unstored_producers: false,
+                awaits_tier: false,
             }),
             clock,
         }
@@ -255,10 +261,14 @@ impl Partition {
                     "the mirror's source has deleted this offset",
                 ));
             }
-            let (read, loaded) = state
-                .store
-                .read_and_load(spec, load_bytes)
-                .map_err(|error| self.fetch_failed(&state.store, &error))?;
+            let (read, loaded) = match state.store.read_and_load(spec, load_bytes) {
+                Err(FetchError::Tiered(_)) => {
+                    let read = self.read_tiered(&state.store.replica, *spec);
+                    drop(state);
+                    return Ok((read()?, None));
+                }
+                read => read.map_err(|error| self.fetch_failed(&state.store, &error))?,
+            };
             let (Some(slice), None) = (&read.slice, &loaded) else { return Ok((read, loaded)) };
             let (check, digests) = (self.check_due(&mut state, slice), state.store.log.digest_check(slice));
             drop(state);
@@ -340,7 +350,7 @@ impl Partition {
     pub fn watermarks(&self) -> Watermarks {
         let state = self.lock_untimed();
         Watermarks {
-            log_start_offset: state.store.replica.log_start_offset(),
+            log_start_offset: state.store.replica.earliest_offset(),
             last_stable_offset: state.store.replica.last_stable_offset(),
             high_watermark: state.store.replica.high_watermark(),
             log_end_offset: state.store.replica.log_end_offset(),
@@ -393,7 +403,7 @@ impl Partition {
     /// The log's start and the leadership that wrote it.
     pub fn earliest(&self, leader_epoch: Option<LeaderEpoch>) -> Result<(Offset, LeaderEpoch), Failure> {
         self.as_leader(leader_epoch, |replica, log| {
-            let start = replica.log_start_offset();
+            let start = replica.earliest_offset();
             // No batch is there yet: the first will be this leader's.
             let is_empty = start == replica.log_end_offset();
             Ok((start, if is_empty { replica.leader_epoch() } else { log.epoch_at(start) }))
@@ -407,10 +417,7 @@ impl Partition {
         isolation: Isolation,
         leader_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<TimestampOffset>, Failure> {
-        self.as_leader(leader_epoch, |replica, log| {
-            let found = log.offset_for_timestamp(time).map_err(|error| self.read_failed(&error))?;
-            Ok(found.filter(|found| found.offset < replica.fetch_bound(isolation)))
-        })
+        self.search(Some(time), isolation, leader_epoch)
     }
 
     /// The record with the greatest time, if a reader of that isolation may see it.
@@ -419,10 +426,7 @@ impl Partition {
         isolation: Isolation,
         leader_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<TimestampOffset>, Failure> {
-        self.as_leader(leader_epoch, |replica, log| {
-            let found = log.max_timestamp().map_err(|error| self.read_failed(&error))?;
-            Ok(found.filter(|found| found.offset < replica.fetch_bound(isolation)))
-        })
+        self.search(None, isolation, leader_epoch)
     }
 
     /// Where `wanted` ended in this log (KIP-101).
@@ -437,7 +441,12 @@ impl Partition {
                 let end_offset = replica.log_end_offset();
                 return Ok(Some(EpochEnd { leader_epoch: wanted, end_offset }));
             }
-            Ok(log.end_offset_for_epoch(wanted))
+            // The log may have no batch left to tell by, while readers are still among the tiered ones.
+            let is_tiered =
+                replica.tier.has_records() && (LeaderEpoch::FIRST..replica.leader_epoch()).contains(&wanted);
+            let tiered =
+                is_tiered.then(|| EpochEnd { leader_epoch: wanted, end_offset: replica.log_end_offset() });
+            Ok(log.end_offset_for_epoch(wanted).or(tiered))
         })
     }
 
@@ -488,6 +497,7 @@ impl Partition {
     pub(crate) fn reconfigure(&self, settings: Arc<TopicSettings>, config: semel_partition::Config) {
         let mut state = self.lock_untimed();
         state.store.log.set_config(settings.log_of(self.id));
+        state.store.replica.tier.mode = settings.tier.mode;
         let moved = state.store.replica.reconfigure(config);
         drop(state);
         self.settings.store(settings);

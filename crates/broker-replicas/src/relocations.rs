@@ -224,9 +224,7 @@ fn relocate(
         partition.flush().map_err(SwitchError::Stayed)?;
         // Only the directory's checkpoint says where a log starts: deleted records must not come back with a crash.
         let mut written = to.checkpoints.lock();
-        written
-            .write_log_start(&to.dir, &name, partition.watermarks().log_start_offset)
-            .map_err(SwitchError::Stayed)?;
+        written.write_log_start(&to.dir, &name, partition.local_start()).map_err(SwitchError::Stayed)?;
         let (unique, now) = (partitions.entropy.uuid().as_u128(), partitions.clock.now());
         // A move is a way to free space.
         from.reserve().cover(|| partition.switch(&mut relocation, to, unique, now))

@@ -6,7 +6,7 @@ use semel_model::{Millis, Timestamp, TopicPartition};
 pub(crate) use semel_partition::Durability;
 use semel_record::{Codec, Compressed, Compression, DecodeLimits, Limits};
 
-use crate::schemas::SchemaRules;
+use crate::{TierSettings, schemas::SchemaRules};
 
 /// What a produced batch may decompress to, in bytes: sixty times the default largest batch. A topic that takes larger ones
 /// gets [`UNPACKED_RATIO_MAX`] times its limit, up to what compaction can read.
@@ -38,6 +38,9 @@ pub struct TopicSettings {
     pub throttled_as_leader: ThrottledReplicas,
     /// `follower.replication.throttled.replicas`.
     pub throttled_as_follower: ThrottledReplicas,
+    /// Tiered storage.
+    #[doc(hidden)]
+    pub tier: TierSettings,
 }
 
 impl TopicSettings {
@@ -51,7 +54,8 @@ impl TopicSettings {
         };
         let defaults = semel_log::Config::default();
         let schemas = SchemaRules::of(effective);
-        Self {
+        let mut settings = Self {
+            tier: TierSettings::default(),
             log: semel_log::Config {
                 segment_bytes: size(SEGMENT_BYTES)
                     .clamp(semel_log::Config::SEGMENT_BYTES_MIN, i32::MAX as u32),
@@ -110,7 +114,9 @@ impl TopicSettings {
             flush_ms: Millis(effective.value(FLUSH_MS).max(0)),
             throttled_as_leader: throttled(LEADER_REPLICATION_THROTTLED_REPLICAS),
             throttled_as_follower: throttled(FOLLOWER_REPLICATION_THROTTLED_REPLICAS),
-        }
+        };
+        settings.tier = TierSettings::split_off(&mut settings.log, effective);
+        settings
     }
 
     /// The settings of one partition's log.

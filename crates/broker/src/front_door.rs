@@ -3,11 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use semel_broker_authn::Authenticator;
+use semel_broker_backup::BackupApi;
 use semel_broker_grpc::{AuthenticationApi, ENVELOPE_BYTES, Gate, GrpcApi};
 use semel_broker_messaging::MessagingApi;
 use semel_broker_mirror::MirrorApi;
 use semel_broker_ops::Operations;
 use semel_broker_replication::{Leader, Replication, Uncopied};
+use semel_broker_storage_api::StorageApi;
 use semel_metadata::{
     ClusterImage,
     config::{
@@ -60,6 +62,8 @@ pub struct FrontDoor {
     api: Arc<GrpcApi>,
     pub(crate) messaging: MessagingApi,
     pub(crate) mirrors: MirrorApi,
+    pub(crate) backups: BackupApi,
+    pub(crate) storage: StorageApi,
     leader: Arc<Gate<Leader>>,
     authentication: AuthenticationApi,
 }
@@ -84,6 +88,8 @@ impl FrontDoor {
             api: Arc::new(GrpcApi::new(limits.message_bytes_max, limits.produce_bytes_max)),
             messaging: MessagingApi::new(limits.message_bytes_max, limits.produce_bytes_max),
             mirrors: MirrorApi::default(),
+            backups: BackupApi::default(),
+            storage: StorageApi::default(),
             leader: Arc::default(),
             authentication: AuthenticationApi::default(),
         }
@@ -92,6 +98,7 @@ impl FrontDoor {
     /// Adds the services to a server.
     #[must_use]
     pub fn add_to(&self, server: Server) -> Server {
+        let server = self.storage.add_to(self.backups.add_to(server));
         let gate = self.leader.clone();
         let replication = Replication { closed: gate.closed(), leader: Arc::new(move || gate.get()) };
         self.api
@@ -113,7 +120,13 @@ impl FrontDoor {
     pub(crate) async fn close(&self) {
         // First, as its calls end by way of the other services.
         self.messaging.close().await;
-        tokio::join!(self.api.gate.close(), self.leader.close(), self.mirrors.gate.close());
+        self.backups.close();
+        tokio::join!(
+            self.api.gate.close(),
+            self.leader.close(),
+            self.mirrors.gate.close(),
+            self.storage.gate.close()
+        );
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use semel_broker_bucket::{Bucket, ObjectStorage};
 use semel_broker_membership::{Identity, Membership};
 use semel_broker_replicas::{
     Cleaner, Housekeeping, PartitionMetrics, Partitions, Parts, Relocations, Scrubber, register_gauges,
@@ -30,6 +31,7 @@ const STOP_GRACE: Duration = Duration::from_secs(10);
 /// Everything below the APIs: from the registration to the closing of the logs.
 pub(crate) struct Layers {
     pub(crate) membership: Arc<Membership>,
+    pub(crate) storage: Arc<ObjectStorage>,
     pub(crate) partitions: Arc<Partitions>,
     pub(crate) relocations: Arc<Relocations>,
     pub(crate) leader: Arc<Leader>,
@@ -51,11 +53,13 @@ impl Layers {
         dirs: LogDirs,
         listener: &KafkaListeners,
         schemas: Option<SchemaSource>,
+        bucket: Option<Bucket>,
         registry: &Registry,
     ) -> Result<Self, StartError> {
         let clock: Arc<dyn Clock> = Arc::new(RealClock::new());
         let (tasks, stop, clean_marks) =
             (ShutdownTracker::new(), CancellationToken::new(), dirs.clean_marks());
+        let storage = ObjectStorage::new(membership.clone(), bucket, registry);
         let fetchers = Arc::new(Fetchers::new(&membership, clock.clone(), stop.clone()));
         let producers_max = membership.settings.value(SEMEL_PRODUCER_STATE_MAX_ENTRIES).into();
         let validator_metrics = ValidatorMetrics::new(registry);
@@ -99,6 +103,8 @@ impl Layers {
         tasks.spawn_critical("inventory", &stop, stop.clone().run_until_cancelled_owned(inventory));
         let reports = checkpoint_reports::report(membership.clone(), partitions.clone());
         tasks.spawn_critical("checkpoint reports", &stop, stop.clone().run_until_cancelled_owned(reports));
+        let claim = storage.clone().run();
+        tasks.spawn_critical("object store", &stop, stop.clone().run_until_cancelled_owned(claim));
         if let Some(validator) = validator {
             tasks.spawn_critical(
                 "schema cache",
@@ -108,6 +114,7 @@ impl Layers {
         }
         Ok(Self {
             membership,
+            storage,
             partitions,
             relocations,
             leader,

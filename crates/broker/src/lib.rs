@@ -27,10 +27,12 @@ mod startup;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use semel_broker_backup::Backups;
 use semel_broker_health::{HealthCheck, monitor};
 use semel_broker_membership::Membership;
 use semel_broker_mirror::Mirrors;
 use semel_broker_ops::Operations;
+use semel_broker_storage_api::StorageSources;
 use semel_controller_client::ControllerClient;
 use semel_identity::tls;
 use semel_metadata::config::broker::{CONNECTION_FAILED_AUTHENTICATION_DELAY_MS, CONTROLLED_SHUTDOWN_ENABLE};
@@ -104,6 +106,8 @@ impl Broker {
         let reviewed = config.review()?;
         reviewed.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         config.settings = reviewed.settings;
+        // Before the settings are published: this rejects a URL that contains a secret.
+        let bucket = config.object_store()?;
         let Surroundings { registry, health, grpc, stop } = surroundings;
         let ready = health.component("broker");
         ready.not_ready("opening log directories");
@@ -126,7 +130,7 @@ impl Broker {
         semel_env::keep_freed_memory(8 << 20);
 
         let (identity, dirs) = join::join(&config, &membership, advertised, &ready, &stop).await?;
-        let layers = Layers::start(membership, identity, dirs, &listener, schemas, &registry)?;
+        let layers = Layers::start(membership, identity, dirs, &listener, schemas, bucket, &registry)?;
         ready.not_ready("recovering logs");
         if stop.run_until_cancelled(layers.membership.until_unfenced()).await.is_none() {
             layers.close(None).await;
@@ -137,6 +141,8 @@ impl Broker {
         let limits = listener.limits.clone();
         let check =
             HealthCheck::new(membership.clone(), partitions.clone(), clock.clone()).with_listeners(listeners);
+        let storage = layers.storage.clone();
+        let check = check.with_object_storage(move || storage.troubles());
         let check = Arc::new(check.with_logins(plans.logins).with_connection_limit(move || limits.reached()));
         let operations = Operations::new(
             membership,
@@ -146,6 +152,15 @@ impl Broker {
             clock,
             &registry,
         );
+        let tiering = semel_broker_tiering::start(
+            membership.clone(),
+            partitions.clone(),
+            layers.storage.clone(),
+            clock.clone(),
+            &registry,
+            layers.stop.clone(),
+        );
+        tasks.spawn_critical("tiering", &layers.stop, tiering);
         let stop_listeners = CancellationToken::new();
         let serving =
             listener.serve(operations.clone(), &own, clock.clone(), &registry, stop_listeners.clone())?;
@@ -166,6 +181,17 @@ impl Broker {
         );
         door.mirrors.gate.open(mirrors.clone());
         tasks.spawn_critical("mirrors", &layers.stop, mirrors.run(layers.stop.clone()));
+        door.storage.gate.open(Arc::new(StorageSources {
+            membership: membership.clone(),
+            partitions: partitions.clone(),
+            storage: layers.storage.clone(),
+            operations: operations.clone(),
+            clock: clock.clone(),
+        }));
+        let storage = layers.storage.clone();
+        let backups = Backups::new(membership.clone(), partitions.clone(), storage, clock.clone(), &registry);
+        door.backups.open(&backups);
+        tasks.spawn_critical("backups", &layers.stop, backups.run(layers.stop.clone()));
         let failure_delay = membership.settings.duration(CONNECTION_FAILED_AUTHENTICATION_DELAY_MS);
         door.open_logins(logins.clone(), failure_delay);
         door.open(operations, layers.leader.clone());

@@ -8,6 +8,7 @@ use semel_broker_replicas::{
     AtHoles, Failure, Isolation, Partition, Read, ReadSpec, ServedBy, Splice, Watermarks,
 };
 use semel_kafka_wire::ErrorCode;
+use semel_metadata::config::broker::REMOTE_FETCH_MAX_WAIT_MS;
 use semel_model::{BrokerId, LeaderEpoch, Offset};
 use semel_runtime::changes::ChangeSet;
 use tokio::{sync::Notify, time::Instant};
@@ -46,7 +47,7 @@ pub struct FetchPosition {
 
 /// The result for one partition.
 pub struct Fetched {
-    /// Its offsets, and the batches that were found.
+    /// Its offsets, and the batches that were found. During a download there are none, though more follow.
     pub read: Read,
     /// The replica that the reader had better ask; then there are no batches.
     pub preferred_replica: Option<BrokerId>,
@@ -75,6 +76,8 @@ struct Attempt {
     is_complete: bool,
     /// Whether a partition would say more once the broker has reached the read index.
     needs_read_index: bool,
+    /// Whether it has no batches, and some are being downloaded.
+    is_loading: bool,
 }
 
 impl Records {
@@ -147,11 +150,12 @@ impl Fetch {
         self.targets.iter_mut().for_each(|(_, position)| position.offset = offset);
     }
 
-    /// The results, unless something has to be waited for. With `may_wait` false that is only the read index.
+    /// The results, unless something has to be waited for. With `may_wait` false that is only the read index, or a download.
     #[must_use]
     pub fn try_now(&self, may_wait: bool) -> Option<Vec<Result<Fetched, Failure>>> {
         let attempt = self.attempt(false);
-        (!attempt.needs_read_index && (attempt.is_complete || !may_wait)).then(|| self.sent(attempt))
+        (!attempt.needs_read_index && (attempt.is_complete || !(may_wait || attempt.is_loading)))
+            .then(|| self.sent(attempt))
     }
 
     /// The results as they are, however few bytes there are.
@@ -161,9 +165,11 @@ impl Fetch {
 
     /// Looks again each time one of the partitions moves, until there is enough or `deadline` has come.
     pub async fn long_poll(&self, deadline: Instant) -> Vec<Result<Fetched, Failure>> {
+        let began = Instant::now();
         loop {
             let changed = self.subscribe();
             let attempt = self.attempt(false);
+            let deadline = self.extended(deadline, began, &attempt);
             if attempt.is_complete || tokio::time::timeout_at(deadline, changed.notified()).await.is_err() {
                 return self.settled(attempt).await;
             }
@@ -173,6 +179,14 @@ impl Fetch {
                 return self.settled(attempt).await;
             }
         }
+    }
+
+    /// A reader with a short wait would spin during a download.
+    fn extended(&self, deadline: Instant, began: Instant, attempt: &Attempt) -> Instant {
+        if !attempt.is_loading {
+            return deadline;
+        }
+        deadline.max(began + self.records.membership.settings.duration(REMOTE_FETCH_MAX_WAIT_MS))
     }
 
     /// Has each partition mark its slot at its next change. To be called before a read.
@@ -191,9 +205,11 @@ impl Fetch {
     pub async fn long_poll_once(
         &self,
         changes: &ChangeSet,
+        began: Instant,
         deadline: Instant,
     ) -> Option<Vec<Result<Fetched, Failure>>> {
         let attempt = self.attempt(false);
+        let deadline = self.extended(deadline, began, &attempt);
         let is_complete =
             if self.targets.is_empty() { self.options.min_bytes == 0 } else { attempt.is_complete };
         if is_complete
@@ -256,7 +272,7 @@ impl Fetch {
         let mut changed =
             (!rights.is_unchanged(&self.rights.rights)).then(|| TopicRights::new(rights, Operation::Read));
         let _timed = self.records.quotas.time(&self.context);
-        let mut splices = BTreeMap::new();
+        let (mut splices, mut is_loading) = (BTreeMap::new(), false);
         let results = self.targets.iter().enumerate().map(|(index, (partition, position))| {
             let spec = ReadSpec {
                 offset: position.offset,
@@ -277,6 +293,15 @@ impl Fetch {
                 splices.extend(splice.map(|splice| (index, splice)));
                 Ok(fetched)
             });
+            if let (Ok(partition), Err(failure)) = (partition, &result)
+                && failure.is_loading()
+            {
+                is_loading = true;
+                return Ok(Fetched {
+                    read: Read { more_follows: true, ..offsets_of(partition) },
+                    preferred_replica: None,
+                });
+            }
             match &result {
                 Ok(Fetched { read, preferred_replica }) => {
                     bytes = bytes.saturating_add(read.slice.as_ref().map_or(0, |slice| slice.len));
@@ -294,6 +319,7 @@ impl Fetch {
             splices,
             is_complete: at_once || bytes >= min_bytes,
             needs_read_index,
+            is_loading: is_loading && bytes == 0,
         }
     }
 
@@ -313,15 +339,18 @@ impl Fetch {
             };
             return Ok((Fetched { read, preferred_replica }, splice));
         }
-        let Watermarks { log_start_offset, last_stable_offset, high_watermark, .. } = partition.watermarks();
-        let read = Read {
-            slice: None,
-            more_follows: false,
-            high_watermark,
-            last_stable_offset,
-            log_start_offset,
-            aborted: Vec::new(),
-        };
-        Ok((Fetched { read, preferred_replica }, None))
+        Ok((Fetched { read: offsets_of(partition), preferred_replica }, None))
+    }
+}
+
+fn offsets_of(partition: &Partition) -> Read {
+    let Watermarks { log_start_offset, last_stable_offset, high_watermark, .. } = partition.watermarks();
+    Read {
+        slice: None,
+        more_follows: false,
+        high_watermark,
+        last_stable_offset,
+        log_start_offset,
+        aborted: Vec::new(),
     }
 }

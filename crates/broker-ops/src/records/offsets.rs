@@ -1,14 +1,19 @@
 //! Looking offsets up, and moving a log's start.
 
 use semel_acl::{Operation, Resource};
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
+use semel_broker_membership::Membership;
 use semel_broker_replicas::{Failure, Found, Isolation, Partition, Position};
+use semel_budget::Principal;
+use semel_kafka_wire::ErrorCode;
+use semel_metadata::{config::broker::REMOTE_LIST_OFFSETS_REQUEST_TIMEOUT_MS, tier::TierChange};
 use semel_model::{EpochEnd, LeaderEpoch, Offset};
 use tokio::time::Instant;
 
 use super::{Records, TopicRef};
 use crate::{
+    Searches,
     activity::Refused,
     context::{Origin, RequestContext},
 };
@@ -17,6 +22,8 @@ use crate::{
 pub struct Deletion {
     partition: Arc<Partition>,
     log_start_offset: Offset,
+    /// Of a tiered partition, whose start the controller moves.
+    tiered: Option<(Arc<Membership>, LeaderEpoch)>,
 }
 
 impl Records {
@@ -39,8 +46,39 @@ impl Records {
                 (found, ..) => found,
             };
         found.inspect_err(|failure| {
-            self.note_refused(context, Refused::Read, (TopicRef::Name(topic), index), failure.to_grpc());
+            if !failure.is_loading() {
+                self.note_refused(context, Refused::Read, (TopicRef::Name(topic), index), failure.to_grpc());
+            }
         })
+    }
+
+    /// As [`search`](Self::search), and again for as long as a [lookup](Searches::find) waits for the object store. No thread is held
+    /// meanwhile.
+    #[doc(hidden)]
+    pub async fn search_tiers<T: Send + 'static>(
+        &self,
+        principal: Principal,
+        timeout: Option<Duration>,
+        search: impl Fn(&mut Searches) -> T + Send + Sync + 'static,
+    ) -> Result<T, tokio::task::JoinError> {
+        let most = self.membership.settings.duration(REMOTE_LIST_OFFSETS_REQUEST_TIMEOUT_MS);
+        let (search, began, mut answers) = (Arc::new(search), Instant::now(), Vec::new());
+        loop {
+            let search = search.clone();
+            let attempt = self.search(principal.clone(), move |mut searches| {
+                searches.answers = answers;
+                (search(&mut searches), searches.answers)
+            });
+            let response;
+            (response, answers) = attempt.await?;
+            if answers.iter().all(Option::is_some) || began.elapsed() >= timeout.unwrap_or(most).min(most) {
+                return Ok(response);
+            }
+            tokio::time::sleep(
+                (began.elapsed() / 4).clamp(Duration::from_millis(5), Duration::from_millis(200)),
+            )
+            .await;
+        }
     }
 
     /// Where the epoch `wanted` ended in the leader's log (KIP-101).
@@ -67,17 +105,31 @@ impl Records {
         before: Offset,
     ) -> Result<Deletion, Failure> {
         let partition = self.partition(context, Operation::Delete, TopicRef::Name(topic), index)?;
-        let log_start_offset = partition.delete_records(before)?;
+        let (log_start_offset, tiered) = partition.begin_deletion(before)?;
         context
             .audit("delete_records", format_args!("{} before offset {log_start_offset}", partition.name()));
-        Ok(Deletion { log_start_offset, partition })
+        Ok(Deletion {
+            log_start_offset,
+            partition,
+            tiered: tiered.map(|epoch| (self.membership.clone(), epoch)),
+        })
     }
 }
 
 impl Deletion {
     /// The new log start offset, once every in-sync replica has it on stable storage. Errors: REQUEST_TIMED_OUT at `deadline`.
     pub async fn durable(self, deadline: Instant) -> Result<Offset, Failure> {
-        self.partition.until_start_is_durable(self.log_start_offset, deadline).await?;
+        if let Some((membership, leader_epoch)) = self.tiered {
+            let change = (self.partition.id, leader_epoch, TierChange::DeleteBefore(self.log_start_offset));
+            if Box::pin(membership.change_tiers(vec![change], deadline - Instant::now())).await? != [true] {
+                return Err(Failure::new(
+                    ErrorCode::NotLeaderOrFollower,
+                    "the partition's leader has changed",
+                ));
+            }
+        } else {
+            self.partition.until_start_is_durable(self.log_start_offset, deadline).await?;
+        }
         Ok(self.log_start_offset)
     }
 }

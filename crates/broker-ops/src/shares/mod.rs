@@ -354,6 +354,7 @@ impl Shared {
         match self.partition.read(&spec) {
             // Deleted this moment: the next look passes over it.
             Err(failure) if failure.code == ErrorCode::OffsetOutOfRange => Ok(None),
+            Err(failure) if failure.is_loading() => Ok(None),
             read => Ok(Some((offset, read?))),
         }
     }

@@ -351,7 +351,7 @@ impl Partition {
         let stored = Stored {
             base_offset,
             append_time: if settings.append_time { append_time } else { Timestamp::NONE },
-            log_start_offset: state.store.replica.log_start_offset(),
+            log_start_offset: state.store.replica.earliest_offset(),
             duplicates,
         };
         Ok(Appended { answer: Ok(stored), ack, unconfirmed: None })

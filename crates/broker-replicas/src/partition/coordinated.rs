@@ -9,7 +9,7 @@ use semel_record::{EndTransactionMarker, Outcome};
 
 use semel_store::{Refusal, ToWrite};
 
-use super::{DiskStore, Partition, State};
+use super::{DiskStore, Partition, State, tiered::is_uploaded};
 use crate::{failure::Failure, waiters::AckWait};
 
 pub use semel_store::{Coordinated, Ending};
@@ -118,7 +118,44 @@ impl Partition {
         abort_of(&self.lock().store, producer_id, open_from)
     }
 
+    /// Ends the open transactions that have uploaded records, as the object store says that they ended: an election has lost their markers.
+    #[doc(hidden)]
+    pub fn end_uploaded_transactions(
+        self: &Arc<Self>,
+        aborted: &[ProducerId],
+        now: Timestamp,
+    ) -> Result<(), Failure> {
+        let (settings, mut state) = (self.settings.load(), self.lock());
+        let ended = state.store.replica.snapshot_producers().into_iter().try_for_each(|row| {
+            let Some(first) =
+                row.current_txn_first_offset.filter(|first| is_uploaded(&state.store.replica, *first))
+            else {
+                return Ok(());
+            };
+            let mut ending = abort_of(&state.store, row.producer_id, first)?;
+            if !aborted.contains(&row.producer_id) {
+                ending.marker.outcome = semel_record::Outcome::Commit;
+            }
+            self.write_marker(&mut state, &ending, now)
+        });
+        self.unlock(state, &settings);
+        ended
+    }
+
     fn put_marker(&self, state: &mut State, ending: &Ending, now: Timestamp) -> Result<(), Failure> {
+        let replica = &state.store.replica;
+        if replica.role() == semel_partition::RoleKind::Leader
+            && replica
+                .open_transaction_of(ending.producer_id)
+                .is_some_and(|first| is_uploaded(replica, first))
+        {
+            let why = "the transaction has tiered records, so the leader will end it with the outcome that is stored with them";
+            return Err(Failure::new(ErrorCode::KafkaStorageError, why));
+        }
+        self.write_marker(state, ending, now)
+    }
+
+    fn write_marker(&self, state: &mut State, ending: &Ending, now: Timestamp) -> Result<(), Failure> {
         let State { store, verifications, .. } = state;
         store.end_transaction(verifications, ending, now, &mut |store, to| {
             self.write(store, to)?;

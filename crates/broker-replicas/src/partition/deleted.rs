@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use semel_kafka_wire::ErrorCode;
 use semel_log::RetentionError;
-use semel_model::{BrokerId, Offset};
+use semel_model::{BrokerId, LeaderEpoch, Offset};
 use semel_partition::ServedBy;
 use semel_store::DeleteRecordsError;
 use tokio::{sync::Notify, time::Instant};
@@ -47,6 +47,22 @@ impl Partition {
         }
         self.check_writable()?;
         self.delete_before(before)
+    }
+
+    /// As [`delete_records`](Self::delete_records). A tiered partition's start is in the metadata, so there the request is only
+    /// checked, and the caller has to ask the controller under the leader epoch that is returned.
+    #[doc(hidden)]
+    pub fn begin_deletion(&self, before: Offset) -> Result<(Offset, Option<LeaderEpoch>), Failure> {
+        let mut state = self.lock_untimed();
+        let store = &mut state.store;
+        if !store.replica.tier.is_in_use() {
+            drop(state);
+            return Ok((self.delete_records(before)?, None));
+        }
+        let before = store
+            .check_delete_records(before)
+            .map_err(|error| Failure::new(error.code(), one_line(&error)))?;
+        Ok((before.max(store.replica.earliest_offset()), Some(store.replica.leader_epoch())))
     }
 
     pub(super) fn delete_before(&self, before: Offset) -> Result<Offset, Failure> {

@@ -179,6 +179,10 @@ impl Partition {
             served_by: ServedBy::Leader,
             is_proven: false,
         };
+        if offset < self.local_start() {
+            // Not worth a download.
+            return Ok(offset);
+        }
         let stable = self.watermarks().last_stable_offset;
         let end = self.end_of_holes(&spec, true)?;
         Ok(if end >= stable { end } else { offset })

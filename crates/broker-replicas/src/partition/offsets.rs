@@ -16,6 +16,15 @@ pub enum Position {
     MaxTimestamp,
     /// The first record of this time or later.
     At(Timestamp),
+    /// The start of the leader's local log (KIP-405).
+    #[doc(hidden)]
+    EarliestLocal,
+    /// The last offset in the object store (KIP-1005).
+    #[doc(hidden)]
+    LatestTiered,
+    /// The first offset that is not uploaded yet (KIP-1023).
+    #[doc(hidden)]
+    EarliestPendingUpload,
 }
 
 /// What was found. Without a record (earliest, latest) the time is [`Timestamp::NONE`].
@@ -52,9 +61,40 @@ impl Partition {
         let bare = |(offset, leader_epoch)| Found { offset, timestamp: Timestamp::NONE, leader_epoch };
         Ok(match position {
             Position::Earliest => Some(bare(self.earliest(leader_epoch)?)),
+            Position::EarliestLocal | Position::LatestTiered | Position::EarliestPendingUpload => {
+                self.tier_boundary(position, leader_epoch)?.map(bare)
+            }
             Position::Latest => Some(bare(self.latest(isolation, leader_epoch)?)),
             Position::MaxTimestamp => self.max_timestamp(isolation, leader_epoch)?.map(record),
             Position::At(time) => self.at_time(time, isolation, leader_epoch)?.map(record),
+        })
+    }
+
+    fn tier_boundary(
+        &self,
+        position: Position,
+        leader_epoch: Option<LeaderEpoch>,
+    ) -> Result<Option<(Offset, LeaderEpoch)>, Failure> {
+        self.as_leader(leader_epoch, |replica, log| {
+            let local = |offset: Offset| {
+                let offset = offset.max(replica.log_start_offset());
+                (
+                    offset,
+                    if offset >= replica.log_end_offset() {
+                        replica.leader_epoch()
+                    } else {
+                        log.epoch_at(offset)
+                    },
+                )
+            };
+            let pointer = replica.tier.pointer.as_ref().filter(|pointer| !pointer.is_empty());
+            Ok(match position {
+                Position::LatestTiered => pointer.map(|pointer| (pointer.end.plus(-1), pointer.last_epoch)),
+                Position::EarliestPendingUpload => {
+                    replica.tier.is_in_use().then(|| local(replica.tier.end()))
+                }
+                _ => Some(local(replica.earliest_offset())),
+            })
         })
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use semel_model::{Offset, ProducerId, Timestamp};
 use semel_record::BatchHeader;
+use semel_store::read::FetchError;
 
 use super::{Aborted, Isolation, Partition, ReadSpec, ServedBy, storage_failure};
 use crate::failure::Failure;
@@ -58,7 +59,17 @@ impl Partition {
             };
             let read = {
                 let mut state = self.lock_untimed();
-                state.store.read(&spec).map_err(|error| self.fetch_failed(&state.store, &error))?
+                match state.store.read(&spec) {
+                    Err(FetchError::Tiered(_)) => {
+                        // Downloading them would make every look at a group's lag wait for the object store.
+                        let local_start = state.store.log.log_start_offset().min(end);
+                        count.found.records += local_start.since(count.next);
+                        count.found.first_offset.get_or_insert(count.next);
+                        (count.found.is_estimate, count.next) = (true, local_start);
+                        continue;
+                    }
+                    read => read.map_err(|error| self.fetch_failed(&state.store, &error))?,
+                }
             };
             // Compaction has removed the rest.
             let Some(slice) = read.slice else { return Ok(count.found) };

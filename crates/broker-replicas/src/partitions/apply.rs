@@ -74,6 +74,7 @@ impl Partitions {
         }
         self.unsynced_trash.lock().retain(|(topic, _)| after.trashed(*topic).is_some());
         self.host_all(&to_host, after);
+        self.follow_tiers(before, after);
         self.reconfigure(&to_reconfigure, after);
         for step in steps {
             if let Step::TakeRole(id) = step {
@@ -123,6 +124,18 @@ impl Partitions {
         *obeyed = after.clone();
     }
 
+    fn follow_tiers(&self, before: &ClusterImage, after: &ClusterImage) {
+        let hosted = self.hosted.load();
+        if before.incarnation() == after.incarnation() {
+            after
+                .tiers_changed_since(before)
+                .filter_map(|id| hosted.get(id))
+                .for_each(|partition| partition.follow_tier(after));
+        } else {
+            hosted.all().for_each(|partition| partition.follow_tier(after));
+        }
+    }
+
     fn enable_journals(&self) {
         let wanted = u64::try_from(self.settings.value(SEMEL_JOURNAL_BYTES)).unwrap_or(0);
         for directory in &self.directories {
@@ -136,6 +149,16 @@ impl Partitions {
         let obeyed = self.obeyed.lock();
         self.fetchers.set_streams(streams);
         self.all().iter().for_each(|partition| self.take_role(partition.id, &obeyed));
+    }
+
+    /// Lets a replica lead that has replayed what it could of its [tiered records](Partition::awaited_tier) in `epoch`. Blocks.
+    #[doc(hidden)]
+    pub fn lead_after_tier(&self, partition: &Partition, epoch: semel_model::LeaderEpoch) {
+        let obeyed = self.obeyed.lock();
+        if partition.awaited_tier(&obeyed).is_some_and(|(now, _)| now == epoch) {
+            partition.yield_to_tier(&obeyed);
+            self.take_role(partition.id, &obeyed);
+        }
     }
 
     pub(super) fn take_role(&self, id: TopicPartition, image: &ClusterImage) {
@@ -152,6 +175,9 @@ impl Partitions {
             if let Err(error) = partition.drop_damage(state, self.clock.now()) {
                 tracing::warn!(partition = partition.name(), %error, "cannot drop the damaged part of the log");
             }
+        }
+        if partition.waits_for_tier(state, image) {
+            return self.fetchers.leave(id);
         }
         partition.with_store(|store| store.note_lost_markers(id, image));
         partition.note_missed_keys(state.leader_epoch, image);

@@ -235,6 +235,7 @@ impl Partitions {
         if image.metadata_version() >= semel_metadata::version::RECOVERY {
             store.log.enable_seals();
         }
+        store.follow_tier(id, image);
         let mut partition = Partition::new(id, topic.clone(), directory, settings, metrics, clock, store);
         partition.reports = self.given_up.reports.clone();
         Ok(partition)

@@ -333,6 +333,13 @@ impl ControllerService for Fake {
         unused()
     }
 
+    async fn change_tiers(
+        &self,
+        _: Request<pb::ChangeTiersRequest>,
+    ) -> Result<Response<pb::ChangeTiersResponse>, Status> {
+        unused()
+    }
+
     async fn change_mirror(
         &self,
         _: Request<pb::ChangeMirrorRequest>,

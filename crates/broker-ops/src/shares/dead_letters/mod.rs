@@ -32,6 +32,8 @@ use crate::{access::Access, admin::Admin};
 
 /// Of the source's log, for one batch of letters; a first batch that is larger is read whole.
 const READ_BYTES: u32 = 1 << 20;
+/// How long a tiered record is waited for before that counts as a failure.
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// Batches of letters that a broker has in memory for one user.
 const IN_FLIGHT_MAX: usize = 32;
 /// Those of them that are being built, each with one batch of its source decompressed.
@@ -158,6 +160,11 @@ impl DeadLetters {
         metrics: &GroupMetrics,
     ) -> Result<Offset, Failure> {
         let Some(to) = self.destination(shared).await? else { return Ok(Offset(i64::MAX)) };
+        if due[0].first < shared.partition.local_start() {
+            // Before any permit is taken. Whatever fails here fails again below.
+            let read = || shared.partition.read(&shared.spec_at(due[0].first)).map(drop);
+            let _ = shared.partition.until_loaded(DOWNLOAD_TIMEOUT, read).await;
+        }
         let _of_leader = to.leader.in_flight.of(shared.principal()).acquire(1).await;
         let _of_broker = self.in_flight.of(shared.principal()).acquire(1).await;
         let mut format = to.format;
@@ -216,6 +223,18 @@ impl Shared {
         Ok(LetterBatch::of(source, format, due, self.log_from(due[0].first)?, now)?)
     }
 
+    fn spec_at(&self, offset: Offset) -> ReadSpec {
+        ReadSpec {
+            offset,
+            max_bytes: READ_BYTES,
+            isolation: Isolation::ReadUncommitted,
+            at_least_one: true,
+            leader_epoch: Some(self.leader_epoch),
+            served_by: ServedBy::Leader,
+            is_proven: true,
+        }
+    }
+
     /// It ends behind `offset`.
     fn log_from(&self, offset: Offset) -> Result<LogRange, Failure> {
         let marks = self.partition.watermarks();
@@ -226,16 +245,7 @@ impl Shared {
             let why = format!("this leader's high watermark has not reached offset {offset} yet");
             return Err(Failure::new(ErrorCode::OffsetNotAvailable, why));
         }
-        let spec = ReadSpec {
-            offset,
-            max_bytes: READ_BYTES,
-            isolation: Isolation::ReadUncommitted,
-            at_least_one: true,
-            leader_epoch: Some(self.leader_epoch),
-            served_by: ServedBy::Leader,
-            is_proven: true,
-        };
-        Ok(match self.partition.read(&spec)?.slice {
+        Ok(match self.partition.read(&self.spec_at(offset))?.slice {
             Some(slice) => LogRange {
                 batches: slice.read().map_err(|error| storage_failure(&error))?,
                 end: slice.next_offset,

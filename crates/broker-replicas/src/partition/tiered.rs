@@ -1,0 +1,314 @@
+//! A tiered partition: what is read below its local log, and what is uploaded from it.
+
+use std::{path::PathBuf, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use semel_kafka_wire::ErrorCode;
+use semel_log::{RetentionError, TimestampOffset};
+use semel_metadata::{ClusterImage, tier::TierPointer};
+use semel_model::{LeaderEpoch, Offset, OffsetRange, Timestamp, TopicName, TopicPartition, causes::one_line};
+use semel_partition::{
+    Replica, RoleKind,
+    tiered::{TierMode, TierState},
+};
+use semel_record::DecodeLimits;
+use tokio::{sync::Notify, time::Instant};
+
+use super::{Aborted, Isolation, Partition, Read, ReadSpec, Slice};
+use crate::{Failure, Waiters};
+
+/// Reads from the object store without waiting. What is not cached is downloaded, and gives [`Failure::loading`] until then.
+pub trait TieredReads: Send + Sync {
+    /// The batches at `spec`'s offset that end at `bound` or before, and the aborted transactions among them.
+    fn read(
+        &self,
+        of: &TieredPartition,
+        spec: &ReadSpec,
+        bound: Offset,
+    ) -> Result<Option<(Slice, Vec<Aborted>)>, Failure>;
+
+    /// The first record of `time` or later. Blocks for the cache's disk.
+    fn at_time(
+        &self,
+        of: &TieredPartition,
+        time: Timestamp,
+        limits: &DecodeLimits,
+    ) -> Result<Option<TimestampOffset>, Failure>;
+}
+
+/// What a download needs of a partition. It does not keep the log open.
+#[derive(Clone)]
+pub struct TieredPartition {
+    /// Which.
+    pub id: TopicPartition,
+    /// Its topic's name.
+    pub topic: TopicName,
+    /// As of the read.
+    pub pointer: TierPointer,
+    /// Its log directory.
+    pub directory: PathBuf,
+    /// To be woken when a download ends.
+    pub waiters: Arc<Waiters>,
+}
+
+/// A leader's state at one moment, for the decision on its next upload.
+#[derive(Clone, Debug)]
+pub struct TierStatus {
+    /// In which it leads.
+    pub leader_epoch: LeaderEpoch,
+    /// Its mode and pointer.
+    pub tier: TierState,
+    /// Of its local log.
+    pub local_start: Offset,
+    /// See [`semel_store::Store::due_for_upload`].
+    pub due: OffsetRange,
+    /// Their size.
+    pub due_bytes: u64,
+    /// See [`semel_store::Store::upload_bound`].
+    pub bound: Offset,
+    /// Where an open transaction holds back offsets that are due.
+    pub blocked_at: Option<Offset>,
+    /// Whether an open transaction has uploaded records, so that its marker must have been lost.
+    pub has_lost_marker: bool,
+    /// Of all that is not uploaded.
+    pub local_bytes: u64,
+}
+
+#[doc(hidden)]
+impl Partition {
+    /// Where its log on this broker starts.
+    pub fn local_start(&self) -> Offset {
+        self.lock_untimed().store.replica.log_start_offset()
+    }
+
+    /// Repeats `attempt` for as long as it waits for a download, or until `timeout`.
+    pub async fn until_loaded<T>(
+        &self,
+        timeout: Duration,
+        attempt: impl Fn() -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let (changed, deadline) = (Arc::new(Notify::new()), Instant::now() + timeout);
+        loop {
+            self.waiters.on_change(&changed);
+            match attempt() {
+                Err(failure) if failure.is_loading() && Instant::now() < deadline => {}
+                result => return result,
+            }
+            let _ = tokio::time::timeout_at(deadline, changed.notified()).await;
+        }
+    }
+
+    /// Blocks. Errors: NOT_LEADER_OR_FOLLOWER, KAFKA_STORAGE_ERROR.
+    pub fn tier_status(self: &Arc<Self>, now: Timestamp) -> Result<TierStatus, Failure> {
+        self.follow_tier_start();
+        let (lag, mut state) = (self.settings.load().tier.copy_lag, self.lock());
+        let store = &mut state.store;
+        if store.replica.role() != RoleKind::Leader || store.log.has_failed() {
+            return Err(Failure::new(
+                ErrorCode::NotLeaderOrFollower,
+                "this broker does not lead the partition",
+            ));
+        }
+        let (tier, local_start) = (store.replica.tier.clone(), store.log.log_start_offset());
+        let mut due = OffsetRange { start: tier.end().max(local_start), end: tier.end().max(local_start) };
+        if tier.mode == TierMode::Copying {
+            due = self.directory().reserve().cover(|| store.due_for_upload(now, lag)).map_err(|error| {
+                if let RetentionError::Storage(cause) = &error {
+                    self.directory().trouble(cause);
+                }
+                Failure::new(ErrorCode::KafkaStorageError, one_line(&error))
+            })?;
+        }
+        let (local_bytes, is_unsynced) = (store.log.bytes_from(due.start), store.log.durable_end() < due.end);
+        let status = TierStatus {
+            leader_epoch: store.replica.leader_epoch(),
+            due_bytes: local_bytes.saturating_sub(store.log.bytes_from(due.end)),
+            bound: store.upload_bound(),
+            has_lost_marker: store
+                .replica
+                .first_open_transaction_offset()
+                .is_some_and(|first| is_uploaded(&store.replica, first)),
+            blocked_at: store
+                .replica
+                .first_open_transaction_offset()
+                .filter(|first| *first < due.end && due.start < due.end),
+            tier,
+            local_start,
+            due,
+            local_bytes,
+        };
+        drop(state);
+        if is_unsynced {
+            self.directory().flusher.enqueue_in_background(self);
+        }
+        Ok(status)
+    }
+
+    /// Whether the log has a batch of that epoch just before `end`.
+    pub fn has_batch(&self, leader_epoch: LeaderEpoch, end: Offset) -> bool {
+        let log = &self.lock_untimed().store.log;
+        end <= log.log_end_offset() && log.epoch_at(end.plus(-1)) == leader_epoch
+    }
+
+    /// For downloads under `pointer`.
+    pub fn with_pointer(&self, pointer: TierPointer) -> TieredPartition {
+        let directory = self.directory().dir.path().to_owned();
+        TieredPartition {
+            id: self.id,
+            topic: self.topic.clone(),
+            pointer,
+            directory,
+            waiters: self.waiters.clone(),
+        }
+    }
+
+    /// Takes the pointer from `image`. Blocks.
+    pub(crate) fn follow_tier(&self, image: &ClusterImage) {
+        self.with_store(|store| store.follow_tier(self.id, image));
+        self.follow_tier_start();
+    }
+
+    /// If `image` elects it and it has to [catch up](semel_store::Store::must_yield_to_tier) first: the epoch in which it waits, and
+    /// the pointer.
+    pub fn awaited_tier(&self, image: &ClusterImage) -> Option<(LeaderEpoch, TierPointer)> {
+        let (pointer, state) = (image.tier(self.id)?, self.lock_untimed());
+        let epoch = state.store.replica.leader_epoch();
+        (state.awaits_tier && state.store.replica.follows(epoch)).then(|| (epoch, pointer.clone()))
+    }
+
+    /// See [`semel_store::Store::replay_tiered`]. Blocks.
+    pub fn replay_tiered(&self, epoch: LeaderEpoch, batches: &Bytes, continues: bool) -> Result<(), String> {
+        let replayed = self.with_store_at_rest(|store| {
+            store.replica.follows(epoch).then(|| store.replay_tiered(batches, continues, self.clock.now()))
+        });
+        self.directory().checkpoint_soon();
+        replayed.flatten().ok_or("its role has changed")?.map_err(|error| self.follow_failed(&error).message)
+    }
+
+    /// Before it takes the role in `state`. Whether it has to catch up first, and follows nobody instead. Blocks.
+    pub(crate) fn waits_for_tier(&self, state: &semel_metadata::Partition, image: &ClusterImage) -> bool {
+        let mut locked = self.lock_untimed();
+        locked.awaits_tier = false;
+        if !locked.store.must_yield_to_tier(self.id, image) {
+            return false;
+        }
+        let (tier, leader_epoch) = (&locked.store.replica.tier, LeaderEpoch(state.leader_epoch.0 - 1));
+        let can_replay = tier.has_records()
+            && tier.pointer.as_ref().is_some_and(|pointer| pointer.last_epoch <= leader_epoch);
+        locked.awaits_tier = can_replay;
+        drop(locked);
+        tracing::warn!(
+            partition = self.name(),
+            "elected without records that are in the object store: the log continues behind them"
+        );
+        self.take_role(
+            &semel_metadata::Partition { leader: None, leader_epoch, ..state.clone() },
+            self.clock.now(),
+        );
+        if !can_replay {
+            self.yield_to_tier(image);
+        }
+        can_replay
+    }
+
+    /// Starts over behind the tiered records, unless it has replayed them. Blocks.
+    pub(crate) fn yield_to_tier(&self, image: &ClusterImage) {
+        let yielded = self.with_store_at_rest(|store| {
+            store.must_yield_to_tier(self.id, image).then(|| store.yield_to_tier(self.clock.now()))
+        });
+        if let Some(Err(error)) = yielded.flatten() {
+            tracing::error!(
+                partition = self.name(),
+                error = one_line(&error),
+                "cannot set the local log aside"
+            );
+        }
+        self.directory().checkpoint_soon();
+    }
+
+    /// A leader deletes from its log what the pointer says is deleted.
+    fn follow_tier_start(&self) {
+        let due = self.tend(|replica, log| {
+            Some(replica.earliest_offset())
+                .filter(|start| *start > log.log_start_offset() && replica.role() == RoleKind::Leader)
+        });
+        if let Some(start) = due.flatten() {
+            // Readers are refused already, and the next round tries again.
+            let _ = self.delete_before(start);
+        }
+    }
+
+    /// For an offset below the local log, to be run once the lock is released.
+    pub(super) fn read_tiered(
+        &self,
+        replica: &Replica,
+        spec: ReadSpec,
+    ) -> impl FnOnce() -> Result<Read, Failure> + use<> {
+        let (source, bound) = (self.source(replica), replica.fetch_bound(spec.isolation));
+        let mut read = Read {
+            slice: None,
+            more_follows: false,
+            high_watermark: replica.high_watermark(),
+            last_stable_offset: replica.last_stable_offset(),
+            log_start_offset: replica.earliest_offset(),
+            aborted: Vec::new(),
+        };
+        move || {
+            let (reads, of) = source?;
+            if let Some((slice, aborted)) = reads.read(&of, &spec, bound)? {
+                super::page_in(&slice);
+                (read.more_follows, read.slice) = (slice.next_offset < bound, Some(slice));
+                if spec.isolation == Isolation::ReadCommitted {
+                    read.aborted = aborted;
+                }
+            }
+            Ok(read)
+        }
+    }
+
+    /// The first record of `time` or later, or the first with the greatest time, in both tiers.
+    pub(super) fn search(
+        &self,
+        time: Option<Timestamp>,
+        isolation: Isolation,
+        leader_epoch: Option<LeaderEpoch>,
+    ) -> Result<Option<TimestampOffset>, Failure> {
+        let (mut found, bound, source) = self.as_leader(leader_epoch, |replica, log| {
+            let found = time.map_or_else(|| log.max_timestamp(), |time| log.offset_for_timestamp(time));
+            let source = (replica.earliest_offset() < log.log_start_offset()).then(|| self.source(replica));
+            Ok((
+                found.map_err(|error| self.read_failed(&error))?,
+                replica.fetch_bound(isolation),
+                source.transpose()?,
+            ))
+        })?;
+        if let Some((reads, of)) = source {
+            let greatest = found.map_or(Timestamp(0), |found| found.timestamp).max(of.pointer.max_timestamp);
+            let time = time.unwrap_or(greatest);
+            if time <= of.pointer.max_timestamp {
+                found = reads
+                    .at_time(&of, time, &self.settings.load().limits(self.clock.now()).decode)?
+                    .or(found);
+            }
+        }
+        Ok(found.filter(|found| found.offset < bound))
+    }
+
+    fn source(&self, replica: &Replica) -> Result<(Arc<dyn TieredReads>, TieredPartition), Failure> {
+        match (self.metrics.tiered.get(), &replica.tier.pointer) {
+            (Some(reads), Some(pointer))
+                if !replica.tier.is_stale || pointer.end >= replica.log_start_offset() =>
+            {
+                Ok((reads.clone(), self.with_pointer(pointer.clone())))
+            }
+            _ => Err(Failure::new(
+                ErrorCode::KafkaStorageError,
+                format!("the tiered records of {} have not been found in the object store yet", self.name()),
+            )),
+        }
+    }
+}
+
+pub(super) fn is_uploaded(replica: &Replica, offset: Offset) -> bool {
+    replica.tier.has_records() && offset < replica.tier.end()
+}

@@ -1,0 +1,44 @@
+//! Internal to Semel.
+//! [`semel_tier`], hosted: leaders upload and expire ([`upload`]), readers go through a [`cache`], and one broker [`sweep`]s.
+//!
+//! Invariant: nothing waits for the object store under a partition's lock, or on a thread that requests share.
+
+mod cache;
+mod catch_up;
+mod downloads;
+mod metrics;
+mod node;
+mod reads;
+mod sweep;
+mod upload;
+mod worker;
+
+use std::sync::Arc;
+
+use semel_broker_bucket::ObjectStorage;
+use semel_broker_membership::Membership;
+use semel_broker_replicas::Partitions;
+use semel_env::Clock;
+use semel_metrics::Registry;
+use tokio_util::sync::CancellationToken;
+
+use crate::{downloads::Downloads, metrics::Metrics, node::Node};
+
+/// Lets `partitions` read from the object store. The future does the rest until `stop`.
+pub fn start(
+    membership: Arc<Membership>,
+    partitions: Arc<Partitions>,
+    storage: Arc<ObjectStorage>,
+    clock: Arc<dyn Clock>,
+    registry: &Registry,
+    stop: CancellationToken,
+) -> impl Future<Output = ()> + Send + use<> {
+    let node =
+        Arc::new(Node { membership, storage, clock, metrics: Metrics::new(registry), stop: stop.clone() });
+    let downloads = Downloads::new(node.clone());
+    partitions.metrics().tiered.get_or_init(|| Arc::new(reads::Reads(downloads.clone())));
+    let uploads = worker::run(node.clone(), partitions, downloads.clone());
+    semel_runtime::boxed(async move {
+        stop.run_until_cancelled(futures::future::join3(uploads, downloads.tend(), sweep::run(&node))).await;
+    })
+}

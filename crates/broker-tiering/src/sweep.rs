@@ -1,0 +1,163 @@
+//! Deletes the objects that neither the cluster nor a backup can need again. The live broker with the lowest id does it; two at once
+//! would do no harm.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use semel_broker_bucket::{Bucket, Trouble};
+use semel_metadata::{
+    ClusterImage,
+    config::broker::SEMEL_BACKUP_INTERVAL_MS,
+    retention::awaits_settings,
+    tier::{TierChange, TierPointer},
+};
+use semel_model::{LeaderEpoch, TopicId, TopicPartition};
+use semel_tier::ROOT;
+use tokio::time::Instant;
+
+use crate::node::{Node, stored};
+
+/// Between two rounds, in task intervals.
+const ROUND: u32 = 12;
+/// Listing takes longer the more there is, so a partition sits out one round for each so many bytes.
+const BYTES_PER_ROUND: u64 = 4 << 30;
+/// A round may fail because a broker restarts, or because another has swept meanwhile.
+const PATIENCE: Duration = Duration::from_secs(30);
+const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+struct Sweeper {
+    round: u64,
+    /// The pointer by which each partition was last swept, and in which round.
+    swept: BTreeMap<TopicPartition, (TierPointer, u64)>,
+}
+
+pub(crate) async fn run(node: &Node) {
+    let (mut sweeper, mut failing_since) = (Sweeper::default(), None);
+    loop {
+        // Readers that have just looked a pointer up get a round's time.
+        let earlier = node.image();
+        node.rest(ROUND).await;
+        let failure = Box::pin(sweeper.sweep(node, earlier)).await.err();
+        failing_since = failure.as_ref().map(|_| failing_since.unwrap_or_else(Instant::now));
+        let failure = failure.filter(|_| failing_since.is_some_and(|since| since.elapsed() >= PATIENCE));
+        node.storage.report(
+            Trouble::Upload,
+            "",
+            failure.map(|why| format!("cannot delete unused tiered objects: {why}")),
+        );
+    }
+}
+
+impl Sweeper {
+    async fn sweep(&mut self, node: &Node, earlier: Arc<ClusterImage>) -> Result<(), String> {
+        let image = node.image();
+        self.round += 1;
+        self.swept.retain(|id, _| image.tier(*id).is_some());
+        let is_sweeper = image.alive_brokers().next().is_some_and(|first| first.id == node.membership.id);
+        let is_clean = |(id, pointer): (TopicPartition, &TierPointer)| {
+            image.topic_or_trashed(id.topic).is_some()
+                && self.swept.get(&id).is_some_and(|(swept, _)| swept == pointer)
+        };
+        if !is_sweeper || awaits_settings(&image) || image.tiers().all(is_clean) {
+            return Ok(());
+        }
+        let Ok(bucket) = node.storage.claimed() else { return Ok(()) };
+        let oldest = match semel_backup::oldest_image(&bucket).await {
+            Ok(Some(oldest)) => Arc::new(oldest),
+            Ok(None) if node.membership.settings.value(SEMEL_BACKUP_INTERVAL_MS) == 0 => earlier,
+            // The first cut is under way.
+            Ok(None) => return Ok(()),
+            // It has just expired, or the backup reports it.
+            Err(error) if error.is_damage() => return Ok(()),
+            Err(error) => return Err(error.to_string()),
+        };
+        let mut result = delete_topics(node, &bucket, &oldest, &image).await;
+        let ids: Vec<_> = oldest.tiers().map(|(id, _)| id).collect();
+        for id in ids {
+            let image = node.image();
+            let (Some(base), Some(current)) = (oldest.tier(id), image.tier(id)) else { continue };
+            let is_due = |(swept, round): &(TierPointer, u64)| {
+                swept != base && self.round > round + current.bytes / BYTES_PER_ROUND
+            };
+            if self.swept.get(&id).is_none_or(is_due)
+                && !image.is_tier_stale(id)
+                && image.topic_or_trashed(id.topic).is_some()
+            {
+                match sweep_partition(node, &bucket, id, base, current).await {
+                    Ok(()) => drop(self.swept.insert(id, (base.clone(), self.round))),
+                    Err(why) => result = Err(why),
+                }
+            }
+        }
+        result
+    }
+}
+
+async fn sweep_partition(
+    node: &Node,
+    bucket: &Bucket,
+    id: TopicPartition,
+    oldest: &TierPointer,
+    current: &TierPointer,
+) -> Result<(), String> {
+    let get =
+        |key: String| async move { bucket.get(&key, 64 << 20).await.map_err(|error| error.to_string()) };
+    let mut needed = semel_tier::keys(id, current, get).await?;
+    if oldest != current {
+        needed.extend(semel_tier::keys(id, oldest, get).await?);
+    }
+    let needed: BTreeSet<_> = needed.into_iter().map(|(_, entry)| entry).collect();
+    let mut found = stored(bucket, id).await?;
+    // Lists first, so that none is left that names a deleted object.
+    found.sort_unstable();
+    let keys = semel_tier::garbage(&found, oldest, current, &needed).map(|entry| entry.key(id)).collect();
+    delete(node, keys).await?;
+    match needed.iter().find(|entry| entry.end > current.start && found.binary_search(entry).is_err()) {
+        Some(missing) => Err(format!("{} is missing", missing.key(id))),
+        None => Ok(()),
+    }
+}
+
+async fn delete_topics(
+    node: &Node,
+    bucket: &Bucket,
+    oldest: &ClusterImage,
+    image: &ClusterImage,
+) -> Result<(), String> {
+    let found = bucket.list_dirs(ROOT).await.map_err(|error| error.to_string())?;
+    let mut topics: BTreeSet<_> = found
+        .iter()
+        .filter_map(|name| TopicId::parse(name))
+        .chain(image.tiers().map(|(id, _)| id.topic))
+        .collect();
+    topics.retain(|topic| semel_tier::is_deleted(image, *topic) && semel_tier::is_deleted(oldest, *topic));
+    for topic in topics {
+        let objects = bucket.list(&format!("{ROOT}/{topic}")).await.map_err(|error| error.to_string())?;
+        let keys = objects.into_iter().map(|object| object.key).collect();
+        delete(node, keys).await?;
+        let marks: Vec<_> = image
+            .tiers()
+            .filter(|(id, _)| id.topic == topic)
+            .map(|(id, _)| (id, LeaderEpoch::NONE, TierChange::Forget))
+            .collect();
+        if !marks.is_empty() {
+            node.membership
+                .change_tiers(marks, CONTROLLER_TIMEOUT)
+                .await
+                .map_err(|error| error.to_string())?;
+        }
+    }
+    Ok(())
+}
+
+async fn delete(node: &Node, keys: Vec<String>) -> Result<(), String> {
+    if !keys.is_empty() {
+        node.storage.claimed_for_deletion().await?.delete(&keys).await.map_err(|error| error.to_string())?;
+        node.metrics.deleted_objects.inc_by(keys.len() as u64);
+    }
+    Ok(())
+}

@@ -1,0 +1,26 @@
+//! Internal to Semel.
+//! Tiered storage without I/O: the objects of a partition, their list, what retention removes, and what may be deleted.
+//!
+//! ```text
+//! tiered/<topic id>/<partition>/<entry>.batches    record batches, and the aborted transactions among them   object
+//!                               <entry>.page       the names of up to 512 of those                           list
+//!                               <entry>.manifest   the names of the pages, and of the objects behind them    list
+//! ```
+//!
+//! Invariants:
+//! - An object counts once the partition's pointer leads to it. A list has no gaps.
+//! - A name has all that a list says of its object, so lists can be [rebuilt](rebuild) from the names in the store.
+//! - A later list has only objects of the earlier one, or with a later sequence number. So [`garbage`] needs no clock.
+
+mod entry;
+mod list;
+pub mod object;
+mod recovery;
+mod sweep;
+#[cfg(test)]
+mod tests;
+
+pub use entry::{Entry, Kind, ROOT, Stamp, directory};
+pub use list::{List, Retention, Sealed, keys};
+pub use recovery::{Adopted, adopt, last_objects, rebuild};
+pub use sweep::{garbage, is_deleted};

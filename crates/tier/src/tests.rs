@@ -1,0 +1,261 @@
+//! Names, objects and lists case by case. `model` has whole histories.
+
+mod model;
+
+use bytes::Bytes;
+use semel_metadata::{ClusterImage, Record, tier::TierPointer};
+use semel_model::{
+    LeaderEpoch, MetadataIndex, Offset, OffsetRange, PartitionIndex, ProducerId, Timestamp, TopicId,
+    TopicName, TopicPartition,
+};
+use semel_record::{Batch, BatchBuilder};
+
+use crate::{
+    Entry, Kind, List, Stamp, adopt, garbage, is_deleted,
+    object::{self, Aborted, Index},
+    rebuild,
+};
+
+const ID: TopicPartition =
+    TopicPartition { topic: TopicId::from_bytes([7; 16]), partition: PartitionIndex(3) };
+const EMPTY: TierPointer = TierPointer::empty(Offset::ZERO, MetadataIndex::ZERO);
+const NOW: Timestamp = Timestamp(1000);
+
+fn stamp(leader_epoch: i32, sequence: u64) -> Stamp {
+    Stamp { leader_epoch: LeaderEpoch(leader_epoch), sequence }
+}
+
+fn range(start: i64, end: i64) -> OffsetRange {
+    OffsetRange { start: Offset(start), end: Offset(end) }
+}
+
+/// Each record takes a byte and a millisecond.
+fn entry(start: i64, end: i64, stamp: Stamp) -> Entry {
+    Entry {
+        kind: Kind::Batches,
+        start: Offset(start),
+        end: Offset(end),
+        stamp,
+        last_epoch: stamp.leader_epoch,
+        max_timestamp: Timestamp(end),
+        aged_from: Timestamp(end),
+        bytes: end.abs_diff(start),
+        size: 9,
+        checksum: 0xabc,
+    }
+}
+
+fn manifest(start: i64, end: i64, stamp: Stamp) -> Entry {
+    Entry { kind: Kind::Manifest, ..entry(start, end, stamp) }
+}
+
+fn batch(base: i64, records: usize, time: i64) -> Batch {
+    let mut builder = BatchBuilder::new();
+    for _ in 0..records {
+        builder.push(Timestamp(time), None, Some(b"value"), &[]);
+    }
+    builder.build().unwrap().stamped(Offset(base), LeaderEpoch(2))
+}
+
+fn joined<'a>(batches: impl IntoIterator<Item = &'a Batch>) -> Bytes {
+    batches.into_iter().flat_map(|batch| batch.bytes.clone()).collect()
+}
+
+fn encoded(range: OffsetRange, batches: &Bytes, aborted: &[Aborted]) -> Result<(Entry, Vec<u8>), String> {
+    let (entry, trailer) = object::encode(stamp(2, 1), range, batches, aborted.iter().copied(), NOW)?;
+    Ok((entry, [batches.clone(), trailer].concat()))
+}
+
+fn aborted(first: i64, last: i64) -> Aborted {
+    Aborted {
+        producer_id: ProducerId(i64::MAX - first),
+        first_offset: Offset(first),
+        last_offset: Offset(last),
+        last_stable_offset: Offset(last + 1),
+    }
+}
+
+#[test]
+fn the_stored_formats_do_not_change() {
+    let (one, name) = (entry(5, 12, stamp(2, 4)), "00000000000000000005_12_2_4_2_12_12_7_9_00000abc.batches");
+    assert_eq!(one.key(ID), format!("tiered/BwcHBwcHBwcHBwcHBwcHBw/3/{name}"));
+    assert_eq!(
+        List(vec![one]).seal(&EMPTY, one.stamp).uploads[0].1,
+        format!("semel-tiered-list 1\n{name}\n")
+    );
+    let batches = batch(0, 1, 1).bytes;
+    let row = [i64::MAX, 0, 4, 5].map(i64::to_be_bytes).concat();
+    assert_eq!(
+        encoded(range(0, 1), &batches, &[aborted(0, 4)]).unwrap().1,
+        [&batches[..], b"SEMELTS1", &row].concat()
+    );
+}
+
+#[test]
+fn an_object_has_exactly_one_name() {
+    let extreme = Entry {
+        max_timestamp: Timestamp::NONE,
+        size: u32::MAX,
+        checksum: u32::MAX,
+        ..manifest(0, i64::MAX, stamp(-1, u64::MAX))
+    };
+    assert_eq!(Entry::parse(&extreme.key(ID)), Some(extreme));
+    let name = entry(5, 12, stamp(2, 4)).to_string();
+    for (from, to) in [
+        ("abc", "ABC"),
+        ("_12", "_+12"),
+        ("05", "5"),
+        (".", "_1."),
+        ("ches", "ches#1"),
+        ("_9", "_4294967296"),
+    ] {
+        assert_eq!(Entry::parse(&name.replace(from, to)), None, "{to}");
+    }
+    assert!((0..name.len()).all(|length| Entry::parse(&name[..length]).is_none()));
+}
+
+#[test]
+fn every_flipped_bit_and_truncation_is_noticed() {
+    let (entry, bytes) = encoded(range(0, 2), &batch(0, 2, 1).bytes, &[aborted(0, 4)]).unwrap();
+    let (manifest, text) = List(vec![entry]).seal(&EMPTY, entry.stamp).uploads.remove(0);
+    let check = |intact: &[u8], decodes: &dyn Fn(&[u8]) -> bool| {
+        assert!(decodes(intact));
+        for bit in 0..intact.len() * 8 {
+            let mut damaged = intact.to_vec();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            assert!(!decodes(&damaged) && !decodes(&intact[..bit / 8]), "bit {bit}");
+        }
+    };
+    check(&bytes, &|bytes| Index::decode(&entry, bytes).is_ok());
+    check(&text, &|text| List::decode(&manifest, text).is_ok());
+    for renamed in
+        [Entry { end: Offset(3), ..entry }, Entry { bytes: u64::MAX, ..entry }, Entry { bytes: 0, ..entry }]
+    {
+        assert!(Index::decode(&renamed, &bytes).is_err(), "{renamed}");
+    }
+}
+
+#[test]
+fn only_intact_batches_in_order_are_uploaded() {
+    let (first, second, far) = (batch(4, 2, 1), batch(6, 2, 1), batch(1 << 33, 1, 1));
+    let both = joined([&first, &second]);
+    let mut flipped = both.to_vec();
+    *flipped.last_mut().unwrap() ^= 1;
+    for (case, range, batches) in [
+        ("none", range(4, 8), Bytes::new()),
+        ("torn", range(4, 8), both.slice(..both.len() - 1)),
+        ("flipped", range(4, 8), flipped.into()),
+        ("repeated", range(4, 8), joined([&first, &first])),
+        ("beyond the end", range(4, 7), both.clone()),
+        ("before the start", range(8, 9), both.clone()),
+        ("too wide", range(4, 1 << 34), joined([&first, &far])),
+    ] {
+        assert!(encoded(range, &batches, &[]).is_err(), "{case}");
+    }
+    // Before a gap, and inside a batch.
+    for start in [0, 5] {
+        let entry = encoded(range(start, 20), &both, &[]).unwrap().0;
+        assert_eq!((entry.start.0, entry.end.0, entry.last_epoch.0), (start, 8, 2));
+    }
+}
+
+#[test]
+fn implausible_times_age_from_the_upload() {
+    let ages =
+        [7, -1, 1001].map(|time| encoded(range(0, 1), &batch(0, 1, time).bytes, &[]).unwrap().0.aged_from);
+    assert_eq!(ages, [Timestamp(7), NOW, NOW]);
+}
+
+#[test]
+fn every_read_of_an_object_agrees_with_a_scan() {
+    let batches = [batch(2, 3, 1), batch(5, 1, 1), batch(9, 2, 1), batch(11, 1, 1)];
+    let transactions = [aborted(0, 5), aborted(9, 11), aborted(10, 40)];
+    let (entry, bytes) = encoded(range(0, 12), &joined(&batches), &transactions).unwrap();
+    let (index, size) = (Index::decode(&entry, &bytes).unwrap(), joined(&batches[..2]).len() as u32);
+    for wanted in (0..14).flat_map(|start| (0..14).map(move |end| range(start, end))) {
+        for (max_bytes, at_least_one) in
+            [(0, false), (0, true), (size - 1, true), (size, false), (u32::MAX, false)]
+        {
+            let is_wanted =
+                |batch: &&Batch| (wanted.start.next()..=wanted.end).contains(&batch.header.next_offset());
+            let mut expected: Vec<_> = batches.iter().filter(is_wanted).collect();
+            while expected.len() > usize::from(at_least_one)
+                && joined(expected.clone()).len() > max_bytes as usize
+            {
+                expected.pop();
+            }
+            let found = index.locate(wanted, max_bytes, at_least_one);
+            assert_eq!(
+                found.as_ref().map(|found| found.0.end),
+                expected.last().map(|last| last.header.next_offset())
+            );
+            let Some((offsets, at)) = found else { continue };
+            assert_eq!(joined(expected), bytes[at.start as usize..at.end as usize]);
+            let overlaps = |one: &&Aborted| {
+                (offsets.start.0..offsets.end.0)
+                    .any(|at| (one.first_offset.0..=one.last_offset.0).contains(&at))
+            };
+            assert!(index.aborted(offsets).eq(transactions.iter().filter(overlaps)), "{offsets:?}");
+        }
+    }
+}
+
+#[test]
+fn an_emptied_list_keeps_an_epoch_only_with_its_offset() {
+    let pointer =
+        |start| TierPointer { start: Offset(start), end: Offset(10), last_epoch: LeaderEpoch(1), ..EMPTY };
+    let ends = [10, 15]
+        .map(|start| List::default().seal(&pointer(start), stamp(2, 2)).pointer)
+        .map(|one| (one.end.0, one.last_epoch.0));
+    assert_eq!(ends, [(10, 1), (15, -1)]);
+}
+
+#[test]
+fn a_rebuilt_list_has_nothing_that_never_counted() {
+    let counted = [entry(0, 10, stamp(1, 1)), entry(10, 20, stamp(2, 2)), entry(20, 25, stamp(2, 3))];
+    let orphans = [entry(10, 20, stamp(1, 2)), entry(20, 30, stamp(2, 3)), manifest(0, 20, stamp(2, 2))];
+    let mut found = [counted, orphans].concat();
+    assert_eq!(rebuild(&found, range(3, 25)).unwrap().0, counted);
+    found.remove(1);
+    assert!(rebuild(&found, range(3, 25)).unwrap_err().contains("offset 19 is missing"));
+    assert_eq!(rebuild(&found, range(20, 25)).unwrap().0, counted[2..]);
+}
+
+#[test]
+fn adoption_takes_all_that_the_log_confirms_and_gives_up_nothing() {
+    let found = [entry(0, 10, stamp(1, 1)), entry(10, 20, stamp(1, 2)), manifest(0, 20, stamp(1, 2))];
+    let stale = TierPointer { sequence: 1, end: Offset(10), ..EMPTY };
+    let end = |found: &[Entry], local: OffsetRange| {
+        let has_batch = |_, end| local.start < end && end <= local.end;
+        adopt(found, Some(&stale), (LeaderEpoch(9), MetadataIndex(5)), local.start, has_batch)
+            .map(|adopted| adopted.list.0.last().unwrap().end.0)
+    };
+    assert_eq!(end(&found, range(5, 30)), Ok(20));
+    assert_eq!(end(&[found[0], found[2]], range(5, 30)), Ok(10));
+    assert_eq!(end(&found[..2], range(20, 30)), Ok(20));
+    assert!(end(&found, range(5, 15)).unwrap_err().contains("has lost"));
+    assert!(end(&found[1..], range(20, 30)).unwrap_err().contains("offset 9 is missing"));
+    assert!(end(&[], range(20, 30)).unwrap_err().contains("offset 19 is missing"));
+}
+
+#[test]
+fn objects_that_adoption_did_not_see_are_never_garbage() {
+    let adopted = adopt(&[], None, (LeaderEpoch(9), MetadataIndex(5)), Offset(20), |_, _| true).unwrap();
+    let pointer = adopted.list.seal(&adopted.pointer, stamp(9, 7)).pointer;
+    let found = [entry(0, 20, stamp(1, 1)), entry(20, 30, stamp(9, 7)), entry(20, 30, stamp(9, 8))];
+    assert!(garbage(&found, &pointer, &pointer, &[].into()).eq(&found[1..2]));
+}
+
+#[test]
+fn an_unknown_topic_is_not_a_deleted_one() {
+    let mut image = ClusterImage::new();
+    assert!(!is_deleted(&image, ID.topic));
+    for (record, expected) in [
+        (Record::Tier(ID, Some(EMPTY)), true),
+        (Record::TopicCreated { name: TopicName::new("t").unwrap(), id: ID.topic }, false),
+        (Record::TopicTrashed { id: ID.topic, deleted_at: NOW, until: NOW }, false),
+    ] {
+        image.apply(MetadataIndex(1), &record);
+        assert_eq!(is_deleted(&image, ID.topic), expected, "{record:?}");
+    }
+}
