@@ -22,11 +22,12 @@ from lifecycle import delete_records, deletion, disabling, pages, retention_size
 from outages import outage
 from readers import aborts, boundary, lag, lookups, protocols, shares, wide
 from recovery import imported, old_metadata
-from replicas import erased, leaders, reassigned, unclean
+from replicas import erased, leaders, lost_markers, reassigned, unclean
 
 ANY_SIZE = [boundary, aborts, protocols, lookups, lag, shares, wide, retention_time, retention_size, delete_records, deletion, disabling,
             pages, outage]
-SCENARIOS = {scenario.__name__: scenario for scenario in (*ANY_SIZE, leaders, erased, reassigned, unclean, old_metadata, imported)}
+REPLICATED = [leaders, erased, reassigned, unclean, lost_markers, old_metadata, imported]
+SCENARIOS = {scenario.__name__: scenario for scenario in ANY_SIZE + REPLICATED}
 
 
 def parse() -> argparse.Namespace:

@@ -3,7 +3,7 @@ import shutil
 
 import clients
 import raw
-from clusters import until
+from clusters import TIMEOUT_S, until
 from deployment import Deployment
 from model import EAGER, EARLIEST_LOCAL, LATEST, LATEST_TIERED, RETRIABLE, Record, Topic, await_sweep, now_ms
 from oraclelib import batches
@@ -126,19 +126,22 @@ def reassigned(cluster: Deployment) -> None:
     topic.check()
 
 
+def elect_uncleanly(broker: int, *topics: Topic) -> None:
+    """Of brokers 1 and 2, the other dies. What it has not uploaded is lost."""
+    cluster, ends = topics[0].cluster, [topic.offset(LATEST_TIERED) + 1 for topic in topics]
+    cluster.broker(3 - broker).kill()
+    cluster.broker(broker).restart()
+    until("the loss of the leader", lambda: all(topic.state()["leader"] not in (1, 2) for topic in topics), 0.5)
+    for topic, uploaded in zip(topics, ends, strict=True):
+        cluster.semel("topic", "elect-leaders", topic.name, "--unclean", "--yes")
+        topic.records = [record for record in topic.records if record.offset < uploaded]
+        topic.producer = clients.producer(cluster)
+        assert (first := topic.write()[0].offset) >= uploaded, f"offset {first} was given out again"
+
+
 def unclean(cluster: Deployment) -> None:
-    """A replica that lacks uploaded records is elected. They stay with their producers' state, and their offsets are not given out again."""
+    """A replica that lacks uploaded records is elected. They keep their offsets and their producers' state."""
     topic = Topic(cluster, "unclean", KEYS | {"min.insync.replicas": 1}, replicas=[1, 2])
-
-    def elect(broker: int) -> None:
-        def leads() -> bool:
-            cluster.semel("topic", "elect-leaders", topic.name, "--unclean", "--yes", check=False)
-            return topic.state()["leader"] == broker
-
-        cluster.broker(3 - broker).kill()
-        cluster.broker(broker).restart()
-        until("the unclean election", leads, 0.5)
-
     topic.fill(1)
     cluster.stop("broker-2")
     # Broker 2 ends before the bucket does. Then broker 1 ends after it, with records that the bucket has replaced.
@@ -147,13 +150,40 @@ def unclean(cluster: Deployment) -> None:
         uploaded = topic.fill(1)
         topic.write(100)
         assert topic.offset(LATEST_TIERED) == uploaded - 1
-        elect(broker)
-        topic.records = [record for record in topic.records if record.offset < uploaded]
-        topic.producer = clients.producer(cluster)
-        assert (first := topic.write()[0].offset) >= uploaded, f"offset {first} was given out again"
+        elect_uncleanly(broker, topic)
         producers.check()
     cluster.broker(2).restart()
     topic.move(2, 1)
     topic.check()
     topic.fill(1)
     topic.check()
+
+
+def lost_markers(cluster: Deployment) -> None:
+    """An unclean election loses the markers of uploaded transactions. They keep their outcomes."""
+    topics = [Topic(cluster, name, {"min.insync.replicas": 1, "segment.ms": 1}, replicas=[1, 2]) for name in ("committed", "aborted")]
+    writers = [clients.transactional(cluster, topic.name) for topic in topics]
+    cluster.stop("broker-2")
+    for topic, writer in zip(topics, writers, strict=True):
+        writer.begin_transaction()
+        records = topic.write(producer=writer)
+        if topic.name == "committed":
+            writer.commit_transaction(TIMEOUT_S)
+        else:
+            writer.abort_transaction(TIMEOUT_S)
+            topic.aborted.update(records)
+    until("the upload of all but the markers", lambda: all(topic.offset(LATEST_TIERED) == 9 for topic in topics))
+    elect_uncleanly(2, *topics)
+    cluster.broker(1).restart()
+    # Without an abort marker, a consumer would drop the same producer's next transaction too.
+    for topic, writer in zip(topics, writers, strict=True):
+        writer.begin_transaction()
+        topic.write(producer=writer)
+        writer.commit_transaction(TIMEOUT_S)
+        topic.write()
+    until("the markers", lambda: all(raw.offset(cluster, topic.name, committed=True) == topic.offset(LATEST) for topic in topics))
+    for topic in topics:
+        topic.check()
+        topic.fill(1)
+        topic.move(1, 2)
+        topic.check()
