@@ -90,9 +90,11 @@ class Run:
     cases: list[tuple[Case, str | None]] = dataclasses.field(default_factory=list)
     # In place of cases, the name of a procedure of the manual that is rehearsed.
     procedure: str | None = None
+    # In place of cases, the names of faults of one kind of object in the object store.
+    objects: list[str] = dataclasses.field(default_factory=list)
 
     def names(self) -> list[str]:
-        return [self.procedure] if self.procedure else [case.name for case, _ in self.cases]
+        return [self.procedure] if self.procedure else self.objects or [case.name for case, _ in self.cases]
 
     def admit(self, case: Case) -> bool:
         if case.scene != self.scene and (case.kind.role == BROKER or case.moment != self.scene.moment):

@@ -110,25 +110,7 @@ class Fault:
             # The power cut has emptied it, as it was never synced. The kernel might as well have written it before.
             versions = (old.read_bytes() for copy in reversed(self.snapshot.earlier) if (old := self.in_copy(copy, path)).exists())
             path.write_bytes(next(filter(None, versions), b""))
-        with path.open("r+b", buffering=0) as file:
-            content = file.read()
-            # Space that is only allocated holds nothing.
-            used = len(content.rstrip(b"\0\n")) if content.endswith((bytes(WINDOW), b"\n")) else len(content)
-            if not (used := used or len(content)):
-                raise SweepError(f"{path} is empty")
-            if fault == TRUNCATED:
-                file.truncate(used // 2)
-                return f"to {used // 2} of {used} bytes"
-            if fault == ZEROED:
-                at = file.seek(used // 2 // SECTOR * SECTOR)
-                file.write(bytes(min(SECTOR, len(content) - at)))
-                return f"the sector at {at} of {used} bytes"
-            window = max(1, min(WINDOW, used // 3))
-            at = file.seek(FLIPS.index(fault) * (used - window) // 2 + draw.randrange(window))
-            # A low bit leaves a digit a digit, so that a text still parses.
-            bit = draw.randrange(3)
-            file.write(bytes([content[at] ^ 1 << bit]))
-            return f"bit {bit} of byte {at} of {used}"
+        return damage(path, fault, draw)
 
     def repair(self) -> None:
         """The disk works again, and has room."""
@@ -141,3 +123,26 @@ class Fault:
         self.node.launcher = []
         if self.volume:
             self.volume.remove()
+
+
+def damage(path: Path, fault: str, draw: random.Random, unread: int = 0) -> str:
+    """Flips, zeroes or truncates. A flip spares the first `unread` bytes. Returns what was done."""
+    with path.open("r+b", buffering=0) as file:
+        content = file.read()
+        # Space that is only allocated holds nothing.
+        used = len(content.rstrip(b"\0\n")) if content.endswith((bytes(WINDOW), b"\n")) else len(content)
+        if not (used := used or len(content)):
+            raise SweepError(f"{path} is empty")
+        if fault == TRUNCATED:
+            file.truncate(used // 2)
+            return f"to {used // 2} of {used} bytes"
+        if fault == ZEROED:
+            at = file.seek(used // 2 // SECTOR * SECTOR)
+            file.write(bytes(min(SECTOR, len(content) - at)))
+            return f"the sector at {at} of {used} bytes"
+        window = max(1, min(WINDOW, used // 3))
+        at = file.seek(max(unread, FLIPS.index(fault) * (used - window) // 2) + draw.randrange(window))
+        # A low bit leaves a digit a digit, so that a text still parses.
+        bit = draw.randrange(3)
+        file.write(bytes([content[at] ^ 1 << bit]))
+        return f"bit {bit} of byte {at} of {used}"

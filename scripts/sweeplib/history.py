@@ -31,6 +31,8 @@ KEYED = SMALL_SEGMENTS | {"semel.idempotency.keys": "true"}
 COMPACTED = SMALL_SEGMENTS | {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.01", "delete.retention.ms": "100"}
 # How the cluster came to rest: broker 1 stopped last, it stopped first, or the power went.
 STOPPED_LAST, STOPPED_FIRST, POWER_CUT = "stopped-last", "stopped-first", "power-cut"
+# In place of those, a new cluster.
+BLANK = "blank"
 RECOVERY_TIMEOUT_S = 2
 RESERVE = "semel-reserve"
 # A transaction cannot end while one of its partitions is offline, so those with one replica have their own.
@@ -81,6 +83,13 @@ def insist(client: Client, writes: Callable[[], None]) -> None:
             break
         client.close_producers()
     raise SweepError(f"without a fault: {client.findings}")
+
+
+def start_new(cluster: Cluster) -> None:
+    cluster.start()
+    require(lambda: len(cluster.run("cluster", "brokers").stdout.split('"id"')) > len(cluster.brokers), "brokers register")
+    cluster.await_health()
+    cluster.semel("config", "set", "min.insync.replicas=2")
 
 
 def elect_preferred(cluster: Cluster, client: Client) -> None:
@@ -156,10 +165,7 @@ class History:
         elect_preferred(self.cluster, self.client)
 
     def begin(self) -> None:
-        self.cluster.start()
-        require(lambda: len(self.cluster.run("cluster", "brokers").stdout.split('"id"')) > len(self.cluster.brokers), "brokers register")
-        self.cluster.await_health()
-        self.cluster.semel("config", "set", "min.insync.replicas=2")
+        start_new(self.cluster)
         self.cluster.run("config", "set", f"semel.unclean.recovery.timeout.ms={RECOVERY_TIMEOUT_S * 1000}")
         create(self.cluster, self.client, EVENTS, ASSIGNMENTS[EVENTS], KEYED)
         create(self.cluster, self.client, SINGLES, ASSIGNMENTS[SINGLES], KEYED | {"min.insync.replicas": "1"})

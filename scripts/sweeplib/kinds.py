@@ -139,6 +139,7 @@ for _role in COORDINATORS:
 WITHOUT_CASES = {
     r".*\.(tmp|deleted|cleaned)": "a start deletes it unread",
     r"\w+\.opening": "it is empty, and makes a coordinator delete its checkpoints, which has its cases",
+    r"(.*/)?semel-tiered-cache": "it is empty, and is removed as soon as it is open",
     r"[^/]*-delete/.*": "it is being deleted",
     r"[^/]*-truncated/.*|.*-damaged|.*\.foreign": "it is set aside for the operator, and no node reads it",
     r".*/semel-(corrupt-ranges|truncated)": "only a fault makes it, so its damage would be a second one",

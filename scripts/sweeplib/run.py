@@ -15,8 +15,10 @@ from pathlib import Path
 from . import disks
 from .cases import Run
 from .cluster import Site, SweepError, free_sites, wait_for
-from .history import History, Snapshot
+from .history import BLANK, History, Snapshot
 from .kinds import unknown_files
+from .model import Model
+from .objects import ObjectTrial
 from .procedures import Rehearsal
 from .trial import Outcome, Trial
 
@@ -97,15 +99,17 @@ def write_history(folder: Path, site: Site, can_mount: bool) -> dict[str, Snapsh
 
 
 def play(plan: Plan, run: Run, snapshot: Snapshot, folder: Path, site: Site) -> list[Outcome]:
-    return (Rehearsal if run.procedure else Trial)(run, snapshot, folder, site, plan.launcher, plan.seed).outcomes()
+    trial = Rehearsal if run.procedure else ObjectTrial if run.objects else Trial
+    return trial(run, snapshot, folder, site, plan.launcher, plan.seed).outcomes()
 
 
 class Job:
     def __init__(self, plan: Plan, number: int, site: Site) -> None:
         self.plan, self.site, folder = plan, site, plan.folder / f"history-{number}"
-        self.snapshots: dict[str, Snapshot] = {}
+        self.snapshots = {BLANK: Snapshot(folder, Model(), 0, 0, (), {})}
         self.run: Run | None = None
-        self.task = Task(folder, functools.partial(write_history, folder, self.site, plan.can_mount))
+        needs_history = any(run.scene.snapshot != BLANK for run in plan.runs)
+        self.task = Task(folder, functools.partial(write_history, folder, self.site, plan.can_mount) if needs_history else dict)
 
     def begin(self, number: int, run: Run) -> None:
         self.run, folder = run, self.plan.folder / f"run-{number}"
@@ -114,7 +118,7 @@ class Job:
     def end(self) -> list[Outcome]:
         result = self.task.end()
         if isinstance(result, dict):
-            self.snapshots = result
+            self.snapshots |= result
             return []
         if not self.run:
             raise SweepError(f"the history in {self.task.folder}: {result}")

@@ -71,7 +71,7 @@ class Trial:
             for fault in self.faults:
                 fault.remove()
         lost = self.verdict.reported | {name for name, log in self.model.logs.items() if log.forgiven}
-        outcomes = [Outcome(self.run.procedure, failure, tuple(self.operator.done), bool(lost))] if self.run.procedure else []
+        outcomes = [] if self.run.cases else [Outcome(name, failure, tuple(self.operator.done), bool(lost)) for name in self.run.names()]
         for case, _ in self.run.cases:
             own = self.owned.get(case, [])
             reason = next((self.verdict.failed[one] for one in own if one in self.verdict.failed), failure)
