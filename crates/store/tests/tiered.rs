@@ -44,6 +44,7 @@ fn take_role(store: &mut Store<SimDisk>, leader: BrokerId, epoch: i32) {
 /// The replica on `broker`, while [`ME`] leads in epoch 1.
 fn open(disk: &SimDisk, broker: BrokerId) -> Store<SimDisk> {
     disk.create_dir_all("/t-0".as_ref()).unwrap();
+    disk.sync_dir("/".as_ref()).unwrap();
     let config = semel_log::Config { retention_ms: Some(Millis(100)), ..semel_log::Config::default() };
     let (log, _) = PartitionLog::open(disk.clone(), "/t-0".into(), config, Known::default(), NOW).unwrap();
     let mut store = Store::open(
