@@ -55,7 +55,7 @@ pub(crate) struct Cluster {
     pub(crate) brokers: Vec<Broker>,
     pub(crate) coordinators: Vec<Coordinator>,
     pub(crate) clients: Vec<Client>,
-    /// What has arrived at the gateway.
+    /// What has arrived at the gateway, or for a task.
     pub(crate) inbox: BTreeMap<StreamId, Vec<Message>>,
 }
 
@@ -271,7 +271,11 @@ impl Cluster {
     }
 
     /// Runs until it is so; it is a violation if that takes too long.
-    fn settle(&mut self, mut is_so: impl FnMut(&mut Self) -> Result<(), String>, invariant: &'static str) {
+    pub(crate) fn settle(
+        &mut self,
+        mut is_so: impl FnMut(&mut Self) -> Result<(), String>,
+        invariant: &'static str,
+    ) {
         let (mut limit, mut read) = (self.world.now + SETTLED_WITHIN, 0);
         let latest = self.world.now + 20 * SETTLED_WITHIN;
         while self.world.truth.violation().is_none() {
@@ -309,14 +313,14 @@ impl Cluster {
     }
 
     /// Everything was acknowledged and read, and every replica has it and is in sync.
-    fn is_well(&self, partitions: &[TopicPartition]) -> Result<(), String> {
+    pub(crate) fn is_well(&self, partitions: &[TopicPartition]) -> Result<(), String> {
         self.clients.iter().try_for_each(|client| client.is_done(&self.world))?;
         let Some(image) = self.controllers.iter().find_map(Controller::image) else {
             return Err("no controller runs".to_owned());
         };
         self.is_consumed(partitions)?;
         let all = image.topics().flat_map(|topic| topic.iter().map(|(id, _)| id));
-        for id in &all.collect::<Vec<_>>() {
+        for id in &all.filter(|id| !self.world.truth.tiered.is_archive(*id)).collect::<Vec<_>>() {
             let Some(state) = image.partition(*id) else { return Err(format!("{id} is gone")) };
             if state.isr.len() != state.replicas.len() {
                 return Err(format!("of {:?} only {:?} are in sync with {id}", state.replicas, state.isr));
@@ -386,7 +390,7 @@ impl Cluster {
             },
             Event::Deliver(stream, end) => {
                 let Some((node, message)) = self.world.arrive(stream, end) else { return };
-                match self.process(node) {
+                match self.receiver(node, stream, end) {
                     Process::Controller(controller, world) => controller.receive(stream, message, world),
                     Process::Broker(broker, world) => broker.receive(stream, message, world),
                     Process::Coordinator(coordinator, world) => coordinator.receive(stream, message, world),
@@ -396,7 +400,7 @@ impl Cluster {
             }
             Event::Broken(stream, end) => {
                 let Some(node) = self.world.broken(stream, end) else { return };
-                match self.process(node) {
+                match self.receiver(node, stream, end) {
                     Process::Controller(controller, world) => controller.broken(stream, world),
                     Process::Broker(broker, world) => broker.broken(stream, world),
                     Process::Coordinator(coordinator, world) => coordinator.broken(stream, world),
@@ -410,6 +414,7 @@ impl Cluster {
                     self.strike(number);
                 }
             }
+            Event::Bucket(number) => self.world.serve_bucket(number),
             Event::Mended(number) => self.mended(number),
         }
         let ended = self.brokers.iter().find(|broker| broker.has_ended()).map(|broker| broker.me);
@@ -436,6 +441,15 @@ impl Cluster {
             Process::Broker(broker, world) => broker.datagram(body, world),
             Process::Coordinator(coordinator, world) => coordinator.datagram(body, world),
             Process::Client(..) | Process::Gateway(_) => {}
+        }
+    }
+
+    /// A task gets the responses on the streams that it has opened, whichever node it runs on.
+    fn receiver(&mut self, node: NodeId, stream: StreamId, end: usize) -> Process<'_> {
+        if end == 0 && self.inbox.contains_key(&stream) {
+            Process::Gateway(&mut self.inbox)
+        } else {
+            self.process(node)
         }
     }
 

@@ -8,7 +8,8 @@
 //! Semel's own clients are real ones too: the producer and the consumer of [`semel_client_core`], in groups by both protocols, with
 //! users who are slow, change their minds and die. Beside them workers speak as Kafka's transactional clients do, and others as
 //! Kafka Streams does. [`run_messaging`] runs the cores of Publish, Subscribe and Process in their place.
-//! [`run_mirror`] moves the topics to a second cluster and back.
+//! [`run_mirror`] moves the topics to a second cluster and back. [`run_backup`] takes cuts into a bucket and restores each.
+//! [`run_tiered`] keeps the records in a bucket.
 //!
 //! Each seed draws a cluster, a workload and a random few of the faults at random rates. After one to fifty minutes all faults end,
 //! and the cluster must heal. It must never read a clock or draw from anything but its seed: a seed is one run.
@@ -18,7 +19,9 @@
 //!
 //! Start with [`run`], then `cluster` (the loop), `world` (time and network), `nemesis` (what goes wrong).
 
+mod backup;
 mod broker;
+mod bucket;
 mod client;
 mod cluster;
 mod controller;
@@ -30,14 +33,18 @@ mod mirror;
 mod nemesis;
 mod random;
 mod settings;
+mod tasks;
+mod tiered;
 mod truth;
 mod world;
 
 use std::{panic::AssertUnwindSafe, time::Duration};
 
+pub use backup::BackupCounts;
 use cluster::Cluster;
 pub use mirror::MirrorEnding;
 use semel_model::Regression;
+pub use tiered::TieredCounts;
 pub use truth::{Violation, messaging::MessagingCounts};
 
 /// A guard that is off: what the checks must notice.
@@ -93,9 +100,53 @@ pub enum Flaw {
     GapsUnsearched,
     /// A rollback does not look again after it has shut the writers out.
     LastObservationSkipped,
+    /// Commits go on during a cut.
+    HoldSkipped,
+    /// A cut does not wait for the commit markers that are owed.
+    DrainSkipped,
+    /// The same, and restored coordinators send those markers.
+    CoordinatorLogsRestored,
+    /// A cut notes the ends of the groups' offsets last.
+    DataBeforeGroups,
+    /// A cut counts although its hold has lapsed, or a shard has moved.
+    ReleaseUnconfirmed,
+    /// Compaction may go up to a cut's high watermark before the copying.
+    CleanedToHighWatermark,
+    /// A backup continues its copy with records that were compacted meanwhile.
+    CompactedIncrementKept,
+    /// A cut notes the partitions' starts with their ends.
+    StartNotedLate,
+    /// Local retention does not wait for the upload.
+    DeletedBeforeUpload,
+    /// Uploads go up to the high watermark.
+    UndecidedUploaded,
+    /// The sweep deletes the objects of a move that may still count.
+    PendingUploadSwept,
+    /// A leader keeps a log that lacks uploaded records.
+    UploadsOverruled,
 }
 
 impl Flaw {
+    /// Those for [`run_tiered`].
+    pub const TIERED: [Self; 4] = [
+        Self::DeletedBeforeUpload,
+        Self::UndecidedUploaded,
+        Self::PendingUploadSwept,
+        Self::UploadsOverruled,
+    ];
+
+    /// Those for [`run_backup`].
+    pub const BACKUP: [Self; 8] = [
+        Self::HoldSkipped,
+        Self::DrainSkipped,
+        Self::CoordinatorLogsRestored,
+        Self::DataBeforeGroups,
+        Self::ReleaseUnconfirmed,
+        Self::CleanedToHighWatermark,
+        Self::CompactedIncrementKept,
+        Self::StartNotedLate,
+    ];
+
     /// Those for [`run_mirror`].
     pub const MIRROR: [Self; 5] = [
         Self::ComparisonSkipped,
@@ -181,6 +232,10 @@ pub struct Outcome {
     pub messaging: MessagingCounts,
     /// Of [`run_mirror`].
     pub mirror: Option<MirrorEnding>,
+    /// Of [`run_backup`].
+    pub backup: BackupCounts,
+    /// Of [`run_tiered`].
+    pub tiered: TieredCounts,
     /// The first promise that was broken.
     pub violation: Option<Violation>,
     /// The name of its partition.
@@ -245,6 +300,18 @@ pub fn run_mirror(seed: u64, flaw: Option<Flaw>, history_lines: usize) -> Outcom
     mirror::run(seed, flaw, history_lines)
 }
 
+/// Runs a seed with a continuous backup. Its workers use transaction version 2 if `seed % 3` is 0, version 1 if it is 1, and else both.
+#[must_use]
+pub fn run_backup(seed: u64, flaw: Option<Flaw>, history_lines: usize) -> Outcome {
+    backup::run(seed, flaw, history_lines)
+}
+
+/// Runs a seed with tiered topics. It has many unclean elections if `seed % 4` is 1, and restored metadata if it is 3.
+#[must_use]
+pub fn run_tiered(seed: u64, flaw: Option<Flaw>, history_lines: usize) -> Outcome {
+    tiered::run(seed, flaw, history_lines)
+}
+
 fn finish(mut cluster: Cluster, history_lines: usize) -> Outcome {
     if let Some(text) = panic_of(|| cluster.run()) {
         cluster.world.truth.fail("no assertion fails", None, text);
@@ -280,6 +347,8 @@ fn outcome(world: &world::World, history_lines: usize) -> Outcome {
         conditional: world.truth.entries(),
         messaging: world.truth.messaging.counts,
         mirror: None,
+        backup: BackupCounts::default(),
+        tiered: world.truth.tiered.counts,
         violation,
         history,
     }

@@ -13,7 +13,7 @@ use std::{
 use clap::Parser;
 use semel_env::{Clock as _, RealClock};
 use semel_model::Regression;
-use semel_sim::{Flaw, MessagingCounts, MirrorEnding, Outcome};
+use semel_sim::{BackupCounts, Flaw, MessagingCounts, MirrorEnding, Outcome, TieredCounts};
 
 /// Simulates whole clusters under faults. The last line is the verdict.
 #[derive(Parser)]
@@ -42,6 +42,12 @@ struct Arguments {
     /// Moves the topics to a second cluster and back. The mirror has its own list of flaws.
     #[arg(long, conflicts_with_all = ["regression", "messaging"])]
     mirror: bool,
+    /// Takes cuts into a bucket, and restores each. The backup has its own list of flaws.
+    #[arg(long, conflicts_with_all = ["regression", "messaging", "mirror"])]
+    backup: bool,
+    /// Keeps the records in a bucket. Tiering has its own list of flaws.
+    #[arg(long, conflicts_with_all = ["regression", "messaging", "mirror", "backup"])]
+    tiered: bool,
     /// Goes on after a seed that failed.
     #[arg(long)]
     all: bool,
@@ -64,6 +70,8 @@ struct Total {
     committed: u64,
     messaging: MessagingCounts,
     mirror: BTreeMap<MirrorEnding, u64>,
+    backup: BackupCounts,
+    tiered: TieredCounts,
     failed: u64,
 }
 
@@ -73,6 +81,10 @@ fn main() -> ExitCode {
         &Flaw::MESSAGING
     } else if arguments.mirror {
         &Flaw::MIRROR
+    } else if arguments.backup {
+        &Flaw::BACKUP
+    } else if arguments.tiered {
+        &Flaw::TIERED
     } else {
         &Flaw::ALL
     };
@@ -82,6 +94,8 @@ fn main() -> ExitCode {
         Some(regression) => regression.planted(|| semel_sim::run_aimed(seed, regression, lines)),
         None if arguments.messaging => semel_sim::run_messaging(seed, flaw, lines),
         None if arguments.mirror => semel_sim::run_mirror(seed, flaw, lines),
+        None if arguments.backup => semel_sim::run_backup(seed, flaw, lines),
+        None if arguments.tiered => semel_sim::run_tiered(seed, flaw, lines),
         None => semel_sim::run(seed, flaw, lines),
     };
     // What a core says when it stops itself is told with the seed.
@@ -129,6 +143,9 @@ impl Total {
         self.messaging.dead_letters += outcome.messaging.dead_letters;
         self.messaging.safe_failures += outcome.messaging.safe_failures;
         self.messaging.orphans += outcome.messaging.orphans;
+        self.backup.restored += outcome.backup.restored;
+        self.backup.failed += outcome.backup.failed;
+        self.tiered += outcome.tiered;
         if let Some(ending) = outcome.mirror {
             *self.mirror.entry(ending).or_default() += 1;
         }
@@ -153,6 +170,10 @@ fn tell(seed: u64, outcome: &Outcome, arguments: &Arguments) {
         " --messaging"
     } else if arguments.mirror {
         " --mirror"
+    } else if arguments.backup {
+        " --backup"
+    } else if arguments.tiered {
+        " --tiered"
     } else {
         ""
     };
@@ -165,6 +186,14 @@ fn verdict(total: &Total, took: Duration) -> ExitCode {
     let MessagingCounts { inputs, outputs, dead_letters, safe_failures, orphans } = total.messaging;
     let work = if !total.mirror.is_empty() {
         format!("endings {:?}", total.mirror)
+    } else if total.backup != BackupCounts::default() {
+        let BackupCounts { restored, failed } = total.backup;
+        format!("{restored} cuts restored, {failed} attempts failed, {committed} transactions committed")
+    } else if total.tiered != TieredCounts::default() {
+        let TieredCounts { objects, reads, yields, rebuilt } = total.tiered;
+        format!(
+            "{objects} objects uploaded, {reads} tiered reads checked, {yields} leaders caught up, {rebuilt} lists rebuilt"
+        )
     } else if inputs == 0 {
         format!("{acknowledged} records acknowledged, {committed} transactions committed")
     } else {

@@ -42,6 +42,8 @@ pub(crate) enum Message {
     Positions(BrokerId, BrokerEpoch, Vec<(TopicPartition, Report)>),
     /// What a leader sends its follower.
     Parts(Vec<Part>),
+    /// The follower has stored the producers that this flow began with.
+    HasProducers(TopicPartition, u64),
     Produce(Produce),
     Produced(u64, Result<Offset, Refused>),
     Fetch(Fetch),
@@ -87,6 +89,8 @@ pub(crate) struct Part {
 #[derive(Clone, Debug)]
 pub(crate) enum Body {
     Batches(Bytes, LeaderOffsets),
+    /// Those whose batches are only in the bucket.
+    Producers(Vec<semel_record::ProducerSnapshotEntry>),
     /// A chunk of a snapshot of idempotency keys.
     Keys(Bytes),
     /// The snapshot is complete.

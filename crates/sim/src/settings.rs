@@ -277,7 +277,19 @@ impl Settings {
             | Flaw::SourceUnobserved
             | Flaw::ForeignProducersKept
             | Flaw::GapsUnsearched
-            | Flaw::LastObservationSkipped => &[],
+            | Flaw::LastObservationSkipped
+            | Flaw::DeletedBeforeUpload
+            | Flaw::UndecidedUploaded
+            | Flaw::PendingUploadSwept
+            | Flaw::UploadsOverruled
+            | Flaw::HoldSkipped
+            | Flaw::DrainSkipped
+            | Flaw::CoordinatorLogsRestored
+            | Flaw::DataBeforeGroups
+            | Flaw::ReleaseUnconfirmed
+            | Flaw::CleanedToHighWatermark
+            | Flaw::CompactedIncrementKept
+            | Flaw::StartNotedLate => &[],
             Flaw::LeaseUnchecked => &[Fault::IsolateCoordinator, Fault::PauseCoordinator],
             Flaw::MarkersForgotten => &[Fault::KillCoordinator],
             Flaw::LateRequestsTaken => &[Fault::SlowNetwork],

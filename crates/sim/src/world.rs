@@ -13,6 +13,7 @@ use semel_model::{BrokerId, Offset, Timestamp, TopicPartition};
 
 use crate::{
     Flaw,
+    bucket::Bucket,
     history::History,
     message::{Datagram, Message},
     random::Random,
@@ -99,6 +100,8 @@ pub(crate) enum Event {
     Fault(usize),
     /// A fault is over.
     Mended(u64),
+    /// A request reaches the bucket.
+    Bucket(u64),
 }
 
 #[derive(Debug)]
@@ -184,6 +187,9 @@ pub(crate) struct World {
     pub(crate) images: BTreeMap<NodeId, ClusterImage>,
     /// Where tombstones and markers do not expire yet, as with a `delete.retention.ms` that is long enough for a mirror.
     pub(crate) tombstones_from: BTreeMap<TopicPartition, Offset>,
+    /// Where compaction stops under [`Flaw::CleanedToHighWatermark`].
+    pub(crate) compaction_bounds: BTreeMap<TopicPartition, Offset>,
+    pub(crate) bucket: Bucket,
     queue: BinaryHeap<Reverse<Scheduled>>,
     /// Of events, streams, calls and faults: never given twice.
     numbers: u64,
@@ -210,6 +216,8 @@ impl World {
             cuts: BTreeMap::new(),
             images: BTreeMap::new(),
             tombstones_from: BTreeMap::new(),
+            compaction_bounds: BTreeMap::new(),
+            bucket: Bucket::default(),
             queue: BinaryHeap::new(),
             numbers: 0,
             streams: BTreeMap::new(),
@@ -273,7 +281,7 @@ impl World {
                 Event::Datagram { to, .. } => Some(*to),
                 Event::Broken(stream, end) => self.streams.get(stream).map(|stream| stream.ends[*end].node),
                 // Streams look by themselves.
-                Event::Deliver(..) | Event::Fault(_) | Event::Mended(_) => None,
+                Event::Deliver(..) | Event::Fault(_) | Event::Mended(_) | Event::Bucket(_) => None,
             };
             match node.map(|node| self.machines[node.at()].paused_until) {
                 Some(until) if until > at => self.schedule(until, event),
@@ -289,7 +297,7 @@ impl World {
         })
     }
 
-    fn latency(&mut self, from: NodeId, to: NodeId) -> Duration {
+    pub(crate) fn latency(&mut self, from: NodeId, to: NodeId) -> Duration {
         let (low, high) = self.settings.latency;
         let lag = self.machines[from.at()].lag + self.machines[to.at()].lag;
         let lag = if lag.is_zero() { lag } else { self.random.between(Duration::ZERO, lag) };

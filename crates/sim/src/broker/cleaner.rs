@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use semel_env::sim::SimDisk;
-use semel_log::{CleanError, CleanupPolicy, Config, RetentionError};
+use semel_log::{CleanError, CleanRequest, CleanupPolicy, Config, RetentionError};
 use semel_model::{Millis, Offset, TopicPartition};
 use semel_record::Batches;
 use semel_store::{DeleteRecordsError, Store};
@@ -35,7 +35,18 @@ impl Running {
         let kept_from =
             self.controllers.session.image().uncompared_from(id).or(world.tombstones_from.get(&id).copied());
         let hash_seed = [world.random.next(), world.random.next()];
-        let plan = store.plan_compaction(world.wall(self.me), 64 << 10, hash_seed, true);
+        let (now, map_bytes_max) = (world.wall(self.me), 64 << 10);
+        let plan = match world.compaction_bounds.get(&id) {
+            None => store.plan_compaction(now, map_bytes_max, hash_seed, true),
+            Some(bound) => store.log.plan_cleaning(CleanRequest {
+                now,
+                last_stable_offset: store.replica.last_stable_offset().min(*bound),
+                producers: store.replica.snapshot_producers(),
+                map_bytes_max,
+                hash_seed,
+                force: true,
+            }),
+        };
         let cleaned = plan.map_err(CleanError::from).and_then(|plan| {
             let Some(mut plan) = plan else { return Ok(None) };
             if let Some(offset) = kept_from {

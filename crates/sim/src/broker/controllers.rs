@@ -166,6 +166,7 @@ impl Running {
     pub(super) fn metadata(&mut self, stream: StreamId, message: metadata::Message, world: &mut World) {
         let Some(changes) = self.controllers.hear(stream, message, world) else { return };
         let image = self.controllers.session.image().clone();
+        self.follow_tiers(&image);
         let hosted_from = |first| self.partitions.range(first..).map(|(id, _)| *id);
         for step in steps(self.id, &changes, &image, hosted_from) {
             match step {

@@ -110,6 +110,13 @@ impl Running {
         }
     }
 
+    pub(super) fn has_producers(&mut self, stream: StreamId, id: TopicPartition, number: u64) {
+        let flow = self.feeds.get_mut(&stream).and_then(|feed| feed.flows.get_mut(&id));
+        if let Some(flow) = flow.filter(|flow| flow.number == number) {
+            *flow = flow.lacking_producers(false);
+        }
+    }
+
     fn position(
         &mut self,
         stream: StreamId,
@@ -153,7 +160,15 @@ impl Running {
                 return Ok(());
             }
             feed.drop_flow(id);
-            feed.flows.insert(id, Flow::new(number, &at).with_keys(keys_end));
+            let (replica, mut flow) = (&hosted.store.replica, Flow::new(number, &at).with_keys(keys_end));
+            if replica.tier.is_in_use()
+                && let rows = replica.producers_for(feed.follower, semel_model::Offset::ZERO, tip.end_offset)
+                && !rows.is_empty()
+            {
+                flow = flow.lacking_producers(!replica.waits_for(feed.follower));
+                feed.ends.push(Part { partition: id, flow: number, body: Body::Producers(rows) });
+            }
+            feed.flows.insert(id, flow);
             feed.news.insert(id, true);
         }
         let at = feed.flows.get(&id).map_or(at, |flow| flow.counted(at));

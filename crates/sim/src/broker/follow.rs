@@ -131,12 +131,16 @@ impl Running {
         for Part { partition: id, flow, body } in parts {
             let followed = self.fetchers.get_mut(&leader).and_then(|fetcher| fetcher.core.in_flow(id, flow));
             let Some(leader_epoch) = followed.map(|followed| followed.leader_epoch()) else { continue };
-            let is_last = !matches!(body, Body::Batches(..) | Body::Keys(_));
+            let has_producers = matches!(body, Body::Producers(_));
+            let is_last = !has_producers && !matches!(body, Body::Batches(..) | Body::Keys(_));
             let imports = self.fetchers.get_mut(&leader).map(|fetcher| &mut fetcher.imports);
             let mut import = imports.and_then(|imports| imports.remove(&(id, flow)));
             let taken = self.take_part(id, leader_epoch, body, &mut import, world);
             if let (Some(import), Some(fetcher)) = (import, self.fetchers.get_mut(&leader)) {
                 fetcher.imports.insert((id, flow), import);
+            }
+            if has_producers && taken.is_ok() {
+                world.send(self.me, stream, Message::HasProducers(id, flow));
             }
             let pause = match taken {
                 Ok(()) => is_last.then_some(Duration::ZERO),
@@ -171,6 +175,14 @@ impl Running {
                 .take()
                 .map_or_else(|| hosted.store.import_keys(), Ok)
                 .and_then(|begun| import.insert(begun).write(&chunk, now).map_err(FollowError::Keys)),
+            Body::Producers(rows) => {
+                hosted.store.replica.learn_producers(leader_epoch, &rows, now);
+                hosted
+                    .store
+                    .log
+                    .snapshot_producers(&hosted.store.replica.snapshot_producers())
+                    .map_err(|cause| FollowError::Read(cause.into()))
+            }
             Body::KeysSent => hosted.store.take_keys(import.take(), now),
             Body::Diverges(end) => hosted.store.diverged(end, now),
             Body::StartOver(offset) => hosted.store.start_over(offset, now),

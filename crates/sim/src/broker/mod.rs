@@ -2,6 +2,7 @@
 //! one thread brings them messages and time, where the broker has tasks and locks.
 
 mod answers;
+pub(crate) mod backup;
 mod carry;
 mod cleaner;
 mod controllers;
@@ -18,6 +19,7 @@ mod partition;
 mod produce;
 mod read;
 mod shares;
+mod tiered;
 
 use semel_store::{Checkpoints, ClosedLog};
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
@@ -84,6 +86,8 @@ pub(crate) struct Running {
     carrying: Carrying,
     answers: Answers,
     readers: Readers,
+    /// The lists of tiered objects that it has downloaded.
+    lists: BTreeMap<semel_tier::Entry, semel_tier::List>,
     /// The share group's queues.
     queues: BTreeMap<TopicPartition, Shared>,
     clean_at: Duration,
@@ -161,6 +165,7 @@ impl Broker {
             carrying: Carrying::default(),
             answers: Answers::default(),
             readers: Readers::default(),
+            lists: BTreeMap::new(),
             queues: BTreeMap::new(),
             clean_at: world.now,
             key_budget: keys::budget(world.events),
@@ -227,6 +232,7 @@ impl Broker {
             Message::Positions(follower, life, positions) => {
                 running.hear(stream, follower, life, positions, world);
             }
+            Message::HasProducers(id, flow) => running.has_producers(stream, id, flow),
             Message::Parts(parts) => running.take(stream, parts, world),
             Message::Produce(produce) => running.produce(stream, produce, world),
             Message::Fetch(fetch) => running.fetch(stream, fetch, world),

@@ -195,7 +195,7 @@ impl Running {
     pub(super) fn take_role(&mut self, id: TopicPartition, image: &ClusterImage, world: &mut World) {
         let now = world.wall(self.me);
         let (Some(hosted), Some(state)) = (self.partitions.get_mut(&id), image.partition(id)) else { return };
-        let Hosted { store, verifications, .. } = hosted;
+        let store = &mut hosted.store;
         if !self.given_up.failed.may_take_role(
             id,
             self.id,
@@ -206,7 +206,9 @@ impl Running {
             return self.follow_recovery(id, image, world);
         }
         let damage = store.must_drop_damage(state).then(|| store.drop_damage(state.isr.len(), now));
-        let replica = &mut store.replica;
+        self.yield_to_tier(id, image, world);
+        let Some(hosted) = self.partitions.get_mut(&id) else { return };
+        let (replica, verifications) = (&mut hosted.store.replica, &mut hosted.verifications);
         let before = replica.leader_epoch();
         let change = replica.take_role(state, verifications, now);
         let (role, end) = (replica.role(), replica.log_end_offset());
@@ -220,7 +222,7 @@ impl Running {
                 replica.reload(&[], now);
             }
         }
-        let first_copy = store.first_copy_due(state).map(|standing| {
+        let first_copy = hosted.store.first_copy_due(state).map(|standing| {
             hosted.finish_flush(&self.dir, world);
             hosted.store.go_on_copying(standing, now)
         });

@@ -86,10 +86,12 @@ impl Running {
     pub(super) fn find(&self, stream: StreamId, find: Find, world: &mut World) {
         let answer = self.led(find.partition).and_then(|hosted| {
             let replica = &hosted.store.replica;
-            if find.is_end {
+            if self.may_have_old_pointer(find.partition, world) {
+                Err(Error::NotLeaderOrFollower)
+            } else if find.is_end {
                 replica.latest_offset(find.isolation, None)
             } else {
-                Ok(replica.log_start_offset())
+                Ok(replica.earliest_offset())
             }
         });
         world.send(self.me, stream, Message::Found(find.call, answer));
@@ -108,6 +110,9 @@ impl Running {
         world: &World,
     ) -> Result<Fetched, FetchError> {
         let &Fetch { partition: id, offset, max_bytes, isolation, leader_epoch, .. } = fetch;
+        if self.may_have_old_pointer(id, world) {
+            return Err(Error::NotLeaderOrFollower.into());
+        }
         let Some(hosted) = self.partitions.get_mut(&id) else { return Err(self.not_hosted(id).into()) };
         let served_by = ServedBy::Leader;
         let mut spec =
@@ -115,7 +120,10 @@ impl Running {
         if world.has(Flaw::UndecidedShown) {
             spec.isolation = Isolation::ReadUncommitted;
         }
-        let mut read = hosted.store.read(&spec)?;
+        let mut read = match hosted.store.read(&spec) {
+            Err(FetchError::Tiered(_)) => return self.read_tiered(fetch, world),
+            read => read?,
+        };
         if world.has(Flaw::UndecidedShown)
             && isolation == Isolation::ReadCommitted
             && let Some(slice) = &read.slice

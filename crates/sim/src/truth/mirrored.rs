@@ -116,14 +116,14 @@ pub(crate) fn consumed(fetched: &Fetched) -> Records {
     records
 }
 
-fn outcome_of(batch: &Batch) -> Option<Outcome> {
+pub(crate) fn outcome_of(batch: &Batch) -> Option<Outcome> {
     match ControlRecord::of(batch, &DecodeLimits::default()) {
         Ok(Some(ControlRecord::EndTransaction(marker))) => Some(marker.outcome),
         _ => None,
     }
 }
 
-fn records_of(batch: &Batch) -> impl Iterator<Item = (Offset, Record)> {
+pub(crate) fn records_of(batch: &Batch) -> impl Iterator<Item = (Offset, Record)> {
     let records = batch.records(&DecodeLimits::default()).into_iter().flatten().flatten();
     records.map(|record| {
         (batch.header.base_offset.plus(record.offset_delta.into()), Record { offset_delta: 0, ..record })

@@ -2,6 +2,7 @@
 //! at what has just changed.
 
 mod clients;
+pub(crate) mod commits;
 mod groups;
 mod keys;
 mod ledger;
@@ -10,6 +11,7 @@ pub(crate) mod mirrored;
 mod shares;
 mod streams;
 mod table;
+pub(crate) mod tiered;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -66,6 +68,9 @@ pub(crate) struct Truth {
     shares: BTreeMap<TopicPartition, Shared>,
     /// The partitions that a mirror reads or writes.
     pub(crate) mirrored: BTreeMap<TopicPartition, mirrored::FullLog>,
+    /// In a run with a backup.
+    pub(crate) commits: Option<commits::CommitHistory>,
+    pub(crate) tiered: tiered::TieredLogs,
     /// Whether a mirror writes here. The models of this cluster's own clients do not apply then.
     pub(crate) has_foreign_records: bool,
     violation: Option<Violation>,
@@ -185,6 +190,10 @@ impl Truth {
         batch: &Batch,
         now: Timestamp,
     ) {
+        self.tiered.committed(id, batch);
+        if self.tiered.is_archive(id) {
+            return;
+        }
         let header = &batch.header;
         let known = self.partitions.entry(id).or_default();
         let seen = Known::of(header);
@@ -215,6 +224,12 @@ impl Truth {
         known.under.push(under);
         if let Some(log) = self.mirrored.get_mut(&id) {
             log.push(batch);
+        }
+        match &mut self.commits {
+            Some(history) if id.topic == self.topics.transactions => history.logged(batch),
+            Some(history) if Some(id.topic) == history.relay => return history.written(id, batch),
+            Some(history) => history.written(id, batch),
+            None => {}
         }
         if self.has_foreign_records {
             return;
@@ -296,6 +311,7 @@ impl Truth {
         leader_epoch: LeaderEpoch,
         log_end_offset: Offset,
     ) {
+        self.leads_tiered(id, leader_epoch, log_end_offset);
         let Some(known) = self.partitions.get(&id) else { return };
         let Some(last) = known.under.iter().rposition(|under| *under < leader_epoch) else { return };
         let end = known.batches[last].next_offset;

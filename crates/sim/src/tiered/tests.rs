@@ -1,0 +1,37 @@
+//! A small share of what `scripts/simulate --tiered` does.
+
+use crate::{
+    Flaw, TieredCounts, run_tiered,
+    truth::tiered::{DECIDED, GIVEN_ONCE, LISTED, READABLE},
+};
+
+#[test]
+fn a_few_seeds_keep_every_promise() {
+    let mut total = TieredCounts::default();
+    for seed in [17, 23] {
+        let outcome = run_tiered(seed, None, 0);
+        assert_eq!(outcome.violation, None, "seed {seed}");
+        total += outcome.tiered;
+    }
+    assert!(total.reads > 100 && total.yields > 0 && total.rebuilt > 0, "{total:?}");
+}
+
+#[test]
+fn each_flaw_is_found() {
+    for (flaw, first_seed, invariant) in [
+        (Flaw::DeletedBeforeUpload, 1, READABLE),
+        (Flaw::UndecidedUploaded, 1, DECIDED),
+        (Flaw::PendingUploadSwept, 2, LISTED),
+        (Flaw::UploadsOverruled, 17, GIVEN_ONCE),
+    ] {
+        let found = (first_seed..first_seed + 20).find_map(|seed| run_tiered(seed, Some(flaw), 0).violation);
+        assert_eq!(found.map(|violation| violation.invariant), Some(invariant), "{flaw:?}");
+    }
+}
+
+#[test]
+fn long_a_seed_is_one_run() {
+    for seed in 0..4 {
+        assert_eq!(run_tiered(seed, None, 0), run_tiered(seed, None, 0));
+    }
+}
