@@ -15,6 +15,7 @@ use crate::{
 
 /// For a step during which commits go on.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+const SCHEMAS: &str = "_schemas";
 
 /// One attempt at a cut. Its first step is [`Step::ReadIndex`], so a broker that is cut off from the controllers pauses nothing.
 ///
@@ -49,6 +50,7 @@ enum Stage {
     GroupEnds,
     Metadata,
     DataEnds,
+    SchemaEnds,
     Release,
     Confirm,
 }
@@ -59,7 +61,7 @@ impl Stage {
             Self::Survey | Self::Metadata | Self::Confirm => "read the metadata from the controllers",
             Self::Prepare | Self::Hold => "wait for the markers of committed transactions",
             Self::Starts => "get the partitions' start offsets",
-            Self::GroupEnds | Self::DataEnds => "get the partitions' end offsets",
+            Self::GroupEnds | Self::DataEnds | Self::SchemaEnds => "get the partitions' end offsets",
             Self::Release => "confirm the cut with the transaction coordinators",
         }
     }
@@ -160,11 +162,21 @@ impl Attempt {
                     return Ok(step);
                 }
                 self.stage = Stage::DataEnds;
-                let rest = survey::partitions(&self.image).filter(|id| !self.ends.contains_key(id));
+                let schemas = self.image.topic_by_name(SCHEMAS).map(|topic| topic.id);
+                let rest = survey::partitions(&self.image)
+                    .filter(|id| !self.ends.contains_key(id) && Some(id.topic) != schemas);
                 survey::leaders(&self.image, rest).map(Step::NoteEnds)
             }
-            (Stage::DataEnds, Response::Ends(ends)) => {
+            (Stage::DataEnds | Stage::SchemaEnds, Response::Ends(ends)) => {
                 self.ends.extend(ends);
+                // After the records, so that the cut has every schema that they name.
+                if let Some(schemas) =
+                    self.image.topic_by_name(SCHEMAS).filter(|_| self.stage == Stage::DataEnds)
+                {
+                    self.stage = Stage::SchemaEnds;
+                    return survey::leaders(&self.image, schemas.iter().map(|(id, _)| id))
+                        .map(Step::NoteEnds);
+                }
                 Ok(self.release(now).unwrap_or_else(|| self.read_index(Stage::Confirm)))
             }
             (Stage::Release, Response::Released(true)) => Ok(self.read_index(Stage::Confirm)),

@@ -18,6 +18,7 @@ const ME: BrokerId = BrokerId(2);
 const DATA: u8 = 1;
 const GROUPS: u8 = 2;
 const TRANSACTIONS: u8 = 3;
+const SCHEMAS: u8 = 4;
 const ALL: [u8; 3] = [DATA, GROUPS, TRANSACTIONS];
 const END: End = End {
     leader_epoch: LeaderEpoch(0),
@@ -74,7 +75,7 @@ impl Rig {
     }
 
     fn create(&mut self, topic: u8) {
-        let name = ["data", "__consumer_offsets", "__transaction_state"][usize::from(topic) - 1];
+        let name = ["data", "__consumer_offsets", "__transaction_state", "_schemas"][usize::from(topic) - 1];
         self.apply(&Record::TopicCreated { id: id(topic).topic, name: TopicName::new(name).unwrap() });
         self.lead(topic, Some(ME), 0);
         if topic == TRANSACTIONS {
@@ -129,7 +130,9 @@ impl Rig {
                 ),
                 Step::NoteEnds(asked) => {
                     let [only] = asked.partitions[&ME][..] else { panic!("{asked:?}") };
-                    (if only == id(GROUPS) { "groups" } else { "data" }, Response::Ends([(only, END)].into()))
+                    let name = ["data", "groups", "transactions", "schemas"]
+                        [usize::from(only.topic.to_bytes()[0]) - 1];
+                    (name, Response::Ends([(only, END)].into()))
                 }
                 Step::Done(result) => break result,
             };
@@ -143,6 +146,12 @@ impl Rig {
         self.rested += self.pacing.after(&attempt);
         (steps.join(" "), result.map(|cut| cut.partitions[&id(DATA)]))
     }
+}
+
+#[test]
+fn schemas_come_after_the_records_that_name_them() {
+    let steps = Rig::new(&[DATA, GROUPS, TRANSACTIONS, SCHEMAS]).run(0, |_| ());
+    assert_eq!(steps, (STEPS.replace("data", "data schemas"), Ok(EXTENT)));
 }
 
 #[test]
