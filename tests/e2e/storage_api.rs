@@ -82,7 +82,7 @@ fn the_list_of_tiered_topics_has_only_those_that_the_caller_may_describe() -> Re
     let store = TempDir::new()?;
     let mut cluster =
         Secured::start(&[("semel.object.store.url", &format!("file://{}", store.path().display()))])?;
-    let topic = |name| json!({"name": name, "partitions": 1, "replication_factor": 1, "configs": {"remote.storage.enable": "true"}});
+    let topic = |name| json!({"name": name, "partitions": 1, "replication_factor": 1, "configs": [{"key": "remote.storage.enable", "value": "true"}]});
     let topics = json!({"topics": [topic("own"), topic("secret")]});
     cluster.broker()?.ask(&cluster.identity(ADMIN)?, "AdminService/CreateTopics", &topics)?;
     cluster.add_users(&["alice"])?;
