@@ -130,7 +130,7 @@ def disabling(cluster: Deployment) -> None:
     topic.check()
     topic.alter({"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"})
     check_start(topic, local_start)
-    until("the deletion of the objects", lambda: not topic.objects())
+    until("only the empty manifest", lambda: [key.rsplit(".", 1)[1] for key in topic.objects()] == ["manifest"])
     topic.alter({"remote.storage.enable": "true"} | EAGER)
     topic.fill(1)
     check_after_restart(topic)

@@ -4,7 +4,7 @@ import shutil
 import clients
 import raw
 from clusters import until
-from deployment import Deployment
+from deployment import Deployment, Directory
 from lifecycle import check_after_restart
 from model import Topic, await_sweep
 from readers import with_transactions
@@ -57,5 +57,13 @@ def imported(cluster: Deployment) -> None:
     shutil.rmtree(cluster.work / "controller")
     cluster.semel("import", *(f"broker-{number}" for number in cluster.listeners), "--in-place", "--to=rebuilt")
     (cluster.work / "rebuilt/controller").rename(cluster.work / "controller")
-    cluster.restart()
+    if isinstance(cluster.store, Directory):
+        objects, aside = next(cluster.store.root.glob("*/tiered")), cluster.work / "aside"
+        objects.rename(aside)
+        cluster.restart(*cluster.nodes)
+        until("a complaint", lambda: "no trace" in cluster.causes().get("tiered_upload_failing", ""))
+        assert transactions.try_offset(-2)["Offset"] == 0, "an empty store has moved the log start"
+        shutil.copytree(aside, objects, dirs_exist_ok=True)
+    else:
+        cluster.restart()
     check_recovered(transactions, trimmed)

@@ -3,9 +3,7 @@
 use semel_bucket::RequestOutcome;
 use semel_metrics::{LATENCY_BUCKETS, Registry};
 
-pub(crate) fn request_observer(
-    registry: &Registry,
-) -> impl Fn(RequestOutcome<'_>) + Send + Sync + use<> {
+pub(crate) fn request_observer(registry: &Registry) -> impl Fn(RequestOutcome<'_>) + Send + Sync + use<> {
     let requests = registry.counter_vec(
         "broker_object_store_requests_total",
         "Object store requests, by their result after retries: ok, not_found or error",
@@ -22,20 +20,14 @@ pub(crate) fn request_observer(
         "Bytes written to (put) and read from (get) the object store",
         &["operation"],
     );
-    move |RequestOutcome {
-              operation,
-              elapsed,
-              result,
-          }| {
+    move |RequestOutcome { operation, elapsed, result }| {
         let label = match result {
             Ok(_) => "ok",
             Err(error) if error.is_not_found() => "not_found",
             Err(_) => "error",
         };
         requests.with_label_values(&[operation, label]).inc();
-        seconds
-            .with_label_values(&[operation])
-            .observe(elapsed.as_secs_f64());
+        seconds.with_label_values(&[operation]).observe(elapsed.as_secs_f64());
         if let Ok(size @ 1..) = result {
             bytes.with_label_values(&[operation]).inc_by(size);
         }

@@ -40,25 +40,16 @@ impl ObjectStorage {
             return std::future::pending().await;
         };
         let mut applied = self.membership.metadata.follow();
-        let mut probe = Probe {
-            storage: self.clone(),
-            bucket,
-            sequence: 0,
-            renewed_at: None,
-        };
+        let mut probe = Probe { storage: self.clone(), bucket, sequence: 0, renewed_at: None };
         let inputs = || (members(&self.membership.metadata.image()), self.interval());
         loop {
             let before = inputs();
             let outcome = probe.round(before.1).await;
-            self.state
-                .lock()
-                .end_round(outcome.as_ref().err(), Instant::now());
+            self.state.lock().end_round(outcome.as_ref().err(), Instant::now());
             let pause = outcome.unwrap_or(RETRY_INTERVAL).min(before.1);
             drop(
-                timeout(pause, async {
-                    while inputs() == before && applied.changed().await.is_ok() {}
-                })
-                .await,
+                timeout(pause, async { while inputs() == before && applied.changed().await.is_ok() {} })
+                    .await,
             );
         }
     }
@@ -66,15 +57,9 @@ impl ObjectStorage {
     /// A cluster that uploads more often checks more often.
     fn interval(&self) -> Duration {
         let settings = &self.membership.settings;
-        let intervals = [
-            REMOTE_LOG_MANAGER_TASK_INTERVAL_MS,
-            SEMEL_BACKUP_INTERVAL_MS,
-        ]
-        .map(|key| settings.duration(key));
-        let shortest = intervals
-            .into_iter()
-            .filter(|one| !one.is_zero())
-            .fold(INTERVAL_MAX, Duration::min);
+        let intervals =
+            [REMOTE_LOG_MANAGER_TASK_INTERVAL_MS, SEMEL_BACKUP_INTERVAL_MS].map(|key| settings.duration(key));
+        let shortest = intervals.into_iter().filter(|one| !one.is_zero()).fold(INTERVAL_MAX, Duration::min);
         (shortest * 2).clamp(INTERVAL_MIN, INTERVAL_MAX)
     }
 }
@@ -88,31 +73,22 @@ impl Probe {
         // After the listing, so that the image has every member whose marker is in it.
         let is_current = membership.reach_read_index().await;
         let image = membership.metadata.image();
-        let me = image.broker(membership.id).filter(|me| {
-            is_current && me.is_alive() && me.epoch == membership.registration.epoch()
-        });
+        let me = image
+            .broker(membership.id)
+            .filter(|me| is_current && me.is_alive() && me.epoch == membership.registration.epoch());
         let Some(me) = me.map(Claimant::of) else {
             return Ok(RETRY_INTERVAL);
         };
 
-        let mut verdict =
-            state
-                .lock()
-                .claim
-                .judge(me, &members(&image), &markers, interval, listed_at);
+        let mut verdict = state.lock().claim.judge(me, &members(&image), &markers, interval, listed_at);
         let is_first = verdict == Verdict::Awaiting(me.broker);
         if is_first
             && has_tiered_records(&image)
-            && self
-                .timed(self.bucket.list_dirs(TIERED_DIR))
-                .await?
-                .is_empty()
+            && self.timed(self.bucket.list_dirs(TIERED_DIR)).await?.is_empty()
         {
             verdict = Verdict::WrongStore;
         }
-        self.storage
-            .verdict
-            .send_replace(Some((verdict, Instant::now())));
+        self.storage.verdict.send_replace(Some((verdict, Instant::now())));
         let pause = match verdict {
             Verdict::Emptied | Verdict::WrongStore => return Ok(RETRY_INTERVAL),
             Verdict::Exclusive => interval,
@@ -120,37 +96,17 @@ impl Probe {
             Verdict::Awaiting(_) => JOIN_INTERVAL,
             Verdict::Unsettled | Verdict::Missing(_) | Verdict::Conflict(_) => RETRY_INTERVAL,
         };
-        if self
-            .renewed_at
-            .is_none_or(|at| at.elapsed() >= INTERVAL_MIN)
-        {
+        if self.renewed_at.is_none_or(|at| at.elapsed() >= INTERVAL_MIN) {
             self.sequence += 1;
-            self.renew(
-                Marker {
-                    claimant: me,
-                    sequence: self.sequence,
-                    interval,
-                },
-                &markers,
-                is_first,
-            )
-            .await?;
+            self.renew(Marker { claimant: me, sequence: self.sequence, interval }, &markers, is_first)
+                .await?;
             self.renewed_at = Some(Instant::now());
         }
         Ok(pause)
     }
 
-    async fn renew(
-        &self,
-        marker: Marker,
-        markers: &BTreeSet<Marker>,
-        is_first: bool,
-    ) -> Result<(), Error> {
-        let bucket = if is_first {
-            self.bucket.clone()
-        } else {
-            self.bucket.clone().existing()
-        };
+    async fn renew(&self, marker: Marker, markers: &BTreeSet<Marker>, is_first: bool) -> Result<(), Error> {
+        let bucket = if is_first { self.bucket.clone() } else { self.bucket.clone().existing() };
         let obsolete: Vec<_> = self
             .storage
             .state
@@ -163,12 +119,9 @@ impl Probe {
         // First, so that markers do not pile up in a store that refuses deletes.
         self.timed(bucket.delete(&obsolete)).await?;
         let key = marker.key();
-        self.timed(bucket.put(&key, vec![MARKER_TEXT.into()]))
-            .await?;
+        self.timed(bucket.put(&key, vec![MARKER_TEXT.into()])).await?;
         self.storage.state.lock().claim.has_written = true;
-        self.timed(bucket.get(&key, MARKER_TEXT.len() as u64))
-            .await
-            .map(drop)
+        self.timed(bucket.get(&key, MARKER_TEXT.len() as u64)).await.map(drop)
     }
 
     async fn timed<F: Future>(&self, request: F) -> F::Output {
@@ -180,24 +133,13 @@ impl Probe {
 }
 
 pub(crate) async fn list_markers(bucket: &Bucket) -> Result<BTreeSet<Marker>, Error> {
-    Ok(bucket
-        .list(MARKERS_DIR)
-        .await?
-        .iter()
-        .filter_map(|one| Marker::parse(&one.key))
-        .collect())
+    Ok(bucket.list(MARKERS_DIR).await?.iter().filter_map(|one| Marker::parse(&one.key)).collect())
 }
 
 pub(crate) fn members(image: &ClusterImage) -> BTreeSet<Claimant> {
-    image
-        .brokers()
-        .filter(|broker| broker.is_alive())
-        .map(Claimant::of)
-        .collect()
+    image.brokers().filter(|broker| broker.is_alive()).map(Claimant::of).collect()
 }
 
 pub(crate) fn has_tiered_records(image: &ClusterImage) -> bool {
-    image
-        .tiers()
-        .any(|(id, pointer)| !pointer.is_empty() && image.partition(id).is_some())
+    image.tiers().any(|(id, pointer)| !pointer.is_empty() && image.partition(id).is_some())
 }

@@ -65,11 +65,7 @@ pub(crate) struct ProbeState {
 impl ObjectStorage {
     /// `root` comes from [`open`](crate::open). Nothing is claimed before [`run`](Self::run).
     #[must_use]
-    pub fn new(
-        membership: Arc<Membership>,
-        root: Option<Bucket>,
-        registry: &Registry,
-    ) -> Arc<Self> {
+    pub fn new(membership: Arc<Membership>, root: Option<Bucket>, registry: &Registry) -> Arc<Self> {
         let observer = request_observer(registry);
         let storage = Arc::new(Self {
             membership,
@@ -83,13 +79,8 @@ impl ObjectStorage {
             "1 while this broker may write to the object store, else 0",
         );
         let weak = Arc::downgrade(&storage);
-        registry.on_scrape(move || {
-            claimed.set(
-                weak.upgrade()
-                    .is_some_and(|one| one.claimed().is_ok())
-                    .into(),
-            )
-        });
+        registry
+            .on_scrape(move || claimed.set(weak.upgrade().is_some_and(|one| one.claimed().is_ok()).into()));
         storage
     }
 
@@ -101,26 +92,15 @@ impl ObjectStorage {
 
     /// The cluster's prefix, for reading.
     pub fn bucket(&self) -> Result<Bucket, String> {
-        let root = self
-            .root
-            .as_ref()
-            .ok_or_else(|| not_configured(self.membership.id))?;
-        Ok(root.under(
-            self.membership
-                .metadata
-                .image()
-                .cluster_id()
-                .ok_or("the broker has no metadata yet")?,
-        ))
+        let root = self.root.as_ref().ok_or_else(|| not_configured(self.membership.id))?;
+        Ok(root.under(self.membership.metadata.image().cluster_id().ok_or("the broker has no metadata yet")?))
     }
 
     /// The cluster's prefix, for writing. Call it again for each step.
     pub fn claimed(&self) -> Result<Bucket, String> {
         let bucket = self.bucket()?;
         match self.current_verdict() {
-            Some(verdict) => self
-                .refusal(verdict, &bucket)
-                .map_or_else(|| Ok(bucket.existing()), Err),
+            Some(verdict) => self.refusal(verdict, &bucket).map_or_else(|| Ok(bucket.existing()), Err),
             None => Err(match &self.state.lock().failure {
                 Some((error, _)) => error.to_string(),
                 None => format!("the claim on {bucket} has not been confirmed yet"),
@@ -143,15 +123,8 @@ impl ObjectStorage {
     /// The cluster's prefix, for deleting. It lists the markers again, and fails for a while after any broker has stopped.
     pub async fn claimed_for_deletion(&self) -> Result<Bucket, String> {
         let bucket = self.claimed()?;
-        let markers = list_markers(&bucket)
-            .await
-            .map_err(|error| error.to_string())?;
-        if !self
-            .state
-            .lock()
-            .claim
-            .is_exclusive(&members(&self.membership.metadata.image()), &markers)
-        {
+        let markers = list_markers(&bucket).await.map_err(|error| error.to_string())?;
+        if !self.state.lock().claim.is_exclusive(&members(&self.membership.metadata.image()), &markers) {
             return Err(format!(
                 "deletes are paused while the broker checks that no other cluster uses {bucket}"
             ));
@@ -174,33 +147,22 @@ impl ObjectStorage {
     pub fn troubles(&self) -> BTreeMap<&'static str, BTreeMap<String, String>> {
         let store_fault = self.state.lock().fault(Instant::now());
         let own = store_fault.into_iter().chain(self.claim_fault());
-        let mut all: BTreeMap<_, _> = own
-            .map(|(cause, reason)| (cause, [(String::new(), reason)].into()))
-            .collect();
-        for (trouble, reasons) in self
-            .reported
-            .lock()
-            .iter()
-            .filter(|(_, reasons)| !reasons.is_empty())
-        {
+        let mut all: BTreeMap<_, _> =
+            own.map(|(cause, reason)| (cause, [(String::new(), reason)].into())).collect();
+        for (trouble, reasons) in self.reported.lock().iter().filter(|(_, reasons)| !reasons.is_empty()) {
             all.insert(trouble.cause(), reasons.clone());
         }
         all
     }
 
     fn current_verdict(&self) -> Option<Verdict> {
-        self.verdict
-            .borrow()
-            .filter(|(_, at)| at.elapsed() < VERDICT_AGE_MAX)
-            .map(|(verdict, _)| verdict)
+        self.verdict.borrow().filter(|(_, at)| at.elapsed() < VERDICT_AGE_MAX).map(|(verdict, _)| verdict)
     }
 
     fn claim_fault(&self) -> Option<(&'static str, String)> {
         const MISMATCH: &str = "object_store_mismatch";
         if !self.is_configured() {
-            return self
-                .is_needed()
-                .then(|| (MISMATCH, not_configured(self.membership.id)));
+            return self.is_needed().then(|| (MISMATCH, not_configured(self.membership.id)));
         }
         let verdict = self.current_verdict()?;
         let cause = match verdict {
@@ -233,9 +195,9 @@ impl ObjectStorage {
                 "the cluster has tiered records, but {bucket} contains none: it is the wrong store, or it was emptied; \
                  bring the objects back, or delete the tiered records to accept their loss"
             ),
-            Verdict::Conflict(broker) => format!(
-                "broker {broker} of another cluster with the same cluster id is using {bucket}"
-            ),
+            Verdict::Conflict(broker) => {
+                format!("broker {broker} of another cluster with the same cluster id is using {bucket}")
+            }
         })
     }
 
@@ -252,9 +214,7 @@ impl ObjectStorage {
         let image = self.membership.metadata.image();
         self.membership.settings.value(SEMEL_BACKUP_INTERVAL_MS) > 0
             || has_tiered_records(&image)
-            || image
-                .topics()
-                .any(|topic| is_on(&topic.configs, REMOTE_STORAGE_ENABLE))
+            || image.topics().any(|topic| is_on(&topic.configs, REMOTE_STORAGE_ENABLE))
     }
 }
 
@@ -281,10 +241,7 @@ impl ProbeState {
     }
 
     pub(crate) fn end_round(&mut self, error: Option<&Error>, now: Instant) {
-        let rounds = self
-            .failure
-            .as_ref()
-            .map_or(1, |(_, rounds)| rounds.saturating_add(1));
+        let rounds = self.failure.as_ref().map_or(1, |(_, rounds)| rounds.saturating_add(1));
         self.failure = error.map(|error| (error.clone(), rounds));
         if error.is_some() || self.slowest[0] >= SLOW_REQUEST {
             self.claim.interrupt(now);
@@ -296,18 +253,9 @@ impl ProbeState {
         if let Some((error, FAILED_ROUNDS..)) = &self.failure {
             return Some(("object_store_failing", error.to_string()));
         }
-        let slowest = self
-            .slowest
-            .into_iter()
-            .fold(now - self.pending_since.unwrap_or(now), Duration::max);
+        let slowest = self.slowest.into_iter().fold(now - self.pending_since.unwrap_or(now), Duration::max);
         (slowest >= SLOW_REQUEST).then(|| {
-            (
-                "object_store_slow",
-                format!(
-                    "a small request had no response for {} s",
-                    slowest.as_secs()
-                ),
-            )
+            ("object_store_slow", format!("a small request had no response for {} s", slowest.as_secs()))
         })
     }
 }

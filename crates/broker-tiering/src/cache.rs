@@ -104,3 +104,38 @@ impl Cache {
         Some(spare[..evicted].iter().filter_map(|(.., other)| self.slots.remove(other)).collect())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use semel_metadata::tier::TierPointer;
+    use semel_model::{MetadataIndex, Offset, PartitionIndex, TopicId, TopicName};
+
+    use super::*;
+
+    /// Asks for room for an object of 10 bytes in a cache of 20. Returns the offsets of those that have room then.
+    fn add(cache: &mut Cache, offset: i64, now: Instant) -> Vec<i64> {
+        let of = TieredPartition {
+            id: TopicPartition { topic: TopicId::ZERO, partition: PartitionIndex(0) },
+            topic: TopicName::new("t").unwrap(),
+            pointer: TierPointer::empty(Offset::ZERO, MetadataIndex::ZERO),
+            directory: "unused".into(),
+            waiters: Arc::default(),
+        };
+        let key = (of.id, Entry::parse(&format!("{offset:020}_9_0_1_0_0_0_2_10_00000000.batches")).unwrap());
+        cache.slots.insert(key, Slot::new(&of, now));
+        cache.reserve(&key, 20, now);
+        cache.slots.iter().filter(|(_, slot)| slot.has_room).map(|(key, _)| key.1.start.0).collect()
+    }
+
+    #[test]
+    fn an_object_stays_until_it_is_read_through_idle_or_overdue() {
+        let (mut cache, now) = (Cache::default(), Instant::now());
+        assert_eq!([0, 1, 2].map(|offset| add(&mut cache, offset, now))[2], [0, 1]);
+        cache.slots.values_mut().nth(1).unwrap().is_read_through = true;
+        assert_eq!(add(&mut cache, 2, now), [0, 2]);
+        cache.slots.values_mut().next().unwrap().used_at = now + IDLE;
+        assert_eq!(add(&mut cache, 3, now + IDLE), [0, 3]);
+        cache.slots.values_mut().for_each(|slot| slot.used_at = now + STAY);
+        assert_eq!(add(&mut cache, 4, now + STAY), [3, 4]);
+    }
+}

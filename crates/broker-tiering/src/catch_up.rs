@@ -34,7 +34,7 @@ pub(crate) async fn replay(
         .iter()
         .filter(|object| now.since(object.modified) < span)
         .filter_map(|object| Entry::parse(&object.key));
-    let found: Vec<_> = recent.filter(|entry| entry.stamp.sequence <= pointer.sequence).collect();
+    let found: Vec<_> = recent.filter(|entry| entry.may_belong_to(pointer)).collect();
     // The log is the same as the objects up to a batch that both have.
     let mut objects =
         semel_tier::last_objects(&found, OffsetRange { start: pointer.start, end: pointer.end });

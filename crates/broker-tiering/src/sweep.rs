@@ -26,6 +26,8 @@ const ROUND: u32 = 12;
 const BYTES_PER_ROUND: u64 = 4 << 30;
 /// A round may fail because a broker restarts, or because another has swept meanwhile.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// A partition that does not change is listed so often all the same, so that a missing object is noticed.
+const ROUNDS_PER_CHECK: u64 = 60;
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
@@ -47,7 +49,7 @@ pub(crate) async fn run(node: &Node) {
         node.storage.report(
             Trouble::Upload,
             "",
-            failure.map(|why| format!("cannot delete unused tiered objects: {why}")),
+            failure.map(|why| format!("cannot check and clean up the tiered objects: {why}")),
         );
     }
 }
@@ -56,7 +58,10 @@ impl Sweeper {
     async fn sweep(&mut self, node: &Node, earlier: Arc<ClusterImage>) -> Result<(), String> {
         let image = node.image();
         self.round += 1;
-        self.swept.retain(|id, _| image.tier(*id).is_some());
+        let is_recent = |pointer: &TierPointer, round| {
+            self.round < round + ROUNDS_PER_CHECK + pointer.bytes / BYTES_PER_ROUND
+        };
+        self.swept.retain(|id, (_, round)| image.tier(*id).is_some_and(|pointer| is_recent(pointer, *round)));
         let is_sweeper = image.alive_brokers().next().is_some_and(|first| first.id == node.membership.id);
         let is_clean = |(id, pointer): (TopicPartition, &TierPointer)| {
             image.topic_or_trashed(id.topic).is_some()

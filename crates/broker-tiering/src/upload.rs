@@ -4,16 +4,19 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use parking_lot::Mutex;
 use semel_broker_bucket::Bucket;
 use semel_broker_replicas::{Failure, Isolation, Partition, ReadSpec, ServedBy, TierMode, TierStatus};
 use semel_budget::{Budget, Permit, Principal};
 use semel_metadata::{
+    ClusterImage,
     config::broker::REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND,
+    config::topic::REMOTE_STORAGE_ENABLE,
     retention::awaits_settings,
-    tier::{TierChange, TierPointer},
+    tier::{TierChange, TierPointer, is_on},
 };
-use semel_model::{LeaderEpoch, Offset, OffsetRange, Timestamp, TopicPartition};
-use semel_tier::{Adopted, Entry, List, Retention, Sealed, Stamp, object};
+use semel_model::{LeaderEpoch, Offset, OffsetRange, Timestamp, TopicId, TopicPartition};
+use semel_tier::{Adopted, Entry, Kind, List, Retention, Sealed, Stamp, object};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{
@@ -37,6 +40,8 @@ pub(crate) struct Uploader {
     proposals: mpsc::Sender<Proposal>,
     in_flight: Budget,
     throttle: Throttle,
+    /// The first metadata that this broker has seen with all the settings that a recovery has brought back.
+    recovered: Mutex<ClusterImage>,
 }
 
 struct Step<'a> {
@@ -53,7 +58,30 @@ impl Uploader {
             proposals,
             in_flight: Budget::new("tiered_upload_bytes", BYTES_IN_FLIGHT),
             throttle: Throttle::default(),
+            recovered: Mutex::default(),
         }
+    }
+
+    /// After each change of the metadata.
+    pub(crate) fn follow(&self, image: &ClusterImage) {
+        let mut recovered = self.recovered.lock();
+        if recovered.incarnation() != image.incarnation() && self.has_all_settings(image) {
+            recovered.clone_from(image);
+        }
+    }
+
+    /// Restored metadata may have settings that keep less than the last ones did, until the brokers have reported.
+    fn has_all_settings(&self, image: &ClusterImage) -> bool {
+        !awaits_settings(image) && !image.history().awaits_inventory(self.node.membership.id)
+    }
+
+    /// Before the metadata was recovered. If not, it is no surprise that the store has nothing of the topic.
+    fn may_have_been_tiered(&self, image: &ClusterImage, topic: TopicId) -> bool {
+        let recovered = self.recovered.lock();
+        recovered.incarnation() != image.incarnation()
+            || recovered
+                .topic_or_trashed(topic)
+                .is_some_and(|topic| is_on(&topic.configs, REMOTE_STORAGE_ENABLE))
     }
 
     /// Whether the pointer has moved. `now` is the time by which records expire.
@@ -65,9 +93,7 @@ impl Uploader {
     ) -> Result<bool, String> {
         let (step, image, tier) =
             (Step { uploader: self, partition, status }, self.node.image(), &status.tier);
-        // Restored metadata may have settings that keep less than the last ones did.
-        let may_delete =
-            !awaits_settings(&image) && !image.history().awaits_inventory(self.node.membership.id);
+        let may_delete = self.has_all_settings(&image);
         let empty = TierPointer {
             sequence: step.sequence() + 1,
             ..TierPointer::empty(status.local_start, image.incarnation())
@@ -78,12 +104,16 @@ impl Uploader {
         {
             return Ok(false);
         }
-        if tier.mode == TierMode::Off {
-            return Ok(may_delete && tier.has_records() && step.propose(empty).await?);
+        if tier.mode == TierMode::Off && tier.has_records() {
+            return Ok(may_delete && step.propose(empty).await?);
         }
         // Health has a cause of its own for that.
         let Ok(bucket) = self.node.storage.claimed() else { return Ok(false) };
         match &tier.pointer {
+            Some(pointer) if !tier.is_stale && is_discard_unrecorded(pointer) => {
+                step.commit(&bucket, List::default(), pointer).await
+            }
+            _ if tier.mode == TierMode::Off => Ok(false),
             _ if tier.is_stale => {
                 let (found, under) =
                     (stored(&bucket, partition.id).await?, (status.leader_epoch, image.incarnation()));
@@ -94,6 +124,19 @@ impl Uploader {
                     status.local_start,
                     |epoch, end| partition.has_batch(epoch, end),
                 )?;
+                let has_manifest = found
+                    .iter()
+                    .any(|entry| entry.kind == Kind::Manifest && entry.stamp.sequence >= step.sequence());
+                if pointer.start > tier.start()
+                    && !has_manifest
+                    && self.may_have_been_tiered(&image, partition.id.topic)
+                {
+                    return Err(format!(
+                        "the object store has no trace of the records before offset {}: check semel.object.store.url and put the objects \
+                         back, or give the records up by deleting them",
+                        pointer.start
+                    ));
+                }
                 step.commit(&bucket, list, &pointer).await
             }
             // Before any object, so that none outlives its topic.
@@ -107,6 +150,11 @@ impl Uploader {
             }
         }
     }
+}
+
+/// Whether tiering was turned off, and the store has yet to get the empty manifest by which a recovery would know that.
+pub(crate) fn is_discard_unrecorded(pointer: &TierPointer) -> bool {
+    pointer.manifest.is_none() && pointer.sequence > 1
 }
 
 impl Step<'_> {
@@ -135,7 +183,7 @@ impl Step<'_> {
             }
             Some(_) if is_lost => {
                 let mut found = stored(bucket, id).await?;
-                found.retain(|entry| entry.stamp.sequence <= pointer.sequence && entry.end <= pointer.end);
+                found.retain(|entry| entry.may_belong_to(pointer));
                 let list =
                     semel_tier::rebuild(&found, OffsetRange { start: pointer.start, end: pointer.end })?;
                 tracing::warn!(

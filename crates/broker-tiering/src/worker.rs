@@ -17,7 +17,7 @@ use crate::{
     catch_up,
     downloads::Downloads,
     node::{Node, blocking},
-    upload::{Proposal, Uploader},
+    upload::{Proposal, Uploader, is_discard_unrecorded},
 };
 
 /// The partitions that take a step at once.
@@ -58,8 +58,11 @@ pub(crate) fn run(
     async move {
         let (mut steps, mut rest, mut moves) =
             (JoinSet::new(), Box::pin(node.rest(1)), Box::pin(move_pointers(&node, proposed)));
+        let mut applied = node.membership.metadata.follow();
+        applied.mark_changed();
         loop {
             tokio::select! {
+                Ok(()) = applied.changed() => uploader.follow(&node.image()),
                 () = &mut moves => return,
                 () = &mut rest => {
                     rest.set(node.rest(1));
@@ -89,7 +92,9 @@ impl Worker {
         for partition in self.partitions.all() {
             let id = partition.id;
             let is_tiered = partition.settings().tier.mode != TierMode::Off
-                || image.tier(id).is_some_and(|pointer| !pointer.is_empty());
+                || image
+                    .tier(id)
+                    .is_some_and(|pointer| !pointer.is_empty() || is_discard_unrecorded(pointer));
             if is_tiered && image.partition(id).is_some_and(|state| state.leader == Some(membership.id)) {
                 let led =
                     before.remove(&id).unwrap_or_else(|| Led { name: partition.name(), ..Led::default() });

@@ -102,6 +102,13 @@ impl Entry {
         pointer.manifest.as_deref().map(parse).transpose()
     }
 
+    /// Whether its name allows that `pointer` leads to it.
+    #[must_use]
+    pub fn may_belong_to(&self, pointer: &TierPointer) -> bool {
+        self.stamp.sequence <= pointer.sequence
+            && (self.end != pointer.end || self.last_epoch == pointer.last_epoch)
+    }
+
     /// Its key under the cluster's prefix.
     #[must_use]
     pub fn key(&self, id: TopicPartition) -> String {

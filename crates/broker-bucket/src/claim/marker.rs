@@ -25,27 +25,14 @@ pub(crate) struct Marker {
 
 impl Claimant {
     pub(crate) const fn of(broker: &Broker) -> Self {
-        Self {
-            broker: broker.id,
-            incarnation: u128::from_be_bytes(broker.incarnation.0),
-        }
+        Self { broker: broker.id, incarnation: u128::from_be_bytes(broker.incarnation.0) }
     }
 }
 
 impl Marker {
     pub(crate) fn key(&self) -> String {
-        let Self {
-            claimant: Claimant {
-                broker,
-                incarnation,
-            },
-            sequence,
-            interval,
-        } = self;
-        format!(
-            "{MARKERS_DIR}/v1-{broker}-{incarnation:032x}-{sequence}-{}",
-            interval.as_millis()
-        )
+        let Self { claimant: Claimant { broker, incarnation }, sequence, interval } = self;
+        format!("{MARKERS_DIR}/v1-{broker}-{incarnation:032x}-{sequence}-{}", interval.as_millis())
     }
 
     pub(crate) fn parse(key: &str) -> Option<Self> {
@@ -55,10 +42,7 @@ impl Marker {
         };
         let incarnation = u128::from_str_radix(incarnation, 16).ok()?;
         Some(Self {
-            claimant: Claimant {
-                broker: BrokerId(broker.parse().ok()?),
-                incarnation,
-            },
+            claimant: Claimant { broker: BrokerId(broker.parse().ok()?), incarnation },
             sequence: sequence.parse().ok()?,
             interval: Duration::from_millis(interval.parse::<u16>().ok()?.into()),
         })

@@ -70,46 +70,24 @@ impl Claim {
         now: Instant,
     ) -> Verdict {
         let newest = newest(markers);
-        self.outsiders
-            .retain(|one, _| newest.contains_key(one) && !members.contains(one));
-        for marker in newest
-            .values()
-            .filter(|marker| !members.contains(&marker.claimant))
-        {
-            let new = Outsider {
-                sequence: marker.sequence,
-                renewals: 0,
-                unchanged_since: Some(now),
-            };
-            self.outsiders
-                .entry(marker.claimant)
-                .or_insert(new)
-                .observe(marker, now);
+        self.outsiders.retain(|one, _| newest.contains_key(one) && !members.contains(one));
+        for marker in newest.values().filter(|marker| !members.contains(&marker.claimant)) {
+            let new = Outsider { sequence: marker.sequence, renewals: 0, unchanged_since: Some(now) };
+            self.outsiders.entry(marker.claimant).or_insert(new).observe(marker, now);
         }
         let missing = members.iter().filter(|one| !newest.contains_key(one));
-        self.missing_since = missing
-            .map(|one| (*one, self.missing_since.get(one).copied().unwrap_or(now)))
-            .collect();
+        self.missing_since =
+            missing.map(|one| (*one, self.missing_since.get(one).copied().unwrap_or(now))).collect();
 
         let timeout = silence(interval).min(JOIN_TIMEOUT);
         let is_new = |one: &&Claimant| newest.keys().all(|other| other.broker != one.broker);
         if !newest.contains_key(&me) {
-            if self.has_written {
-                Verdict::Emptied
-            } else {
-                Verdict::Awaiting(me.broker)
-            }
-        } else if let Some((one, _)) = self
-            .outsiders
-            .iter()
-            .find(|(_, one)| one.renewals >= CONFLICT_RENEWALS)
+            if self.has_written { Verdict::Emptied } else { Verdict::Awaiting(me.broker) }
+        } else if let Some((one, _)) =
+            self.outsiders.iter().find(|(_, one)| one.renewals >= CONFLICT_RENEWALS)
         {
             Verdict::Conflict(one.broker)
-        } else if let Some((one, _)) = self
-            .missing_since
-            .iter()
-            .find(|(_, since)| now - **since >= timeout)
-        {
+        } else if let Some((one, _)) = self.missing_since.iter().find(|(_, since)| now - **since >= timeout) {
             Verdict::Missing(one.broker)
         } else if let Some(one) = self.missing_since.keys().find(is_new) {
             Verdict::Awaiting(one.broker)
@@ -121,44 +99,25 @@ impl Claim {
     }
 
     /// Whether every member has a marker, and all other markers are known to have stopped.
-    pub(crate) fn is_exclusive(
-        &self,
-        members: &BTreeSet<Claimant>,
-        markers: &BTreeSet<Marker>,
-    ) -> bool {
+    pub(crate) fn is_exclusive(&self, members: &BTreeSet<Claimant>, markers: &BTreeSet<Marker>) -> bool {
         let newest = newest(markers);
         members.iter().all(|one| newest.contains_key(one))
-            && newest
-                .values()
-                .all(|marker| members.contains(&marker.claimant) || self.has_stopped(marker))
+            && newest.values().all(|marker| members.contains(&marker.claimant) || self.has_stopped(marker))
     }
 
     /// Restarts the timers after a failed request: the others may have been unable to write too.
     pub(crate) fn interrupt(&mut self, now: Instant) {
-        let running = self
-            .outsiders
-            .values_mut()
-            .filter_map(|one| one.unchanged_since.as_mut());
-        running
-            .chain(self.missing_since.values_mut())
-            .for_each(|since| *since = now);
+        let running = self.outsiders.values_mut().filter_map(|one| one.unchanged_since.as_mut());
+        running.chain(self.missing_since.values_mut()).for_each(|since| *since = now);
     }
 
     /// The markers that this broker deletes. Its first one stays, because a listing that overlaps a renewal may miss the others.
     /// Those of other broker ids stay too: a fenced broker that returns would take their absence for an emptied store.
     pub(crate) fn obsolete(&self, me: Claimant, markers: &BTreeSet<Marker>) -> Vec<Marker> {
-        let mut obsolete: Vec<_> = markers
-            .iter()
-            .filter(|one| one.claimant == me)
-            .skip(1)
-            .copied()
-            .collect();
+        let mut obsolete: Vec<_> = markers.iter().filter(|one| one.claimant == me).skip(1).copied().collect();
         obsolete.pop();
-        obsolete.extend(
-            markers
-                .iter()
-                .filter(|one| one.claimant.broker == me.broker && self.has_stopped(one)),
-        );
+        obsolete
+            .extend(markers.iter().filter(|one| one.claimant.broker == me.broker && self.has_stopped(one)));
         obsolete
     }
 
@@ -176,10 +135,7 @@ impl Outsider {
                 renewals: self.renewals.saturating_add(1),
                 unchanged_since: Some(now),
             };
-        } else if self
-            .unchanged_since
-            .is_some_and(|since| now - since >= silence(marker.interval))
-        {
+        } else if self.unchanged_since.is_some_and(|since| now - since >= silence(marker.interval)) {
             (self.renewals, self.unchanged_since) = (0, None);
         }
     }
@@ -191,8 +147,5 @@ fn silence(interval: Duration) -> Duration {
 }
 
 fn newest(markers: &BTreeSet<Marker>) -> BTreeMap<Claimant, Marker> {
-    markers
-        .iter()
-        .map(|marker| (marker.claimant, *marker))
-        .collect()
+    markers.iter().map(|marker| (marker.claimant, *marker)).collect()
 }

@@ -1,35 +1,16 @@
 use super::{Verdict::*, *};
 
 const INTERVAL: Duration = Duration::from_secs(10);
-const ME: Claimant = Claimant {
-    broker: BrokerId(1),
-    incarnation: 10,
-};
+const ME: Claimant = Claimant { broker: BrokerId(1), incarnation: 10 };
 /// An earlier run of this broker, or its twin in a copy of the cluster.
-const TWIN: Claimant = Claimant {
-    incarnation: 11,
-    ..ME
-};
-const PEER: Claimant = Claimant {
-    broker: BrokerId(2),
-    incarnation: 20,
-};
-const OLD_PEER: Claimant = Claimant {
-    incarnation: 21,
-    ..PEER
-};
+const TWIN: Claimant = Claimant { incarnation: 11, ..ME };
+const PEER: Claimant = Claimant { broker: BrokerId(2), incarnation: 20 };
+const OLD_PEER: Claimant = Claimant { incarnation: 21, ..PEER };
 
 type Listing<'a> = &'a [(Claimant, u64)];
 
 fn markers(listing: Listing<'_>) -> BTreeSet<Marker> {
-    listing
-        .iter()
-        .map(|&(claimant, sequence)| Marker {
-            claimant,
-            sequence,
-            interval: INTERVAL,
-        })
-        .collect()
+    listing.iter().map(|&(claimant, sequence)| Marker { claimant, sequence, interval: INTERVAL }).collect()
 }
 
 /// Each step has a time in seconds, a listing and the expected verdict.
@@ -37,15 +18,8 @@ fn markers(listing: Listing<'_>) -> BTreeSet<Marker> {
 fn check(members: &[Claimant], steps: &[(u64, Listing<'_>, Verdict)]) -> Claim {
     let (mut claim, start) = (Claim::default(), Instant::now());
     for (seconds, listing, expected) in steps {
-        let (members, now) = (
-            members.iter().copied().collect(),
-            start + Duration::from_secs(*seconds),
-        );
-        assert_eq!(
-            claim.judge(ME, &members, &markers(listing), INTERVAL, now),
-            *expected,
-            "at {seconds} s"
-        );
+        let (members, now) = (members.iter().copied().collect(), start + Duration::from_secs(*seconds));
+        assert_eq!(claim.judge(ME, &members, &markers(listing), INTERVAL, now), *expected, "at {seconds} s");
         claim.has_written = true;
     }
     claim
@@ -94,13 +68,7 @@ fn every_member_must_have_a_marker() {
             (11, &[(ME, 1), (PEER, 1)], Exclusive),
         ],
     );
-    check(
-        &[ME, PEER],
-        &[
-            (0, restarted, Unsettled),
-            (10, restarted, Missing(PEER.broker)),
-        ],
-    );
+    check(&[ME, PEER], &[(0, restarted, Unsettled), (10, restarted, Missing(PEER.broker))]);
 }
 
 #[test]
@@ -119,30 +87,18 @@ fn an_emptied_store_is_not_claimed_again() {
 #[test]
 fn an_outage_does_not_count_as_silence() {
     let listing = &[(ME, 1), (TWIN, 1)];
-    let (mut claim, later) = (
-        check(&[ME], &[(0, listing, Unsettled)]),
-        Instant::now() + INTERVAL * 10,
-    );
+    let (mut claim, later) = (check(&[ME], &[(0, listing, Unsettled)]), Instant::now() + INTERVAL * 10);
     claim.interrupt(later);
-    assert_eq!(
-        claim.judge(ME, &[ME].into(), &markers(listing), INTERVAL, later),
-        Unsettled
-    );
+    assert_eq!(claim.judge(ME, &[ME].into(), &markers(listing), INTERVAL, later), Unsettled);
 }
 
 #[test]
 fn a_broker_deletes_only_superseded_markers_with_its_own_id() {
     let listing = &[(ME, 1), (ME, 9), (ME, 10), (TWIN, 4), (PEER, 1)];
     let obsolete = |claim: Claim| BTreeSet::from_iter(claim.obsolete(ME, &markers(listing)));
+    assert_eq!(obsolete(check(&[ME], &[(0, listing, Unsettled)])), markers(&[(ME, 9)]));
     assert_eq!(
-        obsolete(check(&[ME], &[(0, listing, Unsettled)])),
-        markers(&[(ME, 9)])
-    );
-    assert_eq!(
-        obsolete(check(
-            &[ME],
-            &[(0, listing, Unsettled), (40, listing, Exclusive)]
-        )),
+        obsolete(check(&[ME], &[(0, listing, Unsettled), (40, listing, Exclusive)])),
         markers(&[(ME, 9), (TWIN, 4)])
     );
 }
@@ -150,22 +106,11 @@ fn a_broker_deletes_only_superseded_markers_with_its_own_id() {
 #[test]
 fn the_key_format_is_stable() {
     let (marker, key) = (
-        Marker {
-            claimant: ME,
-            sequence: 7,
-            interval: INTERVAL,
-        },
+        Marker { claimant: ME, sequence: 7, interval: INTERVAL },
         "claims/v1-1-0000000000000000000000000000000a-7-10000",
     );
-    assert_eq!(
-        (marker.key().as_str(), Marker::parse(key)),
-        (key, Some(marker))
-    );
-    for other in [
-        "claims/notes.txt",
-        "claims/v1-1-a-7",
-        "claims/v1-1-a-7-99999999999999999",
-    ] {
+    assert_eq!((marker.key().as_str(), Marker::parse(key)), (key, Some(marker)));
+    for other in ["claims/notes.txt", "claims/v1-1-a-7", "claims/v1-1-a-7-99999999999999999"] {
         assert_eq!(Marker::parse(other), None);
     }
 }
