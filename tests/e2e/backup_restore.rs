@@ -314,6 +314,7 @@ fn damage_stops_a_restore_and_tiered_records_move_to_the_new_prefix() -> Result<
         flip(&found)?;
     }
     assert_eq!(store.json("verify --all")?["intact"], true);
+    fs::remove_file(find(&prefix.join("tiered"), "semel-tiered-list").context("a manifest")?.0)?;
     store.json(&restore)?;
     fs::remove_dir_all(prefix)?;
     node.launch()?;

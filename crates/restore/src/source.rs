@@ -131,11 +131,21 @@ impl Source {
 
     /// With their keys; the manifest comes last.
     pub(crate) fn tiered_objects(&self, partition: &SavedPartition) -> Result<Vec<(String, Entry)>> {
-        let Some(pointer) = &partition.tier else { return Ok(Vec::new()) };
+        let Some(pointer) = partition.tier.as_ref().filter(|pointer| !pointer.is_empty()) else {
+            return Ok(Vec::new());
+        };
         let get = |key: String| async move {
             self.bucket.get(&key, MANIFEST_BYTES_MAX).await.map_err(|error| error.to_string())
         };
-        block_on(semel_tier::keys(partition.id, pointer, get)).map_err(anyhow::Error::msg)
+        block_on(semel_tier::keys(partition.id, pointer, get)).or_else(|why| {
+            // The new cluster finds the records by their objects' names, so it needs no list.
+            let stored = block_on(self.bucket.list(&semel_tier::directory(partition.id)))?;
+            let found = stored.iter().filter_map(|object| Entry::parse(&object.key));
+            let found: Vec<_> = found.filter(|entry| entry.may_belong_to(pointer)).collect();
+            let range = semel_model::OffsetRange { start: pointer.start, end: pointer.end };
+            let list = semel_tier::rebuild(&found, range).map_err(|_| anyhow!(why))?;
+            Ok(list.0.into_iter().map(|entry| (entry.key(partition.id), entry)).collect())
+        })
     }
 
     pub(crate) fn download_tiered(&self, key: &str, entry: &Entry) -> Result<Bytes> {

@@ -11,8 +11,10 @@ use anyhow::Result;
 use semel_backup::CutName;
 use semel_metadata::{
     ClusterImage, ConfigResource, PartitionState, Record, Topic,
+    config::topic::REMOTE_STORAGE_ENABLE,
     mirror::{Mirror, MirroredTopic, Phase},
     recovery::PartitionRecovery,
+    tier::{self, TierPointer},
 };
 use semel_model::{
     BrokerEpoch, BrokerId, ControllerEpoch, MetadataIndex, PartitionEpoch, ProducerId, Timestamp, TopicId,
@@ -84,7 +86,19 @@ impl Plan {
         let is_schemas = |topic: &Topic| {
             matches!(topic.name.as_str().strip_prefix(&arguments.schema_topic), Some("" | "-ids"))
         };
-        let newest = users.topics().filter(|topic| is_schemas(topic)).map(|topic| (users, topic));
+        let [then, now] =
+            [data, users].map(|cut| cut.image.topic_by_name(&arguments.schema_topic).map(|topic| topic.id));
+        let replacement = now.filter(|_| then.is_some() && then != now);
+        if replacement.is_some() {
+            plan.notes.push(format!(
+                "{} was deleted after this cut, so the schemas are those of this cut",
+                arguments.schema_topic
+            ));
+        }
+        let newest = users
+            .topics()
+            .filter(|topic| is_schemas(topic) && Some(topic.id) != replacement)
+            .map(|topic| (users, topic));
         for (from, topic) in newest.chain(data.topics().map(|topic| (data, topic))) {
             if plan.image.topic_by_name(topic.name.as_str()).is_none() {
                 // With a new id the registry skips the schema ids that may have been given out after the cut, and no coordinator trusts
@@ -149,7 +163,13 @@ impl Plan {
                     recovery: PartitionRecovery { added_at, ..PartitionRecovery::default() },
                 });
             }
-            self.push(&Record::Tier(partition, saved.tier.clone()));
+            // An empty one tells the new leader that no earlier objects are missing.
+            let empty = tier::is_on(&topic.configs, REMOTE_STORAGE_ENABLE)
+                .then(|| TierPointer::empty(saved.copy.start, MetadataIndex::ZERO));
+            self.push(&Record::Tier(
+                partition,
+                saved.tier.clone().filter(|pointer| !pointer.is_empty()).or(empty),
+            ));
             self.partitions.push(saved);
         }
         self.add_topic_settings(arguments, &from.image, topic, factor);
