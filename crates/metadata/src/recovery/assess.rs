@@ -97,7 +97,15 @@ pub fn assess_state(image: &ClusterImage, id: TopicPartition, state: &Partition)
     let has_proof = |log: &ReplicaLog| proof.is_none_or(|(_, tip)| contains(log, *tip));
     let lost_by = |log: &ReplicaLog| {
         let claims = replicas.iter().filter(|one| !one.is_overruled);
-        claims.map(|one| committed_lacking(log, &one.report.log)).max().unwrap_or(0)
+        // What is left of a lost log may be from a history that an earlier recovery gave up. Its start does not prove that records
+        // which others have were deleted.
+        let is_remnant = is_restored && log.epochs.is_empty() && log.completeness.is_incomplete();
+        let held =
+            |other: &ReplicaLog| if is_remnant { other.high_watermark.since(other.epochs_start) } else { 0 };
+        claims
+            .map(|one| committed_lacking(log, &one.report.log).max(held(&one.report.log)))
+            .max()
+            .unwrap_or(0)
     };
     let is_proven = proof.is_some_and(|(one, _)| one.is_complete());
     let is_contested = recovery.is_some_and(|recovery| !recovery.objections.is_empty());

@@ -191,6 +191,13 @@ fn restored_metadata_believes_no_isr() {
 }
 
 #[test]
+fn the_start_of_a_lost_log_does_not_outweigh_records_after_a_restore() {
+    let from = |start| move |log| ReplicaLog { epochs_start: Offset(start), ..log };
+    let logs = [log(LOST, 50, &[]).map(from(50)), log(Complete, 40, &[(5, 40)]).map(from(30)), None];
+    assert_eq!(outcome(&image(3, logs, |recovery| recovery.restored = true)), (2, NeedsOperator, 10));
+}
+
+#[test]
 fn a_restore_does_not_reverse_an_unclean_election() {
     let logs = [log(Complete, 23, &[(0, 23)]), log(Complete, 6, &[(0, 3), (2, 6)]), log(Complete, 0, &[])];
     assert_eq!(outcome(&image(3, logs, |recovery| recovery.restored = true)), (2, NeedsOperator, 20));
