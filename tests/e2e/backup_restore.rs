@@ -305,6 +305,7 @@ fn damage_stops_a_restore_and_tiered_records_move_to_the_new_prefix() -> Result<
         let name = found.0.file_name().unwrap_or_default().to_string_lossy();
         fs::rename(&found.0, &aside)?;
         refused(&store.backup(&restore)?, "cannot restore cut")?;
+        assert_eq!(store.json(&format!("{restore} --dry-run --drop-tiered cold:0:1")).is_ok(), dir == "tiered");
         fs::rename(&aside, &found.0)?;
         flip(&found)?;
         refused(&store.backup("verify")?, &name)?;

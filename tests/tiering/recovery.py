@@ -60,7 +60,7 @@ def imported(cluster: Deployment) -> None:
     if isinstance(cluster.store, Directory):
         objects, aside = next(cluster.store.root.glob("*/tiered")), cluster.work / "aside"
         objects.rename(aside)
-        cluster.restart(*cluster.nodes)
+        cluster.restart()
         until("a complaint", lambda: "no trace" in cluster.causes().get("tiered_upload_failing", ""))
         assert transactions.try_offset(-2)["Offset"] == 0, "an empty store has moved the log start"
         shutil.copytree(aside, objects, dirs_exist_ok=True)

@@ -14,8 +14,8 @@ use semel_metadata::{
     retention::awaits_settings,
     tier::{TierChange, TierPointer},
 };
-use semel_model::{LeaderEpoch, TopicId, TopicPartition};
-use semel_tier::ROOT;
+use semel_model::{LeaderEpoch, MetadataIndex, Offset, OffsetRange, TopicId, TopicPartition};
+use semel_tier::{Kind, ROOT};
 use tokio::time::Instant;
 
 use crate::node::{Node, stored};
@@ -27,7 +27,7 @@ const BYTES_PER_ROUND: u64 = 4 << 30;
 /// A round may fail because a broker restarts, or because another has swept meanwhile.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// A partition that does not change is listed so often all the same, so that a missing object is noticed.
-const ROUNDS_PER_CHECK: u64 = 60;
+const ROUNDS_PER_CHECK: u64 = 15;
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
@@ -81,10 +81,12 @@ impl Sweeper {
             Err(error) => return Err(error.to_string()),
         };
         let mut result = delete_topics(node, &bucket, &oldest, &image).await;
-        let ids: Vec<_> = oldest.tiers().map(|(id, _)| id).collect();
+        let ids: Vec<_> = image.tiers().map(|(id, _)| id).collect();
+        // Nothing is older than this one, so a partition that the oldest cut lacks is only checked.
+        let first = TierPointer::empty(Offset::ZERO, MetadataIndex::ZERO);
         for id in ids {
             let image = node.image();
-            let (Some(base), Some(current)) = (oldest.tier(id), image.tier(id)) else { continue };
+            let (base, Some(current)) = (oldest.tier(id).unwrap_or(&first), image.tier(id)) else { continue };
             let is_due = |(swept, round): &(TierPointer, u64)| {
                 swept != base && self.round > round + current.bytes / BYTES_PER_ROUND
             };
@@ -93,7 +95,8 @@ impl Sweeper {
                 && image.topic_or_trashed(id.topic).is_some()
             {
                 match sweep_partition(node, &bucket, id, base, current).await {
-                    Ok(()) => drop(self.swept.insert(id, (base.clone(), self.round))),
+                    Ok(true) => drop(self.swept.insert(id, (base.clone(), self.round))),
+                    Ok(false) => {}
                     Err(why) => result = Err(why),
                 }
             }
@@ -102,29 +105,36 @@ impl Sweeper {
     }
 }
 
+/// Whether it was swept: without its lists it is only checked. Errors: also if an object with records is missing.
 async fn sweep_partition(
     node: &Node,
     bucket: &Bucket,
     id: TopicPartition,
     oldest: &TierPointer,
     current: &TierPointer,
-) -> Result<(), String> {
-    let get =
-        |key: String| async move { bucket.get(&key, 64 << 20).await.map_err(|error| error.to_string()) };
-    let mut needed = semel_tier::keys(id, current, get).await?;
-    if oldest != current {
-        needed.extend(semel_tier::keys(id, oldest, get).await?);
-    }
-    let needed: BTreeSet<_> = needed.into_iter().map(|(_, entry)| entry).collect();
+) -> Result<bool, String> {
     let mut found = stored(bucket, id).await?;
     // Lists first, so that none is left that names a deleted object.
     found.sort_unstable();
-    let keys = semel_tier::garbage(&found, oldest, current, &needed).map(|entry| entry.key(id)).collect();
-    delete(node, keys).await?;
-    match needed.iter().find(|entry| entry.end > current.start && found.binary_search(entry).is_err()) {
-        Some(missing) => Err(format!("{} is missing", missing.key(id))),
-        None => Ok(()),
+    let get =
+        |key: String| async move { bucket.get(&key, 64 << 20).await.map_err(|error| error.to_string()) };
+    let Ok(mut needed) = semel_tier::keys(id, current, get).await else {
+        found.retain(|entry| entry.may_belong_to(current));
+        let rebuilt = semel_tier::rebuild(&found, OffsetRange { start: current.start, end: current.end });
+        return rebuilt.map(|_| false).map_err(|why| format!("in {}, {why}", semel_tier::directory(id)));
+    };
+    if let Some((key, _)) =
+        needed.iter().find(|(_, entry)| entry.kind == Kind::Batches && found.binary_search(entry).is_err())
+    {
+        return Err(format!("{key} is missing"));
     }
+    if oldest != current {
+        let Ok(earlier) = semel_tier::keys(id, oldest, get).await else { return Ok(false) };
+        needed.extend(earlier);
+    }
+    let needed: BTreeSet<_> = needed.into_iter().map(|(_, entry)| entry).collect();
+    let keys = semel_tier::garbage(&found, oldest, current, &needed).map(|entry| entry.key(id)).collect();
+    delete(node, keys).await.map(|()| true)
 }
 
 async fn delete_topics(

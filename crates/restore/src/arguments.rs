@@ -100,6 +100,9 @@ pub struct RestoreArgs {
     /// Skip this many offsets at the end of each partition, so that readers who store their positions outside Semel miss no new record
     #[arg(long, value_name = "COUNT", default_value_t = 0, value_parser = value_parser!(i64).range(0..=GAP_MAX))]
     pub(crate) offset_gap: i64,
+    /// Give up a partition's tiered records before this offset, because an object is lost (repeatable)
+    #[arg(long, value_name = "TOPIC:PARTITION:OFFSET", value_parser = position)]
+    pub(crate) drop_tiered: Vec<(String, i32, i64)>,
     /// Never suspend retention.ms, even if that deletes restored records as soon as the brokers start
     #[arg(long)]
     pub(crate) keep_retention: bool,
@@ -116,6 +119,13 @@ pub struct RestoreArgs {
 
 fn setting(text: &str) -> Result<(String, String), &'static str> {
     text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())).ok_or("expected NAME=VALUE")
+}
+
+fn position(text: &str) -> Result<(String, i32, i64), &'static str> {
+    let mut parts = text.splitn(3, ':');
+    let mut parse =
+        || Some((parts.next()?.to_owned(), parts.next()?.parse().ok()?, parts.next()?.parse().ok()?));
+    parse().ok_or("expected TOPIC:PARTITION:OFFSET")
 }
 
 fn name(text: &str) -> Result<String, &'static str> {

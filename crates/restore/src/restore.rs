@@ -101,7 +101,7 @@ fn with_alternative(source: &Source, failed: CutName, error: &anyhow::Error) -> 
                 time(*at)
             )
         }
-        None => "`semel backup verify --all` shows which cuts are intact.".to_owned(),
+        None => "`semel backup verify --all` shows which cuts are intact. --drop-tiered gives up lost tiered records.".to_owned(),
     };
     anyhow!("cannot restore cut {}: {error:#}\n{advice}", failed.number)
 }

@@ -7,7 +7,7 @@ mod tests;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use anyhow::Result;
+use anyhow::{Result, bail, ensure};
 use semel_backup::CutName;
 use semel_metadata::{
     ClusterImage, ConfigResource, PartitionState, Record, Topic,
@@ -112,6 +112,7 @@ impl Plan {
                 plan.add_topic(arguments, from, topic, id)?;
             }
         }
+        arguments.drop_tiered.iter().try_for_each(|position| plan.drop_tiered(position))?;
         plan.add_mirrors(&data.image);
         plan.add_notes(&data.image, &users.image);
         plan.seal(arguments, &data.image);
@@ -123,6 +124,26 @@ impl Plan {
         let topic =
             self.image.topic_by_name(saved.name.topic.as_str()).expect("the plan has added its topic");
         (topic, topic.partition(saved.id.partition).map_or(&[], |state| &state.replicas))
+    }
+
+    fn drop_tiered(&mut self, (topic, index, offset): &(String, i32, i64)) -> Result<()> {
+        let saved = self
+            .partitions
+            .iter_mut()
+            .find(|saved| saved.name.topic.as_str() == topic && saved.id.partition.0 == *index);
+        let Some(SavedPartition { id, tier: Some(pointer), .. }) = saved else {
+            bail!("--drop-tiered: {topic}-{index} has no tiered records in this cut");
+        };
+        let (start, end) = (pointer.start.0, pointer.end.0);
+        ensure!(
+            start < *offset && *offset <= end,
+            "--drop-tiered: the offset for {topic}-{index} must be above {start} and at most {end}"
+        );
+        pointer.start.0 = *offset;
+        let record = Record::Tier(*id, Some(pointer.clone()));
+        self.push(&record);
+        self.notes.push(format!("offsets {start} to {} of {topic}-{index} are given up", offset - 1));
+        Ok(())
     }
 
     fn push(&mut self, record: &Record) {
@@ -262,6 +283,12 @@ fn summary(arguments: &RestoreArgs, layout: &Layout, data: &LoadedCut, users: &L
     ];
     words.extend(arguments.replication_factor.map(|factor| format!("--replication-factor {factor}")));
     words.extend(arguments.keep_retention.then(|| "--keep-retention".to_owned()));
+    words.extend(
+        arguments
+            .drop_tiered
+            .iter()
+            .map(|(topic, index, offset)| format!("--drop-tiered {topic}:{index}:{offset}")),
+    );
     words.join(" ")
 }
 
