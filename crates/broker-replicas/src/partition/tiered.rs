@@ -283,12 +283,24 @@ impl Partition {
             ))
         })?;
         if let Some((reads, of)) = source {
-            let greatest = found.map_or(Timestamp(0), |found| found.timestamp).max(of.pointer.max_timestamp);
-            let time = time.unwrap_or(greatest);
-            if time <= of.pointer.max_timestamp {
-                found = reads
-                    .at_time(&of, time, &self.settings.load().limits(self.clock.now()).decode)?
-                    .or(found);
+            let (limits, greatest) =
+                (self.settings.load().limits(self.clock.now()).decode, of.pointer.max_timestamp.0);
+            // The record with the greatest time may be deleted. Then the next one is found by bisection.
+            let mut times = match time {
+                Some(time) => time.0.max(-1)..=time.0.max(-1).min(greatest),
+                None => found.map_or(0, |found| found.timestamp.0)..=greatest,
+            };
+            let mut tried = *times.end();
+            while !times.is_empty() {
+                times = match reads.at_time(&of, Timestamp(tried), &limits)? {
+                    Some(tiered) => {
+                        found = Some(tiered);
+                        let Some(later) = tiered.timestamp.0.checked_add(1) else { break };
+                        later..=*times.end()
+                    }
+                    None => *times.start()..=tried.saturating_sub(1),
+                };
+                tried = times.start().midpoint(*times.end());
             }
         }
         Ok(found.filter(|found| found.offset < bound))
