@@ -6,6 +6,7 @@
 
 mod acls;
 mod admin;
+mod backup_restore;
 mod bad_copy;
 mod bad_input;
 mod bank;
@@ -30,6 +31,7 @@ mod dataset;
 mod dead_letters;
 mod deleted_batches;
 mod deletions;
+mod disasters;
 mod disks;
 mod dump_log;
 mod duties;
@@ -83,7 +85,9 @@ mod share_letters;
 mod shared_tables;
 mod shares;
 mod signals;
+mod storage_api;
 mod suites;
 mod telemetry;
+mod tiering;
 mod transactions;
 mod versions;

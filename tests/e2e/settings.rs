@@ -22,5 +22,6 @@ mod replication;
 mod retention;
 mod segments;
 mod share_groups;
+mod tiering;
 mod topics;
 mod transactions;
