@@ -7,6 +7,7 @@ mod examples;
 mod interface;
 mod items;
 mod mirrors;
+mod object_storage;
 mod references;
 mod report;
 mod settings;
