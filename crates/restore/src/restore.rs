@@ -101,7 +101,13 @@ fn with_alternative(source: &Source, failed: CutName, error: &anyhow::Error) -> 
                 time(*at)
             )
         }
-        None => "`semel backup verify --all` shows which cuts are intact. --drop-tiered gives up lost tiered records.".to_owned(),
+        None => "`semel backup verify --all` shows which cuts are intact.".to_owned(),
     };
-    anyhow!("cannot restore cut {}: {error:#}\n{advice}", failed.number)
+    let is_tiered = format!("{error:#}").contains(&format!("{}/", semel_tier::ROOT));
+    let other = if is_tiered {
+        " To keep this cut and give up only the lost records, use --drop-tiered."
+    } else {
+        ""
+    };
+    anyhow!("cannot restore cut {}: {error:#}\n{advice}{other}", failed.number)
 }
