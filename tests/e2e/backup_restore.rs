@@ -192,7 +192,11 @@ fn open_transactions_are_aborted_and_groups_continue_behind_the_gap() -> Result<
     semel(at, "topic create t -p 1", "")?;
     semel(at, "produce t", "a\nb")?;
     assert_eq!(read(at, "t -g g -c 1")?, "0:a,");
-    client.set_configs(32, GROUP, &[("share.auto.offset.reset", "earliest")])?;
+    client.set_configs(
+        32,
+        GROUP,
+        &[("share.auto.offset.reset", "earliest"), ("share.isolation.level", "read_committed")],
+    )?;
     let mut worker = Worker::join("old", node.kafka())?;
     worker.take(1)?;
     assert_eq!(worker.say(&[(0, ACCEPT)])?, E::None);
@@ -305,7 +309,10 @@ fn damage_stops_a_restore_and_tiered_records_move_to_the_new_prefix() -> Result<
         let name = found.0.file_name().unwrap_or_default().to_string_lossy();
         fs::rename(&found.0, &aside)?;
         refused(&store.backup(&restore)?, "cannot restore cut")?;
-        assert_eq!(store.json(&format!("{restore} --dry-run --drop-tiered cold:0:1")).is_ok(), dir == "tiered");
+        assert_eq!(
+            store.json(&format!("{restore} --dry-run --drop-tiered cold:0:1")).is_ok(),
+            dir == "tiered"
+        );
         fs::rename(&aside, &found.0)?;
         flip(&found)?;
         refused(&store.backup("verify")?, &name)?;

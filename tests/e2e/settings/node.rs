@@ -159,8 +159,12 @@ pub(super) fn alter(
 ) -> Result<()> {
     same(try_alter(client, kind, resource, name, value)?, E::None)
         .with_context(|| format!("{name}={value:?}"))?;
-    // The sources of a group's own setting, of the brokers' default, and of one broker's setting.
-    let source = if kind == GROUP { 8 } else { 2 + i8::from(resource.is_empty()) };
+    // The sources of a group's or topic's own setting, of the brokers' default, and of one broker's setting.
+    let source = match kind {
+        GROUP => 8,
+        TOPIC => 1,
+        _ => 2 + i8::from(resource.is_empty()),
+    };
     becomes(true, || {
         let entries = describe(client, kind, resource)?;
         let entry = entries.iter().find(|entry| entry.name == name && entry.config_source == source);
