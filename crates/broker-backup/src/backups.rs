@@ -1,4 +1,4 @@
-//! One broker's part in backups: which tasks it runs, and what it reports.
+//! One broker's part in backups: what its tasks share, and what it reports.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,9 +19,9 @@ use semel_runtime::critical;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::{held::HeldLogs, metrics::Metrics, sweeper, taker};
+use crate::{held::HeldLogs, metrics::Metrics};
 
-const TICK: Duration = Duration::from_secs(1);
+pub(crate) const TICK: Duration = Duration::from_secs(1);
 const UPLOAD_BYTES_MAX: usize = 64 << 20;
 /// The newest cut is overdue after so many intervals and the grace period.
 const OVERDUE_INTERVALS: u32 = 3;
@@ -87,34 +87,6 @@ impl Backups {
         })
     }
 
-    /// Follows the metadata until `stop`.
-    pub async fn run(self: Arc<Self>, stop: CancellationToken) {
-        let mut applied = self.membership.metadata.follow();
-        while !stop.is_cancelled() {
-            let (duty, end, mut tasks) = (self.duty(), stop.child_token(), Vec::new());
-            let cut_stamp = (duty == Duty::CutAndSweep).then(|| self.clock.monotonic_stamp());
-            *self.progress.lock() = Progress { cut_stamp, ..Progress::default() };
-            if duty == Duty::CutAndSweep {
-                tasks.push(self.spawn("backup cuts", &end, async |backups| taker::run(backups).await));
-            }
-            if duty != Duty::None {
-                tasks.push(
-                    self.spawn("backup sweep", &end, async move |backups| sweeper::run(backups, duty).await),
-                );
-            }
-            let guard = end.drop_guard();
-            while !stop.is_cancelled() && self.duty() == duty {
-                self.report();
-                if let Ok(mut held) = self.held.try_lock() {
-                    held.expire(self.clock.monotonic());
-                }
-                stop.run_until_cancelled(tokio::time::timeout(TICK, applied.changed())).await;
-            }
-            drop(guard);
-            futures::future::join_all(tasks).await;
-        }
-    }
-
     /// Runs a task on a thread of its own until `end`, so that it may read files and work through long lists.
     pub(crate) fn spawn<T: Send + 'static>(
         self: &Arc<Self>,
@@ -128,7 +100,7 @@ impl Backups {
         })
     }
 
-    fn duty(&self) -> Duty {
+    pub(crate) fn duty(&self) -> Duty {
         match semel_cut::taker(&self.membership.metadata.image()) == Some(self.membership.id) {
             true if !self.interval().is_zero() => Duty::CutAndSweep,
             true if self.storage.is_configured() => Duty::Sweep,

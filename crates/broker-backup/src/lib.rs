@@ -16,6 +16,7 @@ mod peers;
 mod reader;
 mod sweeper;
 mod taker;
+mod tasks;
 mod upload;
 
 pub use api::BackupApi;
