@@ -147,7 +147,11 @@ class ObjectTrial(Trial):
             shutil.copyfile(other, target)
         else:
             self.cluster.note(damage(target, fault, random.Random(f"{self.seed} {name}"), DATA_HEADER_BYTES * (self.kind == DATA)))
-        if self.kind != CLAIM:
+        if self.kind in (MANIFEST, PAGE):
+            if refusal := self.refusal("verify", cut) or self.refusal("restore", cut):
+                raise SweepError(f"a list can be rebuilt from the objects' names, and the cut fails without it: {refusal}")
+            self.remove_restored()
+        elif self.kind != CLAIM:
             # Nothing but its own object has a cut's name.
             self.check_refusals(cut, str(cut) if (self.kind, fault) == (CUT, DELETE) else target.name)
         if self.kind not in (CUT, DATA):

@@ -1,5 +1,6 @@
 """A cluster with an object store of its own."""
 import json
+import os
 import re
 import subprocess
 import urllib.request
@@ -34,7 +35,9 @@ class Directory:
         self.settings = {"url": self.root.as_uri()}
 
     def objects(self) -> set[str]:
-        return {str(path.relative_to(self.root)) for path in self.root.rglob("[!.]*") if path.is_file()}
+        # os.walk passes over a directory that the sweep removes meanwhile.
+        return {str(Path(folder, name).relative_to(self.root))
+                for folder, _, names in os.walk(self.root) for name in names if not name.startswith(".")}
 
     @contextmanager
     def outage(self, kind: str = "unmounted") -> Iterator[None]:
