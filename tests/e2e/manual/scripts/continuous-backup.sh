@@ -1,5 +1,6 @@
 # shellcheck shell=bash
-serve old bash -c "exec $(<"$BLOCKS/docs/how-to/backup/turn-on-continuous-backup.sh")"
+run_serving docs/how-to/backup/turn-on-continuous-backup.sh
+old=$!
 semel topic create orders
 echo alice:10 | semel produce orders -k :
 cuts() { semel backup list --from "file://$PWD/store" | grep -c Z || true; }
@@ -8,7 +9,8 @@ has_cut() { (($(cuts) >= wanted)); }
 await has_cut
 run docs/how-to/backup/list-and-verify-cuts.sh
 printed CLUSTER intact
-stop old
+kill "$(pgrep -P "$old")"
+wait "$old"
 
 run docs/how-to/backup/restore-several-nodes.sh
 printed nodes/controller-1 nodes/broker-3
