@@ -22,7 +22,7 @@ const MAGIC: &[u8] = b"SEMELTS1";
 /// An aborted transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Aborted {
-    /// Whose.
+    /// The transaction's producer id.
     pub producer_id: ProducerId,
     /// Of its first record.
     pub first_offset: Offset,

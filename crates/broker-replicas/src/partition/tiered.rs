@@ -39,7 +39,7 @@ pub trait TieredReads: Send + Sync {
 /// What a download needs of a partition. It does not keep the log open.
 #[derive(Clone)]
 pub struct TieredPartition {
-    /// Which.
+    /// The topic id and partition index.
     pub id: TopicPartition,
     /// Its topic's name.
     pub topic: TopicName,
