@@ -51,10 +51,10 @@ class Minio:
         self.close()
         raise OSError(f"MinIO did not start (`scripts/tools minio` installs it): {log.read_text()[-1000:]}")
 
-    def request(self, method: str, parameters: dict[str, str] | None = None) -> tuple[int, bytes]:
-        path, query = f"/{BUCKET}", urlencode(sorted((parameters or {}).items()), quote_via=quote)
+    def request(self, method: str, parameters: dict[str, str] | None = None, key: str = "", body: bytes = b"") -> tuple[int, bytes]:
+        path, query = quote(f"/{BUCKET}/{key}".rstrip("/")), urlencode(sorted((parameters or {}).items()), quote_via=quote)
         with closing(http.client.HTTPConnection(self.address, timeout=TIMEOUT_S)) as connection:
-            connection.request(method, f"{path}?{query}", headers=signed_headers(method, self.address, path, query))
+            connection.request(method, f"{path}?{query}", body or None, headers=signed_headers(method, self.address, path, query))
             response = connection.getresponse()
             return response.status, response.read()
 

@@ -39,6 +39,14 @@ class Directory:
         return {str(Path(folder, name).relative_to(self.root))
                 for folder, _, names in os.walk(self.root) for name in names if not name.startswith(".")}
 
+    def take(self, key: str) -> bytes:
+        content = (self.root / key).read_bytes()
+        (self.root / key).unlink()
+        return content
+
+    def put(self, key: str, content: bytes) -> None:
+        (self.root / key).write_bytes(content)
+
     @contextmanager
     def outage(self, kind: str = "unmounted") -> Iterator[None]:
         moved = self.root.rename(self.root.with_name(kind))
@@ -63,6 +71,14 @@ class S3:
 
     def objects(self) -> set[str]:
         return set(self.minio.sizes(f"{self.prefix}/"))
+
+    def take(self, key: str) -> bytes:
+        status, content = self.minio.request("GET", key=key)
+        assert (status, self.minio.request("DELETE", key=key)[0]) == (200, 204)
+        return content
+
+    def put(self, key: str, content: bytes) -> None:
+        assert self.minio.request("PUT", key=key, body=content)[0] == 200
 
     @contextmanager
     def outage(self, kind: str = "fail") -> Iterator[None]:

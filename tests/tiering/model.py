@@ -17,6 +17,7 @@ HOUR_MS = 3_600_000
 RETRIABLE = raw.NOT_YET | {code(name) for name in ("KAFKA_STORAGE_ERROR", "REQUEST_TIMED_OUT", "REPLICA_NOT_AVAILABLE")}
 # With these, records leave the brokers' disks as soon as they can.
 EAGER = {"local.retention.ms": 1}
+KEYS = {"semel.idempotency.keys": "true"}
 SERIALS = itertools.count()
 
 
@@ -101,9 +102,9 @@ class Topic:
         assert response["ErrorCode"] == 0, response
         return response["Offset"]
 
-    def fetch(self, offset: int) -> Message:
+    def fetch(self, offset: int, min_bytes: int = 1) -> Message:
         wanted = {"Topic": self.name, "Partitions": [{"Partition": 0, "FetchOffset": offset, "PartitionMaxBytes": 1 << 20}]}
-        return self.call(0, "Fetch", 11, {"ReplicaId": -1, "MaxWaitMs": 500, "MinBytes": 1, "Topics": [wanted]})
+        return self.call(0, "Fetch", 11, {"ReplicaId": -1, "MaxWaitMs": 500, "MinBytes": min_bytes, "Topics": [wanted]})
 
     def call(self, partition: int, api: str, version: int, request: Message) -> Message:
         """The partition's part of its leader's response."""

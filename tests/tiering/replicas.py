@@ -5,13 +5,11 @@ import clients
 import raw
 from clusters import TIMEOUT_S, until
 from deployment import Deployment
-from model import EAGER, EARLIEST_LOCAL, LATEST, LATEST_TIERED, RETRIABLE, Record, Topic, await_sweep, now_ms
+from model import EAGER, EARLIEST_LOCAL, KEYS, LATEST, LATEST_TIERED, RETRIABLE, Record, Topic, await_sweep, now_ms
 from oraclelib import batches
 from oraclelib.codec import Message
 from oraclelib.errors import code
 from readers import with_transactions
-
-KEYS = {"semel.idempotency.keys": "true"}
 
 
 def leaders(cluster: Deployment) -> None:
@@ -157,6 +155,34 @@ def unclean(cluster: Deployment) -> None:
     topic.check()
     topic.fill(1)
     topic.check()
+
+
+def lost_object(cluster: Deployment) -> None:
+    """An elected replica waits for a missing object, whose keys it needs, until that is put back or given up."""
+    kept, given_up = topics = [Topic(cluster, name, KEYS | {"min.insync.replicas": 1}, replicas=[1, 2]) for name in ("kept", "given-up")]
+    cluster.stop("broker-2")
+    in_missing_object = IdleProducers(kept)
+    kept.offload()
+    given_up.write()
+    given_up.start = given_up.offload()
+    missing = {key: cluster.store.take(key) for topic in topics for key in topic.objects(".batches")}
+    behind_missing_object = IdleProducers(given_up)
+    kept.write()
+    for topic in topics:
+        topic.offload()
+    cluster.broker(1).kill()
+    cluster.broker(2).restart()
+    until("the loss of the leader", lambda: all(topic.state()["leader"] not in (1, 2) for topic in topics), 0.5)
+    for topic in topics:
+        cluster.semel("topic", "elect-leaders", topic.name, "--unclean", "--yes")
+    until("a health cause", lambda: any("offline until" in one and "is missing" in one for one in cluster.causes().values()), 0.5)
+    assert all(topic.try_offset(LATEST)["ErrorCode"] for topic in topics), "it leads without the keys"
+    cluster.semel("topic", "delete-records", given_up.name, "--partition=0", f"--before={given_up.start}", "--yes")
+    behind_missing_object.check()
+    for key, content in missing.items():
+        cluster.store.put(key, content)
+    in_missing_object.check()
+    cluster.broker(1).restart()
 
 
 def lost_markers(cluster: Deployment) -> None:

@@ -1,12 +1,12 @@
 //! A replica that is elected without records that were uploaded replays them before it leads. They stay readable, so it has to know
 //! their producers and idempotency keys.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use semel_broker_replicas::{Partition, TierMode};
 use semel_metadata::tier::TierPointer;
-use semel_model::{LeaderEpoch, Millis, OffsetRange};
-use semel_tier::Entry;
+use semel_model::{LeaderEpoch, Millis};
+use semel_tier::{Entry, Replay};
 
 use crate::node::{Node, blocking};
 
@@ -30,24 +30,24 @@ pub(crate) async fn replay(
         node.clock.now(),
         Millis(settings.idempotency_window.map_or(0, Millis::get).saturating_add(RETRIES_END.0)),
     );
-    let recent = stored
-        .iter()
-        .filter(|object| now.since(object.modified) < span)
-        .filter_map(|object| Entry::parse(&object.key));
-    let found: Vec<_> = recent.filter(|entry| entry.may_belong_to(pointer)).collect();
-    // The log is the same as the objects up to a batch that both have.
-    let mut objects =
-        semel_tier::last_objects(&found, OffsetRange { start: pointer.start, end: pointer.end });
-    let shared = objects.iter().rposition(|entry| partition.has_batch(entry.last_epoch, entry.end));
-    let mut continues = shared.is_some();
-    for entry in objects.split_off(shared.map_or(0, |at| at + 1)) {
+    let uploaded: BTreeMap<_, _> =
+        stored.iter().filter_map(|object| Some((Entry::parse(&object.key)?, object.modified))).collect();
+    let Replay { objects, mut continues } = semel_tier::plan_replay(
+        &uploaded.keys().copied().collect::<Vec<_>>(),
+        pointer,
+        // Either the store's clock or the producers' may be behind.
+        |entry| now.since(uploaded[entry].max(entry.aged_from)) >= span,
+        |epoch, end| partition.has_batch(epoch, end),
+    )?;
+    for entry in objects {
         let bytes =
             bucket.get(&entry.key(id), entry.download_limit()).await.map_err(|error| error.to_string())?;
         let partition = partition.clone();
         let replay = move || {
-            entry
-                .verify(&bytes)
-                .map_err(|why| format!("{} is damaged, so put it back or delete it: {why}", entry.key(id)))?;
+            entry.verify(&bytes).map_err(|why| {
+                let (key, end) = (entry.key(id), entry.end);
+                format!("{key} is damaged ({why}): put it back, or delete the records before offset {end}")
+            })?;
             partition.replay_tiered(epoch, &bytes.slice(..bytes.len().min(entry.bytes as usize)), continues)
         };
         blocking(replay).await?;

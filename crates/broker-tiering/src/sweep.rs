@@ -14,7 +14,7 @@ use semel_metadata::{
     retention::awaits_settings,
     tier::{TierChange, TierPointer},
 };
-use semel_model::{LeaderEpoch, MetadataIndex, Offset, OffsetRange, TopicId, TopicPartition};
+use semel_model::{LeaderEpoch, MetadataIndex, Offset, TopicId, TopicPartition};
 use semel_tier::{Kind, ROOT};
 use tokio::time::Instant;
 
@@ -119,8 +119,7 @@ async fn sweep_partition(
     let get =
         |key: String| async move { bucket.get(&key, 64 << 20).await.map_err(|error| error.to_string()) };
     let Ok(mut needed) = semel_tier::keys(id, current, get).await else {
-        found.retain(|entry| entry.may_belong_to(current));
-        let rebuilt = semel_tier::rebuild(&found, OffsetRange { start: current.start, end: current.end });
+        let rebuilt = semel_tier::rebuild(&found, current);
         return rebuilt.map(|_| false).map_err(|why| format!("in {}, {why}", semel_tier::directory(id)));
     };
     if let Some((key, _)) =

@@ -16,7 +16,7 @@ use semel_metadata::{
     tier::{TierChange, TierPointer, is_on},
 };
 use semel_model::{LeaderEpoch, Offset, OffsetRange, Timestamp, TopicId, TopicPartition};
-use semel_tier::{Adopted, Entry, Kind, List, Retention, Sealed, Stamp, object};
+use semel_tier::{Adopted, Entry, List, Retention, Sealed, Stamp, object};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{
@@ -122,21 +122,9 @@ impl Uploader {
                     tier.pointer.as_ref(),
                     under,
                     status.local_start,
+                    self.may_have_been_tiered(&image, partition.id.topic),
                     |epoch, end| partition.has_batch(epoch, end),
                 )?;
-                let has_manifest = found
-                    .iter()
-                    .any(|entry| entry.kind == Kind::Manifest && entry.stamp.sequence >= step.sequence());
-                if pointer.start > tier.start()
-                    && !has_manifest
-                    && self.may_have_been_tiered(&image, partition.id.topic)
-                {
-                    return Err(format!(
-                        "the object store has no trace of the records before offset {}: check semel.object.store.url and put the objects \
-                         back, or give the records up by deleting them",
-                        pointer.start
-                    ));
-                }
                 step.commit(&bucket, list, &pointer).await
             }
             // Before any object, so that none outlives its topic.
@@ -182,10 +170,7 @@ impl Step<'_> {
                 ));
             }
             Some(_) if is_lost => {
-                let mut found = stored(bucket, id).await?;
-                found.retain(|entry| entry.may_belong_to(pointer));
-                let list =
-                    semel_tier::rebuild(&found, OffsetRange { start: pointer.start, end: pointer.end })?;
+                let list = semel_tier::rebuild(&stored(bucket, id).await?, pointer)?;
                 tracing::warn!(
                     partition = self.partition.name(),
                     "a list of tiered objects is missing or damaged, and is rebuilt from their names"

@@ -140,10 +140,8 @@ impl Source {
         block_on(semel_tier::keys(partition.id, pointer, get)).or_else(|why| {
             // The new cluster finds the records by their objects' names, so it needs no list.
             let stored = block_on(self.bucket.list(&semel_tier::directory(partition.id)))?;
-            let found = stored.iter().filter_map(|object| Entry::parse(&object.key));
-            let found: Vec<_> = found.filter(|entry| entry.may_belong_to(pointer)).collect();
-            let range = semel_model::OffsetRange { start: pointer.start, end: pointer.end };
-            let list = semel_tier::rebuild(&found, range).map_err(|_| anyhow!(why))?;
+            let found: Vec<_> = stored.iter().filter_map(|object| Entry::parse(&object.key)).collect();
+            let list = semel_tier::rebuild(&found, pointer).map_err(|_| anyhow!(why))?;
             Ok(list.0.into_iter().map(|entry| (entry.key(partition.id), entry)).collect())
         })
     }

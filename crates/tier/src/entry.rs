@@ -103,8 +103,7 @@ impl Entry {
     }
 
     /// Whether its name allows that `pointer` leads to it.
-    #[must_use]
-    pub fn may_belong_to(&self, pointer: &TierPointer) -> bool {
+    pub(crate) fn may_belong_to(&self, pointer: &TierPointer) -> bool {
         self.stamp.sequence <= pointer.sequence
             && (self.end != pointer.end || self.last_epoch == pointer.last_epoch)
     }

@@ -19,15 +19,46 @@ pub struct Adopted {
     pub pointer: TierPointer,
 }
 
-/// The objects among `found` that hold `range`, which is a pointer's. Errors: none has some of the offsets.
-pub fn rebuild(found: &[Entry], range: OffsetRange) -> Result<List, String> {
-    // A retry may have uploaded more than counted, and an unclean election may have given that up.
-    chain(candidates(found).iter().filter(|entry| entry.end <= range.end), range)
+/// The objects that an elected replica has to read before it leads.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Replay {
+    /// In the order of their offsets.
+    pub objects: Vec<Entry>,
+    /// Whether the replica's log is known to be the same as the objects before them.
+    pub continues: bool,
+}
+
+/// The objects among `found` that `pointer` leads to. Errors: none has some of the offsets.
+pub fn rebuild(found: &[Entry], pointer: &TierPointer) -> Result<List, String> {
+    let objects = last_objects(found, pointer);
+    check_complete(&objects, range_of(pointer)).map(|()| List(objects))
+}
+
+/// The objects behind the last one that is in the replica's log, or so old that nobody retries its batches. `has_batch` is as for
+/// [`adopt`].
+///
+/// Errors: one is missing. Without its producers and idempotency keys, retries would be stored twice.
+pub fn plan_replay(
+    found: &[Entry],
+    pointer: &TierPointer,
+    is_old: impl Fn(&Entry) -> bool,
+    has_batch: impl Fn(LeaderEpoch, Offset) -> bool,
+) -> Result<Replay, String> {
+    let is_shared = |entry: &Entry| has_batch(entry.last_epoch, entry.end);
+    let mut objects = last_objects(found, pointer);
+    match objects.iter().rposition(|entry| is_shared(entry) || is_old(entry)) {
+        Some(at) => Ok(Replay { continues: is_shared(&objects[at]), objects: objects.split_off(at + 1) }),
+        None => check_complete(&objects, range_of(pointer)).map(|()| Replay { objects, continues: false }),
+    }
+}
+
+const fn range_of(pointer: &TierPointer) -> OffsetRange {
+    OffsetRange { start: pointer.start, end: pointer.end }
 }
 
 /// Those that may have counted, newest first. A leader uses a sequence number again only if no earlier leader's move has taken it.
-fn candidates(found: &[Entry]) -> Vec<Entry> {
-    let mut sorted = found.to_vec();
+fn candidates<'a>(found: impl IntoIterator<Item = &'a Entry>) -> Vec<Entry> {
+    let mut sorted: Vec<_> = found.into_iter().copied().collect();
     sorted.sort_by_key(|entry| Reverse((entry.stamp, entry.end)));
     let mut later = Stamp { leader_epoch: LeaderEpoch::NONE, sequence: u64::MAX };
     sorted.retain(|entry| {
@@ -41,9 +72,10 @@ fn candidates(found: &[Entry]) -> Vec<Entry> {
 }
 
 /// As [`rebuild`], but only as far back as no object is missing.
-#[must_use]
-pub fn last_objects(found: &[Entry], range: OffsetRange) -> Vec<Entry> {
-    walk_back(candidates(found).iter().filter(|entry| entry.end <= range.end), range)
+fn last_objects(found: &[Entry], pointer: &TierPointer) -> Vec<Entry> {
+    let usable = candidates(found.iter().filter(|entry| entry.may_belong_to(pointer)));
+    // A retry may have uploaded more than counted, and an unclean election may have given that up.
+    walk_back(usable.iter().filter(|entry| entry.end <= pointer.end), range_of(pointer))
 }
 
 fn walk_back<'a>(newest_first: impl Iterator<Item = &'a Entry>, range: OffsetRange) -> Vec<Entry> {
@@ -62,18 +94,23 @@ fn walk_back<'a>(newest_first: impl Iterator<Item = &'a Entry>, range: OffsetRan
 /// The newest objects that hold `range`. The last may reach beyond it.
 fn chain<'a>(newest_first: impl Iterator<Item = &'a Entry>, range: OffsetRange) -> Result<List, String> {
     let list = walk_back(newest_first, range);
-    let reached = list.first().map_or(range.end, |first| first.start);
+    check_complete(&list, range).map(|()| List(list))
+}
+
+fn check_complete(last_objects: &[Entry], range: OffsetRange) -> Result<(), String> {
+    let reached = last_objects.first().map_or(range.end, |first| first.start);
     if reached > range.start {
         return Err(format!(
             "the object with offset {} is missing: put it back, or give up the older records by deleting those before offset {reached}",
             reached.plus(-1)
         ));
     }
-    Ok(List(list))
+    Ok(())
 }
 
 /// Replaces a `stale` or missing pointer by what was `found`, for a leader whose log starts at `local_start`. Objects that end
-/// later must match the log: `has_batch` says whether the log has the batch of an epoch that ends at an offset.
+/// later must match the log: `has_batch` says whether the log has the batch of an epoch that ends at an offset. `may_have_been_tiered`
+/// refers to the time before the metadata was recovered.
 ///
 /// Errors: records would be lost, so an operator has to decide.
 pub fn adopt(
@@ -81,6 +118,7 @@ pub fn adopt(
     stale: Option<&TierPointer>,
     (leader_epoch, incarnation): (LeaderEpoch, MetadataIndex),
     local_start: Offset,
+    may_have_been_tiered: bool,
     has_batch: impl Fn(LeaderEpoch, Offset) -> bool,
 ) -> Result<Adopted, String> {
     let (sequence, deleted) = stale.map_or((0, Offset::ZERO), |stale| (stale.sequence, stale.start));
@@ -114,6 +152,14 @@ pub fn adopt(
     let mut manifests = of_kind(Kind::Manifest).take(MANIFESTS_TRIED);
     let list =
         manifests.find_map(|manifest| up_to(manifest.end).ok()).map_or_else(|| up_to(local_start), Ok)?;
+    let has_manifest =
+        found.iter().any(|entry| entry.kind == Kind::Manifest && entry.stamp.sequence >= sequence);
+    if start > deleted && !has_manifest && may_have_been_tiered {
+        return Err(format!(
+            "the object store has no trace of the records before offset {start}: check semel.object.store.url and put the objects \
+             back, or give the records up by deleting them"
+        ));
+    }
     let pointer = TierPointer {
         sequence: found.iter().map(|entry| entry.stamp.sequence).fold(sequence, u64::max),
         // This may be the wrong store.

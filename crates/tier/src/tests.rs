@@ -13,7 +13,7 @@ use semel_record::{Batch, BatchBuilder};
 use crate::{
     Entry, Kind, List, Stamp, adopt, garbage, is_deleted,
     object::{self, Aborted, Index},
-    rebuild,
+    plan_replay, rebuild,
 };
 
 const ID: TopicPartition =
@@ -47,6 +47,16 @@ fn entry(start: i64, end: i64, stamp: Stamp) -> Entry {
 
 fn manifest(start: i64, end: i64, stamp: Stamp) -> Entry {
     Entry { kind: Kind::Manifest, ..entry(start, end, stamp) }
+}
+
+fn pointer_to(start: i64, last: &Entry) -> TierPointer {
+    TierPointer {
+        sequence: last.stamp.sequence,
+        start: Offset(start),
+        end: last.end,
+        last_epoch: last.last_epoch,
+        ..EMPTY
+    }
 }
 
 fn batch(base: i64, records: usize, time: i64) -> Batch {
@@ -215,10 +225,38 @@ fn a_rebuilt_list_has_nothing_that_never_counted() {
     let counted = [entry(0, 10, stamp(1, 1)), entry(10, 20, stamp(2, 2)), entry(20, 25, stamp(2, 3))];
     let orphans = [entry(10, 20, stamp(1, 2)), entry(20, 30, stamp(2, 3)), manifest(0, 20, stamp(2, 2))];
     let mut found = [counted, orphans].concat();
-    assert_eq!(rebuild(&found, range(3, 25)).unwrap().0, counted);
+    assert_eq!(rebuild(&found, &pointer_to(3, &counted[2])).unwrap().0, counted);
     found.remove(1);
-    assert!(rebuild(&found, range(3, 25)).unwrap_err().contains("offset 19 is missing"));
-    assert_eq!(rebuild(&found, range(20, 25)).unwrap().0, counted[2..]);
+    assert!(rebuild(&found, &pointer_to(3, &counted[2])).unwrap_err().contains("offset 19 is missing"));
+    assert_eq!(rebuild(&found, &pointer_to(20, &counted[2])).unwrap().0, counted[2..]);
+}
+
+#[test]
+fn a_replay_passes_over_no_missing_object_that_may_be_needed() {
+    let all =
+        [1, 2, 3, 4].map(|number: i64| entry(number * 10 - 10, number * 10, stamp(1, number.unsigned_abs())));
+    // Objects are named by their ends.
+    for (missing, start, last_old, last_shared, expected) in [
+        (0, 0, 0, 0, Some((4, false))),
+        (0, 0, 20, 20, Some((2, true))),
+        (0, 0, 30, 10, Some((1, false))),
+        (10, 0, 0, 20, Some((2, true))),
+        (10, 0, 20, 0, Some((2, false))),
+        (20, 20, 0, 0, Some((2, false))),
+        (20, 19, 0, 0, None),
+        (20, 0, 10, 10, None),
+        (40, 0, 0, 30, None),
+    ] {
+        let found: Vec<_> = all.into_iter().filter(|one| one.end.0 != missing).collect();
+        let plan = plan_replay(
+            &found,
+            &pointer_to(start, &all[3]),
+            |one| one.end.0 <= last_old,
+            |_, end| end.0 <= last_shared,
+        );
+        let plan = plan.ok().map(|plan| (plan.objects.len(), plan.continues));
+        assert_eq!(plan, expected, "{missing} {start} {last_old} {last_shared}");
+    }
 }
 
 #[test]
@@ -227,7 +265,7 @@ fn adoption_takes_all_that_the_log_confirms_and_gives_up_nothing() {
     let stale = TierPointer { sequence: 1, end: Offset(10), ..EMPTY };
     let end = |found: &[Entry], local: OffsetRange| {
         let has_batch = |_, end| local.start < end && end <= local.end;
-        adopt(found, Some(&stale), (LeaderEpoch(9), MetadataIndex(5)), local.start, has_batch)
+        adopt(found, Some(&stale), (LeaderEpoch(9), MetadataIndex(5)), local.start, true, has_batch)
             .map(|adopted| adopted.list.0.last().unwrap().end.0)
     };
     assert_eq!(end(&found, range(5, 30)), Ok(20));
@@ -240,7 +278,11 @@ fn adoption_takes_all_that_the_log_confirms_and_gives_up_nothing() {
 
 #[test]
 fn objects_that_adoption_did_not_see_are_never_garbage() {
-    let adopted = adopt(&[], None, (LeaderEpoch(9), MetadataIndex(5)), Offset(20), |_, _| true).unwrap();
+    let of_empty_store = |was_tiered| {
+        adopt(&[], None, (LeaderEpoch(9), MetadataIndex(5)), Offset(20), was_tiered, |_, _| true)
+    };
+    assert!(of_empty_store(true).unwrap_err().contains("no trace of the records before offset 20"));
+    let adopted = of_empty_store(false).unwrap();
     let pointer = adopted.list.seal(&adopted.pointer, stamp(9, 7)).pointer;
     let found = [entry(0, 20, stamp(1, 1)), entry(20, 30, stamp(9, 7)), entry(20, 30, stamp(9, 8))];
     assert!(garbage(&found, &pointer, &pointer, &[].into()).eq(&found[1..2]));

@@ -54,7 +54,11 @@ impl Partition {
     #[doc(hidden)]
     pub fn begin_deletion(&self, before: Offset) -> Result<(Offset, Option<LeaderEpoch>), Failure> {
         let mut state = self.lock_untimed();
-        let store = &mut state.store;
+        let (awaits_tier, store) = (state.awaits_tier, &mut state.store);
+        // That is how an operator gives up an object without which this replica cannot begin to lead.
+        if awaits_tier && (Offset::ZERO..=store.replica.tier.end()).contains(&before) {
+            return Ok((before.max(store.replica.tier.start()), Some(store.replica.leader_epoch().next())));
+        }
         if !store.replica.tier.is_in_use() {
             drop(state);
             return Ok((self.delete_records(before)?, None));

@@ -246,19 +246,21 @@ fn replay(
         return Ok(0);
     };
     let stored = world.bucket.objects.keys().filter_map(|key| Entry::parse(key.strip_prefix(&prefix)?));
-    let found: Vec<_> = stored.filter(|entry| entry.stamp.sequence <= pointer.sequence).collect();
-    let objects = semel_tier::last_objects(&found, OffsetRange { start: pointer.start, end: pointer.end });
-    let recent = &objects[objects.len().saturating_sub(world.random.pick(&[0, 3, usize::MAX, usize::MAX]))..];
-    let shared = recent.iter().rposition(|entry| {
-        entry.end <= store.log.log_end_offset() && store.log.epoch_at(entry.end.plus(-1)) == entry.last_epoch
-    });
-    let missing = &recent[shared.map_or(0, |at| at + 1)..];
-    for (at, entry) in missing.iter().enumerate() {
+    let old_end = pointer.end.plus(-world.random.pick(&[0, 30, i64::MAX / 2, i64::MAX / 2]));
+    let plan = semel_tier::plan_replay(
+        &stored.collect::<Vec<_>>(),
+        pointer,
+        |entry| entry.end <= old_end,
+        |epoch, end| end <= store.log.log_end_offset() && store.log.epoch_at(end.plus(-1)) == epoch,
+    );
+    // A pointer from old metadata can lead to swept objects, which an operator would give up.
+    let semel_tier::Replay { objects, continues } = plan.unwrap_or_default();
+    for (at, entry) in objects.iter().enumerate() {
         store.replay_tiered(
             &world.bucket.objects[&entry.key(id)].slice(..entry.bytes as usize),
-            shared.is_some() || at > 0,
+            continues || at > 0,
             now,
         )?;
     }
-    Ok(missing.len())
+    Ok(objects.len())
 }

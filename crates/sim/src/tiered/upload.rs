@@ -148,6 +148,7 @@ impl Step<'_> {
                     stale.as_ref(),
                     (leader_epoch, incarnation),
                     local_start,
+                    stale.is_some(),
                     has_batch,
                 )?;
                 sim.cluster.world(|world| world.truth.tiered.counts.rebuilt += 1);
@@ -176,13 +177,9 @@ impl Step<'_> {
                 return Err(format!("the pointer ends before {local_start}"));
             }
             Some(_) if is_lost => {
-                let mut found = sim.stored(broker, id).await?;
-                found.retain(|entry| entry.stamp.sequence <= pointer.sequence);
+                let found = sim.stored(broker, id).await?;
                 sim.cluster.world(|world| world.truth.tiered.counts.rebuilt += 1);
-                (
-                    semel_tier::rebuild(&found, OffsetRange { start: pointer.start, end: pointer.end })?,
-                    pointer.start,
-                )
+                (semel_tier::rebuild(&found, pointer)?, pointer.start)
             }
             Some(_) if self.due.start >= self.due.end && age.is_none() => return Ok(()),
             Some(manifest) => (self.list(manifest).await?, pointer.start),

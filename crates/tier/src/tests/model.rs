@@ -109,6 +109,7 @@ impl Model {
             self.cuts.first(),
             (LeaderEpoch(self.epoch), MetadataIndex(1)),
             local_start,
+            false,
             has_batch,
         )
         .unwrap();
@@ -146,10 +147,7 @@ impl Model {
         let mut listed = self.needed(&self.pointer);
         listed.retain(|entry| entry.kind == Kind::Batches);
         assert_eq!(listed, self.counted);
-        assert_eq!(
-            rebuild(&self.found(), range(self.pointer.start.0, self.pointer.end.0)).unwrap().0,
-            self.counted
-        );
+        assert_eq!(rebuild(&self.found(), &self.pointer).unwrap().0, self.counted);
     }
 }
 
