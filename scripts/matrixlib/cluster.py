@@ -92,8 +92,7 @@ class Admin:
         offset = 0
         while True:
             request = {"Topics": [{"Topic": topic, "Partitions": [{"FetchOffset": offset, "PartitionMaxBytes": 1 << 20}]}]}
-            # With MinBytes it waits for a download from the object store, though not for new records.
-            fetched = batches.decode(self.call("Fetch", 11, {**request, "MinBytes": 1}, "Responses", "Partitions")["Records"] or b"")
+            fetched = batches.decode(self.call("Fetch", 11, request, "Responses", "Partitions")["Records"] or b"")
             if not fetched:
                 return found
             found += [parse(entry) for batch in fetched if not batch["Attributes"] & batches.CONTROL for entry in batch["Entries"]]

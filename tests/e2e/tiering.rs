@@ -10,7 +10,12 @@ use semel_tests::tools;
 #[test]
 fn readers_and_lookups_cross_from_the_bucket_to_the_local_tail() -> Result<()> {
     let mut command = Command::new(tools::root().join(".tools/clients/bin/python"));
-    command.arg("-B").arg(tools::root().join("tests/tiering")).args(["--dev", "boundary", "lookups"]);
+    command.arg("-B").arg(tools::root().join("tests/tiering")).args([
+        "--dev",
+        "boundary",
+        "lookups",
+        "caught_up",
+    ]);
     command.arg("--programs").arg(binary("semel")?.with_file_name(""));
     println!("{}", tools::run(command, None, Duration::from_secs(600))?.ok()?);
     Ok(())

@@ -20,13 +20,13 @@ from bucketlib.minio import Minio
 from deployment import Deployment
 from lifecycle import delete_records, deletion, disabling, pages, retention_size, retention_time
 from outages import outage
-from readers import aborts, boundary, lag, lookups, protocols, shares, wide
+from readers import aborts, boundary, caught_up, lag, lookups, protocols, shares, wide
 from recovery import imported, old_metadata
-from replicas import erased, leaders, lost_markers, reassigned, unclean
+from replicas import erased, leaders, lost_markers, lost_object, reassigned, unclean
 
-ANY_SIZE = [boundary, aborts, protocols, lookups, lag, shares, wide, retention_time, retention_size, delete_records, deletion, disabling,
-            pages, outage]
-REPLICATED = [leaders, erased, reassigned, unclean, lost_markers, old_metadata, imported]
+ANY_SIZE = [boundary, aborts, protocols, lookups, lag, caught_up, shares, wide, retention_time, retention_size, delete_records, deletion,
+            disabling, pages, outage]
+REPLICATED = [leaders, erased, reassigned, unclean, lost_object, lost_markers, old_metadata, imported]
 SCENARIOS = {scenario.__name__: scenario for scenario in ANY_SIZE + REPLICATED}
 
 

@@ -6,6 +6,7 @@ import urllib.error
 from collections.abc import Callable
 from contextlib import closing
 from functools import partial
+from time import monotonic
 
 import clients
 import raw
@@ -20,6 +21,7 @@ from model import (
     EARLIEST_LOCAL,
     EARLIEST_PENDING_UPLOAD,
     HOUR_MS,
+    KEYS,
     LATEST,
     LATEST_TIERED,
     MAX_TIMESTAMP,
@@ -174,6 +176,39 @@ def lag(cluster: Deployment) -> None:
     assert clients.committed(cluster, "lag", topic.name) == [0]
     [offsets] = cluster.query("topic", "offsets", topic.name)
     assert (offsets["start"], offsets["end"]) == (0, len(values)), offsets
+
+
+def caught_up(cluster: Deployment) -> None:
+    """Markers, aborted records and dropped duplicates in the bucket are not lag. A fetch of no bytes waits for a download."""
+    topic, writer = Topic(cluster, "caught-up", KEYS), clients.transactional(cluster, "caught-up")
+
+    def transact(end: Callable[[float], None], *keys: str) -> int:
+        writer.begin_transaction()
+        for key in keys:
+            writer.produce(topic.name, key, headers={"idempotency-key": key})
+        writer.flush(TIMEOUT_S)
+        end(TIMEOUT_S)
+        return topic.offload()
+
+    def await_lag(expected: int) -> None:
+        # Until a download ends, the lag is an estimate.
+        until(f"a lag of {expected}", lambda: cluster.query("group", "describe", "idle")["lag"] == expected, 0.1)
+
+    transact(writer.commit_transaction, "a", "b")
+    began, response = monotonic(), topic.fetch(0, min_bytes=0)
+    assert response["Records"] or response["ErrorCode"] or monotonic() - began >= 0.5, "the fetch did not wait"
+    cluster.semel("group", "reset-offsets", "idle", f"--topic={topic.name}", "--to=2", "--yes")
+    await_lag(0)
+    end = transact(writer.commit_transaction, "b", "a")
+    until("an offset behind the duplicates", lambda: clients.committed(cluster, "idle", topic.name) == [end])
+    transact(writer.abort_transaction, "c")
+    await_lag(0)
+    # A read_uncommitted consumer has yet to get the aborted record.
+    assert clients.committed(cluster, "idle", topic.name) == [2]
+    topic.write(3)
+    # While there are records to read, the command counts offsets.
+    await_lag(topic.offset(LATEST) - 2)
+    await_lag(topic.offload() - 2)
 
 
 def share(topic: Topic, rejected: list[Record], before_acknowledging: Callable[[], object] = lambda: None) -> None:

@@ -69,18 +69,16 @@ impl OnceService for OnceApi {
         &self,
         request: Request<pb::SkipHolesRequest>,
     ) -> Result<Response<pb::SkipHolesResponse>, Status> {
+        let positions = request.get_ref().positions.iter();
+        let positions = positions
+            .map(|at| Ok((partition_id(&at.topic_id, at.partition)?, Offset(at.offset))))
+            .collect::<Result<Vec<_>, Status>>()?;
         let (ops, permit) = (self.gate.get()?, self.walks.clone().acquire_owned().await);
         let offsets = tokio::task::spawn_blocking(move || {
             let _permit = permit;
-            let offsets = request.get_ref().positions.iter().map(|at| {
-                Ok(ops
-                    .records
-                    .skip_final_holes(partition_id(&at.topic_id, at.partition)?, Offset(at.offset))
-                    .get())
-            });
-            offsets.collect::<Result<_, Status>>()
+            ops.records.skip_final_holes(&positions).into_iter().map(Offset::get).collect()
         });
-        let offsets = offsets.await.map_err(|error| Status::internal(error.to_string()))??;
+        let offsets = offsets.await.map_err(|error| Status::internal(error.to_string()))?;
         Ok(Response::new(pb::SkipHolesResponse { offsets }))
     }
 

@@ -24,6 +24,7 @@ mod readable;
 mod relocated;
 mod replicated;
 pub(crate) mod tiered;
+mod tiered_scans;
 mod validation;
 mod verified;
 
@@ -122,6 +123,7 @@ struct State {
     lowest_fetch: verified::LowestFetch,
     recent: verified::RecentAppends,
     holes: holes::KnownHoles,
+    tiered_scans: tiered_scans::TieredScans,
     reserved: admission::Reserved,
     moved_keys: moved_keys::MovedKeys,
     /// Whether a leader has told of producers that are in no snapshot yet.
@@ -175,6 +177,7 @@ impl Partition {
             metrics,
             state: Mutex::new(State {
                 holes: holes::KnownHoles::default(),
+                tiered_scans: tiered_scans::TieredScans::default(),
                 reserved: admission::Reserved::default(),
                 moved_keys: moved_keys::MovedKeys::new(),
                 recent: verified::RecentAppends::new(store.log.log_end_offset(), clock.monotonic()),

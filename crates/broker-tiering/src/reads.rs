@@ -133,7 +133,7 @@ impl TieredReads for Reads {
             return Ok(None);
         };
         // Not for a look at a few records.
-        let is_replay = slice.position + u64::from(slice.len) > object.entry.bytes / 4;
+        let is_replay = spec.max_bytes > 0 && slice.position + u64::from(slice.len) > object.entry.bytes / 4;
         let is_through = slice.next_offset >= object.entry.end;
         self.0.read_ahead(of, &object.entry, is_through, if is_replay { &object.following } else { &[] });
         let aborted =

@@ -317,7 +317,7 @@ impl Fetch {
         Attempt {
             results: results.collect(),
             splices,
-            is_complete: at_once || bytes >= min_bytes,
+            is_complete: at_once || bytes >= min_bytes.max(is_loading.into()),
             needs_read_index,
             is_loading: is_loading && bytes == 0,
         }

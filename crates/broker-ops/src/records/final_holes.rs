@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
+use semel_broker_replicas::{Isolation, Partition};
 use semel_kafka_wire::messages::offset_fetch::OffsetFetchResponseGroup;
 use semel_model::{Offset, PartitionIndex, TopicPartition};
 use semel_proto::{
@@ -59,7 +60,16 @@ impl Records {
     /// For brokers: see `OnceService`. Blocks.
     #[doc(hidden)]
     #[must_use]
-    pub fn skip_final_holes(&self, id: TopicPartition, offset: Offset) -> Offset {
-        self.partitions.by_id(id).and_then(|partition| partition.skip_final_holes(offset)).unwrap_or(offset)
+    pub fn skip_final_holes(&self, positions: &[(TopicPartition, Offset)]) -> Vec<Offset> {
+        let hosted: Vec<_> =
+            positions.iter().map(|(id, offset)| (self.partitions.by_id(*id).ok(), *offset)).collect();
+        let scans = hosted.iter().filter_map(|(partition, offset)| Some((partition.as_deref()?, *offset)));
+        Partition::scan_tiered(scans.collect(), Isolation::ReadUncommitted);
+        hosted
+            .into_iter()
+            .map(|(partition, offset)| {
+                partition.and_then(|one| one.skip_final_holes(offset).ok()).unwrap_or(offset)
+            })
+            .collect()
     }
 }

@@ -40,7 +40,7 @@ impl Records {
             let why = format!("specify at most {QUERIES_MAX} partitions, and as many offsets to count from");
             return Err(Failure::new(ErrorCode::InvalidRequest, why));
         }
-        let _timed = self.quotas.time(context);
+        let timed = self.quotas.time(context);
         let mut rights = TopicRights::new(self.access.of(context), Operation::Describe);
         let inspected = queries.iter().map(|query| {
             let partition = self.checked(&mut rights, TopicRef::Name(&query.topic), query.partition)?;
@@ -53,6 +53,17 @@ impl Records {
             query.count_from.iter().filter(|from| **from < end).count()
         });
         let batches_max = (BATCHES_MAX / lagging.sum::<usize>().max(1)).min(BATCHES_PER_OFFSET_MAX);
+        let mut positions = Vec::new();
+        for (query, inspected) in queries.iter().zip(&inspected) {
+            let Ok((seen, partition)) = inspected else { continue };
+            positions.extend(
+                query.count_from.iter().map(|from| (&**partition, Offset(seen.log_start_offset.max(*from)))),
+            );
+        }
+        // Waiting for the object store does not count against the quota.
+        drop(timed);
+        Partition::scan_tiered(positions, isolation);
+        let _timed = self.quotas.time(context);
         let results = queries.iter().zip(inspected).map(|(query, inspected)| {
             let counted = inspected.and_then(|(seen, partition)| {
                 let counts = query

@@ -167,11 +167,12 @@ impl Partition {
         }
     }
 
-    /// The last stable offset if only holes and markers lie between `offset` and it, else `offset`. Blocks.
+    /// The last stable offset if only holes and markers lie between `offset` and it, else `offset`. Tiered ones count if they
+    /// were [scanned](Self::scan_tiered) as `read_uncommitted`. Blocks.
     #[doc(hidden)]
     pub fn skip_final_holes(&self, offset: Offset) -> Result<Offset, Failure> {
         let spec = ReadSpec {
-            offset,
+            offset: self.scanned(offset, Isolation::ReadUncommitted).next,
             max_bytes: 0,
             isolation: Isolation::ReadCommitted,
             at_least_one: true,
@@ -179,8 +180,7 @@ impl Partition {
             served_by: ServedBy::Leader,
             is_proven: false,
         };
-        if offset < self.local_start() {
-            // Not worth a download.
+        if spec.offset < self.local_start() {
             return Ok(offset);
         }
         let stable = self.watermarks().last_stable_offset;

@@ -6,7 +6,7 @@ use semel_model::{Offset, ProducerId, Timestamp};
 use semel_record::BatchHeader;
 use semel_store::read::FetchError;
 
-use super::{Aborted, Isolation, Partition, ReadSpec, ServedBy, storage_failure};
+use super::{Aborted, Isolation, Partition, ReadSpec, ServedBy, Slice, storage_failure};
 use crate::failure::Failure;
 
 /// The bytes of log that are located under the partition's lock at a time.
@@ -45,8 +45,12 @@ impl Partition {
         batches_max: usize,
         isolation: Isolation,
     ) -> Result<ReadableRecords, Failure> {
-        let mut count =
-            Count { from, next: from, batches_left: batches_max, found: ReadableRecords::default() };
+        let scan = self.scanned(from, isolation);
+        let found = ReadableRecords {
+            first_timestamp: scan.found.filter(|_| scan.next < end),
+            ..ReadableRecords::default()
+        };
+        let mut count = Count { from: scan.next, next: scan.next, batches_left: batches_max, found };
         while count.next < end && count.batches_left > 0 {
             let spec = ReadSpec {
                 offset: count.next,
@@ -61,7 +65,7 @@ impl Partition {
                 let mut state = self.lock_untimed();
                 match state.store.read(&spec) {
                     Err(FetchError::Tiered(_)) => {
-                        // Downloading them would make every look at a group's lag wait for the object store.
+                        // An exact count would download the whole lag.
                         let local_start = state.store.log.log_start_offset().min(end);
                         count.found.records += local_start.since(count.next);
                         count.found.first_offset.get_or_insert(count.next);
@@ -73,21 +77,43 @@ impl Partition {
             };
             // Compaction has removed the rest.
             let Some(slice) = read.slice else { return Ok(count.found) };
-            let aborted = AbortedRanges::new(&read.aborted);
-            let mut headers = slice.headers();
-            while count.next < end && count.batches_left > 0 {
-                let Some(header) = headers.next() else {
-                    count.next = count.next.max(slice.next_offset);
-                    break;
-                };
-                let mut batch = header.map_err(|error| storage_failure(&error))?;
-                if !self.has_records_from(&slice, &batch, from)? {
-                    batch.1.record_count = 0;
-                }
-                count.add(&batch.1, end, &aborted);
-            }
+            self.add_slice(&mut count, &slice, &read.aborted, end)?;
         }
         Ok(count.finish(end))
+    }
+
+    /// Counts the records of one slice from an offset on.
+    pub(super) fn count_slice(
+        &self,
+        slice: &Slice,
+        aborted: &[Aborted],
+        from: Offset,
+    ) -> Result<ReadableRecords, Failure> {
+        let mut count =
+            Count { from, next: from, batches_left: usize::MAX, found: ReadableRecords::default() };
+        self.add_slice(&mut count, slice, aborted, slice.next_offset).map(|()| count.found)
+    }
+
+    fn add_slice(
+        &self,
+        count: &mut Count,
+        slice: &Slice,
+        aborted: &[Aborted],
+        end: Offset,
+    ) -> Result<(), Failure> {
+        let (aborted, mut headers) = (AbortedRanges::new(aborted), slice.headers());
+        while count.next < end && count.batches_left > 0 {
+            let Some(header) = headers.next() else {
+                count.next = count.next.max(slice.next_offset);
+                break;
+            };
+            let mut batch = header.map_err(|error| storage_failure(&error))?;
+            if !self.has_records_from(slice, &batch, count.from)? {
+                batch.1.record_count = 0;
+            }
+            count.add(&batch.1, end, &aborted);
+        }
+        Ok(())
     }
 }
 
