@@ -276,7 +276,7 @@ extraVolumeMounts: []
 # - {name: collector, mountPath: /etc/collector, readOnly: true}
 
 # Topics to create after the installation and to keep in sync with this list. You can increase their partitions and replicas. Topics that
-# are not listed are left unchanged.
+# are not listed are left unchanged. The list is not applied while `restore` is set.
 topics: []
 # - name: orders
 #   partitions: 6

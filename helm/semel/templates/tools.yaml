@@ -33,6 +33,8 @@ env:
 {{- $full := include "semel.fullname" . }}
 {{- $tool := dict "root" . "component" "tool" }}
 {{- $hasAcls := include "semel.aclsToApply" . | fromJson }}
+{{- /* A restore suspends retention. Applying the topics would set it again, and delete the old records at once. */}}
+{{- $topics := and (not (.Values.restore).name) .Values.topics }}
 {{- if .Values.toolbox.enabled }}
 {{- $toolbox := dict "root" . "component" "toolbox" "values" .Values.toolbox }}
 # The command line at hand (kubectl exec), and what happens in the cluster as its log.
@@ -143,7 +145,7 @@ spec:
           emptyDir: {}
 ---
 {{- end }}
-{{- if .Values.topics }}
+{{- if $topics }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -155,7 +157,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 data:
   topics.json: |
-    {{- .Values.topics | toPrettyJson | nindent 4 }}
+    {{- $topics | toPrettyJson | nindent 4 }}
 ---
 {{- end }}
 apiVersion: batch/v1
@@ -174,7 +176,7 @@ spec:
       labels: {{- include "semel.labels" $tool | nindent 8 }}
     spec:
       {{- include "semel.toolPod" $tool | nindent 6 }}
-      {{- if or .Values.topics .Values.users.secretName $hasAcls }}
+      {{- if or $topics .Values.users.secretName $hasAcls }}
       initContainers:
       {{- else }}
       containers:
@@ -200,10 +202,10 @@ spec:
           volumeMounts:
             {{- include "semel.secretMounts" (list $ 12) }}
             - {name: scratch, mountPath: /tmp}
-      {{- if or .Values.topics .Values.users.secretName $hasAcls }}
+      {{- if or $topics .Values.users.secretName $hasAcls }}
       containers:
       {{- end }}
-        {{- if .Values.topics }}
+        {{- if $topics }}
         - name: topics
           args: [topic, apply, /etc/semel/topics.json]
           {{- include "semel.tool" . | nindent 10 }}
@@ -231,7 +233,7 @@ spec:
         {{- include "semel.secretVolumes" (list $ 8) }}
         - name: scratch
           emptyDir: {}
-        {{- if .Values.topics }}
+        {{- if $topics }}
         - name: topics
           configMap: {name: {{ $full }}-topics}
         {{- end }}
