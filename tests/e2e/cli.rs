@@ -100,6 +100,21 @@ fn long_two_hundred_megabytes_over_grpc() -> Result<()> {
     node.stop()
 }
 
+/// Together the partitions exceed the connection's flow-control window.
+#[test]
+fn consume_reads_many_large_partitions() -> Result<()> {
+    let mut node = Dev::start()?;
+    run(&node, &["topic", "create", "large", "--partitions", "64"], None)?;
+    let lines = node.scratch().join("lines");
+    fs::write(&lines, ("x".repeat(500_000) + "\n").repeat(24))?;
+    for partition in ["0", "1", "2"] {
+        run(&node, &["produce", "large", "-p", partition, "-z", "none", "-q"], Some(&lines))?;
+    }
+    let offsets = run(&node, &["consume", "large", "-e", "-q", "-f", "%o\\n"], None)?;
+    ensure!(offsets.lines().count() == 72, "{offsets}");
+    node.stop()
+}
+
 /// Copies of one topic had one group by default, so the second copied nothing.
 #[test]
 fn each_copy_of_a_topic_gets_all_of_it() -> Result<()> {
