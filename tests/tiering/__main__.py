@@ -20,12 +20,12 @@ from bucketlib.minio import Minio
 from deployment import Deployment
 from lifecycle import delete_records, deletion, disabling, pages, retention_size, retention_time
 from outages import outage
-from readers import aborts, boundary, caught_up, lag, lookups, protocols, shares, wide
+from readers import aborts, boundary, caught_up, full_queue, lag, lookups, protocols, shares, wide
 from recovery import imported, old_metadata
 from replicas import erased, leaders, lost_markers, lost_object, reassigned, unclean
 
 ANY_SIZE = [boundary, aborts, protocols, lookups, lag, caught_up, shares, wide, retention_time, retention_size, delete_records, deletion,
-            disabling, pages, outage]
+            disabling, pages, outage, full_queue]
 REPLICATED = [leaders, erased, reassigned, unclean, lost_object, lost_markers, old_metadata, imported]
 SCENARIOS = {scenario.__name__: scenario for scenario in ANY_SIZE + REPLICATED}
 

@@ -4,6 +4,7 @@ import random
 import subprocess
 import urllib.error
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from functools import partial
 from time import monotonic
@@ -31,6 +32,8 @@ from model import (
 )
 
 DOWNLOADED = "semel_broker_tiered_downloaded_bytes_total"
+MISSES = "semel_broker_tiered_cache_misses_total"
+QUEUED_MAX = 1024
 
 
 def with_transactions(cluster: Deployment, name: str, count: int = 5) -> Topic:
@@ -252,3 +255,24 @@ def wide(cluster: Deployment) -> None:
     assert 0 < max(cached) <= CACHE_BYTES, f"the cache held {max(cached)} bytes"
     ratio = cluster.metric(DOWNLOADED) / (3 * CACHE_BYTES)
     assert ratio < 2, f"each byte was downloaded {ratio:.1f} times"
+
+
+def full_queue(cluster: Deployment) -> None:
+    """A stream goes on after its download has found the queue full."""
+    topic, limit = Topic(cluster, "full-queue", partitions=QUEUED_MAX + 100, replicas=[1]), "remote.log.manager.fetch.max.bytes.per.second"
+    *_, last = topic.write(1)
+    topic.alter(EAGER)
+    address, others = cluster.listeners[1].kafka, topic.partitions[:-1]
+    starts = {"ReplicaId": -1, "Topics": [
+        {"Name": topic.name, "Partitions": [{"PartitionIndex": one, "Timestamp": EARLIEST_LOCAL} for one in topic.partitions]}]}
+    until("the uploads", lambda: all(one["Offset"] == 1 for one in raw.call(address, "ListOffsets", 8, starts)["Topics"][0]["Partitions"]))
+    cluster.semel("config", "set", f"{limit}=1")
+    wanted = {"Topic": topic.name, "Partitions": [{"Partition": one, "PartitionMaxBytes": 1000} for one in others]}
+    for _ in range(2):
+        raw.call(address, "Fetch", 11, {"ReplicaId": -1, "Topics": [wanted]})
+    misses = cluster.metric(MISSES)
+    with ThreadPoolExecutor() as pool:
+        line = pool.submit(cluster.query, "consume", topic.name, f"--partition={last.partition}", "--exit-at-end")
+        until("the stream's first read", lambda: cluster.metric(MISSES) > misses)
+        cluster.semel("config", "set", f"{limit}={1 << 30}")
+        assert line.result()["value"] == last.value

@@ -81,8 +81,9 @@ impl Downloads {
             self.node.metrics.cache_hits.inc_by(counts);
             return Ok(content.clone());
         }
+        // The partition may have been opened again, with other waiters.
+        slot.of.clone_from(of);
         if !slot.is_loading && (slot.result.is_none() || now >= slot.changed_at + RETRY) {
-            slot.of = of.clone();
             self.node.metrics.cache_misses.inc_by(counts);
             self.begin(slot, *entry);
         }
@@ -154,6 +155,8 @@ impl Downloads {
                 self.node.storage.report(Trouble::Read, subject, Some(why.clone()));
             }
             reported = failing;
+            // Their downloads found the queue full, and a stream has no timeout at which it would ask again.
+            dropped.iter().filter(|slot| slot.result.is_none()).for_each(|slot| slot.of.waiters.changed());
             if !dropped.is_empty() {
                 blocking(|| drop(dropped)).await;
             }
@@ -195,7 +198,7 @@ impl Downloads {
     }
 
     fn begin(self: &Arc<Self>, slot: &mut Slot, entry: Entry) {
-        // Otherwise its reader asks again.
+        // Otherwise `tend` has its readers ask again.
         let Some(queued) = share(&self.queued, &slot.of).try_acquire(1) else { return };
         slot.is_loading = true;
         let (this, of) = (self.clone(), slot.of.clone());
@@ -217,8 +220,11 @@ impl Downloads {
     }
 
     fn update(&self, of: &TieredPartition, entry: Entry, change: impl FnOnce(&mut Slot)) {
-        self.cache.lock().slots.get_mut(&(of.id, entry)).map(change);
-        of.waiters.changed();
+        let waiters = self.cache.lock().slots.get_mut(&(of.id, entry)).map(|slot| {
+            change(slot);
+            slot.of.waiters.clone()
+        });
+        waiters.as_ref().unwrap_or(&of.waiters).changed();
     }
 
     async fn download(&self, of: &TieredPartition, entry: Entry) -> Result<Content, LoadError> {
