@@ -93,15 +93,21 @@ fn beside<T>(
 }
 
 fn all_seen(what: &str, seen: &Seen, count: u64) -> Result<()> {
-    let waited = wait::until(format!("{count} records {what}"), LIMIT, || {
-        let seen = seen.lock().map_err(|_| anyhow::anyhow!("a member panicked"))?;
-        Ok((seen.len() as u64 == count).then_some(()))
-    });
+    // Only a stall fails: how long all of it takes depends on the machine.
+    let mut waited = Ok(0);
+    while let Ok(before) = waited
+        && before != count
+    {
+        waited = wait::until(format!("more than {before} of {count} records {what}"), LIMIT, || {
+            let seen = seen.lock().map_err(|_| anyhow::anyhow!("a member panicked"))?;
+            Ok(Some(seen.len() as u64).filter(|now| *now > before))
+        });
+    }
     let missing = || -> Vec<u64> {
         let seen = seen.lock().map(|seen| seen.keys().copied().collect::<BTreeSet<_>>()).unwrap_or_default();
         (0..count).filter(|number| !seen.contains(number)).take(20).collect()
     };
-    waited.with_context(|| format!("missing, among others: {:?}", missing()))
+    waited.map(drop).with_context(|| format!("missing, among others: {:?}", missing()))
 }
 
 /// Kills one of everything that a group needs, and brings it back.

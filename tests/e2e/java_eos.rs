@@ -129,7 +129,15 @@ fn write_numbers(node: &Dev, topic: &str, count: u32) -> Result<()> {
 }
 
 /// Each partition's values as a reader of committed records gets them.
-fn committed(node: &Dev, topic: &str, at_most: u32) -> Result<BTreeMap<String, Vec<u32>>> {
+fn committed(node: &Dev, topic: &str, count: u32) -> Result<BTreeMap<String, Vec<u32>>> {
+    // On a busy machine the tool can time out before it has joined its group. One more record would be a duplicate.
+    wait::until(format!("{count} records in {topic}"), LIMIT, || {
+        let partitions = read_until_idle(node, topic, count + 1)?;
+        Ok((!partitions.is_empty()).then_some(partitions))
+    })
+}
+
+fn read_until_idle(node: &Dev, topic: &str, at_most: u32) -> Result<BTreeMap<String, Vec<u32>>> {
     let shown = tools::run(
         kafka_tool(
             "org.apache.kafka.tools.consumer.ConsoleConsumer",
@@ -204,7 +212,7 @@ fn java_copiers_copy_exactly_once() -> Result<()> {
     one.kill()?;
     end(copier("copier-1", "one-each", "1", &[])?)?;
     end(zero)?;
-    let copy = committed(&node, "one-each", COUNT + 1)?;
+    let copy = committed(&node, "one-each", COUNT)?;
     check_numbers(&copy, COUNT)?;
 
     let members = ["--group-mode", "--use-group-metadata"];
@@ -220,7 +228,7 @@ fn java_copiers_copy_exactly_once() -> Result<()> {
     node.launch()?;
     end(left)?;
     end(right)?;
-    ensure!(committed(&node, "shared", COUNT + 1)? == copy, "the second copy differs from the first");
+    ensure!(committed(&node, "shared", COUNT)? == copy, "the second copy differs from the first");
     node.stop()
 }
 

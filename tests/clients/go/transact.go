@@ -2,12 +2,14 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -75,8 +77,11 @@ func move(ctx context.Context, bootstrap, name, source, target string, moved *at
 		if ctx.Err() != nil {
 			return nil
 		}
-		if err := fetches.Err(); err != nil {
-			return fmt.Errorf("%s: poll: %w", name, err)
+		for _, failure := range fetches.Errors() {
+			// The client reports a lost coordinator, and joins again by itself.
+			if !errors.Is(failure.Err, kerr.NotCoordinator) {
+				return fmt.Errorf("%s: poll: %w", name, failure.Err)
+			}
 		}
 		if err := session.Begin(); err != nil {
 			return fmt.Errorf("%s: begin: %w", name, err)
