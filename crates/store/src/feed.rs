@@ -37,12 +37,20 @@ impl<D: Disk> Store<D> {
         tip: EpochEnd,
     ) -> Result<FlowStart, Error> {
         let start = self.begin_flow(leader_epoch, tip)?;
+        if start != FlowStart::Agrees || self.replica.isr().is_none_or(|isr| isr.contains(&follower)) {
+            return Ok(start);
+        }
+        let (log_start, rules) = (self.log.log_start_offset(), self.replica.truncation_rules);
         // Nothing is left to compare its last records with. If they were never committed, neither were their keys and sequences.
-        let is_unproven = tip.end_offset <= self.log.log_start_offset()
-            && (LeaderEpoch::FIRST..leader_epoch).contains(&tip.leader_epoch)
-            && self.replica.isr().is_some_and(|isr| !isr.contains(&follower));
-        Ok(if start == FlowStart::Agrees && is_unproven {
-            FlowStart::StartOver(tip.end_offset)
+        let is_unproven =
+            tip.end_offset <= log_start && (LeaderEpoch::FIRST..leader_epoch).contains(&tip.leader_epoch);
+        // It has deleted all its records, and since an election their offsets have other records, which it would never copy.
+        let would_skip = tip.leader_epoch == LeaderEpoch::NONE
+            && tip.end_offset > log_start
+            && rules.is_overruled(tip.leader_epoch)
+            && !rules.is_overruled(self.tip_at(tip.end_offset).leader_epoch);
+        Ok(if is_unproven || would_skip {
+            FlowStart::StartOver(tip.end_offset.min(log_start))
         } else {
             start
         })
