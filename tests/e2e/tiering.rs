@@ -9,13 +9,17 @@ use semel_tests::tools;
 
 #[test]
 fn readers_and_lookups_cross_from_the_bucket_to_the_local_tail() -> Result<()> {
+    run(&["--dev", "boundary", "lookups", "caught_up"])
+}
+
+#[test]
+fn records_written_after_an_unclean_election_stay() -> Result<()> {
+    run(&["emptied_replica", "old_and_unclean"])
+}
+
+fn run(arguments: &[&str]) -> Result<()> {
     let mut command = Command::new(tools::root().join(".tools/clients/bin/python"));
-    command.arg("-B").arg(tools::root().join("tests/tiering")).args([
-        "--dev",
-        "boundary",
-        "lookups",
-        "caught_up",
-    ]);
+    command.arg("-B").arg(tools::root().join("tests/tiering")).args(arguments);
     command.arg("--programs").arg(binary("semel")?.with_file_name(""));
     println!("{}", tools::run(command, None, Duration::from_secs(600))?.ok()?);
     Ok(())

@@ -6,8 +6,21 @@ import raw
 from clusters import until
 from deployment import Deployment, Directory
 from lifecycle import check_after_restart
-from model import Topic, await_sweep
+from model import KEYS, Topic, await_sweep
 from readers import with_transactions
+from replicas import IdleProducers
+
+RAFT_LOG = "controller/raft.log"
+
+
+def recover(cluster: Deployment, backup: bytes) -> None:
+    log = cluster.work / RAFT_LOG
+    cluster.nodes["controller"].kill()
+    shutil.rmtree(log.parent)
+    log.parent.mkdir()
+    log.write_bytes(backup)
+    cluster.run("semel-controller", "--config=controller.toml", "--recover", "--accept-loss")
+    cluster.nodes["controller"].restart()
 
 
 def check_recovered(*topics: Topic) -> None:
@@ -25,25 +38,45 @@ def old_metadata(cluster: Deployment) -> None:
     """The controller is recovered from a backup that is older than uploads, than a topic's tiering, and than a topic."""
     grown, empty = with_transactions(cluster, "grown"), Topic(cluster, "empty")
     enabled = Topic(cluster, "enabled", {"remote.storage.enable": "false"})
-    log = cluster.work / "controller/raft.log"
-    backup = log.read_bytes()
+    backup = (cluster.work / RAFT_LOG).read_bytes()
     enabled.alter({"remote.storage.enable": "true"})
     unknown = Topic(cluster, "unknown")
     for topic in (grown, empty, enabled, unknown):
         topic.fill(2)
     await_sweep(cluster)
     only_copies = unknown.objects(".batches")
-    cluster.nodes["controller"].kill()
-    shutil.rmtree(log.parent)
-    log.parent.mkdir()
-    log.write_bytes(backup)
-    cluster.run("semel-controller", "--config=controller.toml", "--recover", "--accept-loss")
-    cluster.nodes["controller"].restart()
+    recover(cluster, backup)
     until("the stray logs", lambda: "logs_set_aside" in cluster.causes())
     check_recovered(grown, empty, enabled)
     assert only_copies and only_copies <= unknown.objects(), "the objects of a topic that the backup lacks were deleted"
     for stray in cluster.work.glob("broker-*/*-stray"):
         shutil.rmtree(stray)
+
+
+def old_and_unclean(cluster: Deployment) -> None:
+    """After a recovery, a replica is elected that lacks uploads of which the metadata knows nothing."""
+    topic = Topic(cluster, "behind", KEYS | {"min.insync.replicas": 1}, replicas=[1, 2])
+    topic.fill(1)
+    backup = (cluster.work / RAFT_LOG).read_bytes()
+    cluster.stop("broker-2")
+    producers = IdleProducers(topic)
+    uploaded = topic.offload()
+    cluster.broker(1).kill()
+    recover(cluster, backup)
+    cluster.broker(2).restart()
+
+    def is_elected() -> bool:
+        cluster.semel("topic", "elect-leaders", topic.name, "--unclean", "--yes", check=False)
+        return topic.state()["leader"] == 2
+
+    until("the election", is_elected, 0.5)
+    topic.producer = clients.producer(cluster)
+    assert (first := topic.write()[0].offset) == uploaded, f"offset {first} was given out again"
+    producers.check()
+    cluster.broker(1).restart()
+    topic.move(1, 2)
+    topic.fill(1)
+    topic.check()
 
 
 def imported(cluster: Deployment) -> None:

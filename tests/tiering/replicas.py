@@ -157,6 +157,36 @@ def unclean(cluster: Deployment) -> None:
     topic.check()
 
 
+def deleted_gap(cluster: Deployment) -> None:
+    """An elected replica keeps its own producers and keys, although some or all of the records that it lacks are deleted."""
+    topics = [Topic(cluster, name, KEYS | {"min.insync.replicas": 1}, replicas=[1, 2]) for name in ("some", "all")]
+    producers = [IdleProducers(topic) for topic in topics]
+    for topic in topics:
+        topic.fill(1)
+    cluster.stop("broker-2")
+    for topic in topics:
+        topic.start = topic.fill(1)
+        assert raw.delete_records(cluster, topic.name, topic.start) == 0
+    topics[0].offload()
+    topics[1].records.clear()
+    elect_uncleanly(2, *topics)
+    for one in producers:
+        one.check()
+    cluster.broker(1).restart()
+
+
+def emptied_replica(cluster: Deployment) -> None:
+    """Without tiering, an unclean election gives offsets out again. A replica that had deleted them copies their new records."""
+    topic = Topic(cluster, "emptied", {"remote.storage.enable": "false", "min.insync.replicas": 1}, replicas=[1, 2])
+    cluster.stop("broker-2")
+    topic.write(5)
+    assert raw.delete_records(cluster, topic.name, 5) == 0
+    elect_uncleanly(2, topic)
+    cluster.broker(1).restart()
+    topic.move(1, 2)
+    topic.check()
+
+
 def lost_object(cluster: Deployment) -> None:
     """An elected replica waits for a missing object, whose keys it needs, until that is put back or given up."""
     kept, given_up = topics = [Topic(cluster, name, KEYS | {"min.insync.replicas": 1}, replicas=[1, 2]) for name in ("kept", "given-up")]

@@ -130,6 +130,8 @@ struct State {
     has_unstored_producers: bool,
     /// Whether it is elected, and has to replay tiered records before it leads.
     awaits_tier: bool,
+    /// The leader epoch for which it has compared its log with the object store.
+    caught_up_for: Option<semel_model::LeaderEpoch>,
     /// When something was first seen that is not synced yet; for `flush.ms`.
     unflushed_from: Option<Timestamp>,
     /// The partition is no longer this broker's: its directory has another name or another owner by now, and nothing
@@ -193,6 +195,7 @@ impl Partition {
                 retired: false,
                 has_unstored_producers: false,
                 awaits_tier: false,
+                caught_up_for: None,
             }),
             clock,
         }

@@ -13,16 +13,17 @@ use crate::node::{Node, blocking};
 /// Objects that were uploaded longer ago than this and the topic's idempotency window are left out: nobody retries their batches.
 const RETRIES_END: Millis = Millis(3_600_000);
 
-/// `epoch` is the one in which the replica waits.
+/// `epoch` is the one in which the replica waits. Returns the pointer, or what the store has in place of a stale one.
 pub(crate) async fn replay(
     node: &Node,
     partition: &Arc<Partition>,
     epoch: LeaderEpoch,
-    pointer: &TierPointer,
-) -> Result<(), String> {
-    let (id, settings) = (partition.id, partition.settings());
-    if pointer.is_empty() || settings.tier.mode == TierMode::Off {
-        return Ok(());
+    mut pointer: TierPointer,
+) -> Result<TierPointer, String> {
+    let (id, settings, is_stale) =
+        (partition.id, partition.settings(), pointer.incarnation != node.image().incarnation());
+    if pointer.is_empty() && !is_stale || settings.tier.mode == TierMode::Off {
+        return Ok(pointer);
     }
     let bucket = node.storage.claimed()?;
     let stored = bucket.list(&semel_tier::directory(id)).await.map_err(|error| error.to_string())?;
@@ -32,9 +33,16 @@ pub(crate) async fn replay(
     );
     let uploaded: BTreeMap<_, _> =
         stored.iter().filter_map(|object| Some((Entry::parse(&object.key)?, object.modified))).collect();
+    let found: Vec<_> = uploaded.keys().copied().collect();
+    if is_stale {
+        pointer = semel_tier::last_upload(&found, &pointer, partition.last_batch_epoch()).unwrap_or(pointer);
+        if !partition.is_behind(&pointer) {
+            return Ok(pointer);
+        }
+    }
     let Replay { objects, mut continues } = semel_tier::plan_replay(
-        &uploaded.keys().copied().collect::<Vec<_>>(),
-        pointer,
+        &found,
+        &pointer,
         // Either the store's clock or the producers' may be behind.
         |entry| now.since(uploaded[entry].max(entry.aged_from)) >= span,
         |epoch, end| partition.has_batch(epoch, end),
@@ -53,5 +61,5 @@ pub(crate) async fn replay(
         blocking(replay).await?;
         continues = true;
     }
-    Ok(())
+    Ok(pointer)
 }

@@ -92,6 +92,7 @@ impl Worker {
         for partition in self.partitions.all() {
             let id = partition.id;
             let is_tiered = partition.settings().tier.mode != TierMode::Off
+                || image.recovery(id).is_some() && partition.awaited_tier(&image).is_some()
                 || image
                     .tier(id)
                     .is_some_and(|pointer| !pointer.is_empty() || is_discard_unrecorded(pointer));
@@ -116,6 +117,10 @@ impl Worker {
 
     fn finish(&mut self, id: TopicPartition, (status, moved): Outcome) {
         let Some(led) = self.led.get_mut(&id) else { return };
+        // Health has the reason for only one partition of each broker.
+        if let (None, Err(error), false) = (&status, &moved, led.is_failing) {
+            tracing::warn!(partition = led.name, error, "a tiered partition is unavailable");
+        }
         (led.is_busy, led.is_failing) = (moved == Ok(true), moved.is_err());
         self.waiting.extend(led.is_busy.then_some(id));
         self.node.storage.report(Trouble::Upload, &led.name, moved.err());
@@ -141,19 +146,17 @@ async fn step(
 ) -> (TopicPartition, Outcome) {
     let (node, id, looked_at) = (&uploader.node, partition.id, partition.clone());
     if let Some((epoch, pointer)) = partition.awaited_tier(&node.image()) {
-        if let Err(why) = Box::pin(catch_up::replay(node, &partition, epoch, &pointer)).await {
-            return (
-                id,
-                (
-                    None,
-                    Err(format!(
-                        "the partition is offline until its new leader has read the recent tiered records: {why}"
-                    )),
-                ),
-            );
-        }
-        blocking(move || partitions.lead_after_tier(&looked_at, epoch)).await;
-        return (id, (None, Ok(false)));
+        let name = partition.name();
+        let result = match Box::pin(catch_up::replay(node, &partition, epoch, pointer)).await {
+            Ok(found) => {
+                blocking(move || partitions.lead_after_tier(&looked_at, epoch, &found)).await;
+                Ok(false)
+            }
+            Err(why) => Err(format!(
+                "{name} is offline until its new leader has read the recent tiered records: {why}"
+            )),
+        };
+        return (id, (None, result));
     }
     let Some(now) = node.membership.metadata.expiry_time(node.clock.now()) else {
         return (id, (None, Ok(false)));

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use semel_env::Disk;
 use semel_log::{ReadError, RetentionError};
-use semel_metadata::ClusterImage;
+use semel_metadata::{ClusterImage, Partition, tier::TierPointer};
 use semel_model::{LeaderEpoch, Millis, Offset, OffsetRange, Timestamp, TopicPartition};
 use semel_partition::{Error, RoleKind, TruncationRules};
-use semel_record::BatchHeader;
+use semel_record::{BatchBuilder, BatchHeader};
 
 use crate::{FollowError, Store, read::FetchError};
 
@@ -31,14 +31,39 @@ impl<D: Disk> Store<D> {
         let differs = own != pointer.last_epoch
             && own.min(pointer.last_epoch) != LeaderEpoch::NONE
             && (TruncationRules::of(id, me, image).is_overruled(last) || forced > Some(last));
-        let may_have_missed_uploads = match self.replica.role() {
-            RoleKind::Unassigned | RoleKind::Follower => state.leader_epoch >= self.replica.leader_epoch(),
-            RoleKind::Leader => state.leader_epoch > self.replica.leader_epoch().next(),
-            RoleKind::Offline => false,
-        };
-        state.leader == Some(me)
-            && may_have_missed_uploads
-            && (self.log.log_end_offset() < pointer.end || differs)
+        self.may_have_missed_uploads(state) && (self.log.log_end_offset() < pointer.end || differs)
+    }
+
+    /// Whether `image` elects this replica at a possible loss, while the object store may have more than the pointer says. It then
+    /// has to follow nobody until the store has been listed.
+    #[must_use]
+    pub fn must_list_tier(&self, id: TopicPartition, image: &ClusterImage) -> bool {
+        let loss = image
+            .recovery(id)
+            .and_then(|one| one.unclean_epoch.max(one.unverified_epoch).max(one.forced_epoch));
+        // Whoever has written since that election has done it.
+        self.replica.tier.is_unknown()
+            && (loss > Some(self.tip().leader_epoch) || self.must_yield_to_tier(id, image))
+            && image.partition(id).is_some_and(|state| self.may_have_missed_uploads(state))
+    }
+
+    /// Whether the log ends before `pointer`, or has older records in place of its last ones.
+    #[must_use]
+    pub fn is_behind(&self, pointer: &TierPointer) -> bool {
+        let own = self.tip_at(pointer.end).leader_epoch;
+        self.log.log_end_offset() < pointer.end || own != LeaderEpoch::NONE && own < pointer.last_epoch
+    }
+
+    /// Whether `state` elects this replica, and another may have led before.
+    fn may_have_missed_uploads(&self, state: &Partition) -> bool {
+        state.leader == Some(self.replica.broker())
+            && match self.replica.role() {
+                RoleKind::Unassigned | RoleKind::Follower => {
+                    state.leader_epoch >= self.replica.leader_epoch()
+                }
+                RoleKind::Leader => state.leader_epoch > self.replica.leader_epoch().next(),
+                RoleKind::Offline => false,
+            }
     }
 
     /// Takes an object's `batches` into the producers' state and the idempotency keys, and drops them again. What the log has in their
@@ -65,12 +90,15 @@ impl<D: Disk> Store<D> {
             || rest.len() < batches.len()
             || from == start
             || self.tip_at(from.min(end)).leader_epoch == next.leader_epoch;
-        if !is_same_before || from < start || from > end && !continues {
+        // Producers and keys outlast deleted records, and this log may be all that is left of them.
+        let follows_deletion = from <= self.replica.tier.start() || self.replica.tier.is_stale && from > end;
+        let valid_end = if is_same_before { from } else { from.min(self.replica.high_watermark()) };
+        if from < start || !follows_deletion && (!is_same_before || from > end && !continues) {
             self.log.keep_all(now)?;
             self.restart_at(from, now)?;
-        } else if from < end {
-            self.log.truncate_and_keep(from, now)?;
-            self.cut_to(from, now)?;
+        } else if valid_end < end {
+            self.log.truncate_and_keep(valid_end, now)?;
+            self.cut_to(valid_end, now)?;
         }
         self.replicate(&rest, now)?;
         self.log.flush().map_err(FollowError::StartOver)?;
@@ -82,11 +110,28 @@ impl<D: Disk> Store<D> {
         Ok(())
     }
 
-    /// Sets the log aside and starts over at the pointer's end, so that no uploaded offset is given twice. After an error the replica
-    /// is offline.
+    /// Continues at the pointer's end, so that no uploaded offset is given twice. After an error the replica is offline.
     pub fn yield_to_tier(&mut self, now: Timestamp) -> Result<(), FollowError> {
-        let kept = self.log.keep_all(now).map_err(FollowError::from);
-        kept.and_then(|_| self.restart_at(self.replica.tier.end(), now)).inspect_err(|_| {
+        self.replica.tier.pointer.clone().map_or(Ok(()), |pointer| self.yield_to(&pointer, now))
+    }
+
+    /// As [`yield_to_tier`](Self::yield_to_tier), for a pointer that the metadata may lack.
+    pub fn yield_to(&mut self, pointer: &TierPointer, now: Timestamp) -> Result<(), FollowError> {
+        let epoch = pointer.last_epoch.max(self.log.latest_epoch()).max(LeaderEpoch::FIRST);
+        let mut attempt = || {
+            if pointer.is_empty()
+                && self.log.log_end_offset() < pointer.end
+                && epoch <= self.replica.leader_epoch()
+            {
+                // A batch without records stands for the deleted ones.
+                let mut hole = BatchBuilder::new().stamp(pointer.end.plus(-1), epoch);
+                hole.push(Timestamp::NONE, None, None, &[]);
+                return self.replay_tiered(&hole.build()?.emptied().bytes, false, now);
+            }
+            self.log.keep_all(now)?;
+            self.restart_at(pointer.end, now)
+        };
+        attempt().inspect_err(|_| {
             self.log.mark_failed();
             self.replica.go_offline();
         })

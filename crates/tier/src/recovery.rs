@@ -52,6 +52,26 @@ pub fn plan_replay(
     }
 }
 
+/// What a `stale` pointer would be by now, for a replica whose last batch is of `log_epoch`. An upload from before that epoch is no
+/// reason to give up records: if it had counted, that leader would have continued behind it.
+#[must_use]
+pub fn last_upload(found: &[Entry], stale: &TierPointer, log_epoch: LeaderEpoch) -> Option<TierPointer> {
+    let usable = candidates(found);
+    let newest =
+        |kind| usable.iter().find(|entry| entry.kind == kind && entry.stamp.sequence >= stale.sequence);
+    let last = newest(Kind::Manifest)
+        .or_else(|| newest(Kind::Batches))
+        .filter(|last| last.stamp.leader_epoch >= log_epoch)?;
+    let pointer = TierPointer {
+        sequence: last.stamp.sequence,
+        start: if last.kind == Kind::Manifest { last.start } else { stale.start },
+        end: last.end,
+        last_epoch: last.last_epoch,
+        ..stale.clone()
+    };
+    Some(pointer.starting_at(stale.start)).filter(|pointer| pointer.end >= stale.end)
+}
+
 const fn range_of(pointer: &TierPointer) -> OffsetRange {
     OffsetRange { start: pointer.start, end: pointer.end }
 }

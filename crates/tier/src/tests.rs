@@ -260,6 +260,19 @@ fn a_replay_passes_over_no_missing_object_that_may_be_needed() {
 }
 
 #[test]
+fn the_last_upload_overrules_only_older_logs() {
+    let found = [entry(0, 10, stamp(1, 2)), entry(10, 20, stamp(2, 3)), manifest(5, 20, stamp(2, 3))];
+    let offsets = |found, deleted, epoch| {
+        crate::last_upload(found, &EMPTY.starting_at(Offset(deleted)), LeaderEpoch(epoch))
+            .map(|one| one.start.0..one.end.0)
+    };
+    assert_eq!(offsets(&found[..], 0, 2), Some(5..20));
+    assert_eq!(offsets(&found[..2], 0, -1), Some(0..20));
+    assert_eq!(offsets(&found[..], 12, 1), Some(12..20));
+    assert_eq!(offsets(&found[..], 0, 3), None);
+}
+
+#[test]
 fn adoption_takes_all_that_the_log_confirms_and_gives_up_nothing() {
     let found = [entry(0, 10, stamp(1, 1)), entry(10, 20, stamp(1, 2)), manifest(0, 20, stamp(1, 2))];
     let stale = TierPointer { sequence: 1, end: Offset(10), ..EMPTY };

@@ -56,8 +56,9 @@ impl Partition {
         let mut state = self.lock_untimed();
         let (awaits_tier, store) = (state.awaits_tier, &mut state.store);
         // That is how an operator gives up an object without which this replica cannot begin to lead.
-        if awaits_tier && (Offset::ZERO..=store.replica.tier.end()).contains(&before) {
-            return Ok((before.max(store.replica.tier.start()), Some(store.replica.leader_epoch().next())));
+        let tier = &store.replica.tier;
+        if awaits_tier && before >= Offset::ZERO && (tier.is_stale || before <= tier.end()) {
+            return Ok((before.max(tier.start()), Some(store.replica.leader_epoch().next())));
         }
         if !store.replica.tier.is_in_use() {
             drop(state);

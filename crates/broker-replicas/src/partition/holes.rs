@@ -131,6 +131,9 @@ impl Partition {
         load_bytes: u32,
     ) -> Result<(Read, Option<Splice>), Failure> {
         let (mut spec, mut has_skipped) = (*spec, false);
+        if at_holes == AtHoles::Wait {
+            spec.offset = self.behind_tiered_holes(spec.offset);
+        }
         loop {
             let (mut read, loaded) = self.read_and_load(&spec, load_bytes)?;
             let whole = loaded.map(|bytes| Splice::of(&[], bytes));
@@ -186,6 +189,17 @@ impl Partition {
         let stable = self.watermarks().last_stable_offset;
         let end = self.end_of_holes(&spec, true)?;
         Ok(if end >= stable { end } else { offset })
+    }
+
+    /// As far as they are known. The cache may not keep the object with the first of them while it downloads the last.
+    fn behind_tiered_holes(&self, offset: Offset) -> Offset {
+        let state = self.lock_untimed();
+        let replica = &state.store.replica;
+        if (replica.earliest_offset()..replica.log_start_offset()).contains(&offset) {
+            state.holes.end_from(replica.leader_epoch(), offset)
+        } else {
+            offset
+        }
     }
 
     /// Where the holes end that begin at a leader's fetch offset, as far as one call finds out.

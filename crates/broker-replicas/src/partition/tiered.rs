@@ -6,7 +6,9 @@ use bytes::Bytes;
 use semel_kafka_wire::ErrorCode;
 use semel_log::{RetentionError, TimestampOffset};
 use semel_metadata::{ClusterImage, tier::TierPointer};
-use semel_model::{LeaderEpoch, Offset, OffsetRange, Timestamp, TopicName, TopicPartition, causes::one_line};
+use semel_model::{
+    LeaderEpoch, MetadataIndex, Offset, OffsetRange, Timestamp, TopicName, TopicPartition, causes::one_line,
+};
 use semel_partition::{
     Replica, RoleKind,
     tiered::{TierMode, TierState},
@@ -171,9 +173,21 @@ impl Partition {
     /// If `image` elects it and it has to [catch up](semel_store::Store::must_yield_to_tier) first: the epoch in which it waits, and
     /// the pointer.
     pub fn awaited_tier(&self, image: &ClusterImage) -> Option<(LeaderEpoch, TierPointer)> {
-        let (pointer, state) = (image.tier(self.id)?, self.lock_untimed());
+        let pointer =
+            || image.tier(self.id).cloned().unwrap_or(TierPointer::empty(Offset::ZERO, MetadataIndex::ZERO));
+        let state = self.lock_untimed();
         let epoch = state.store.replica.leader_epoch();
-        (state.awaits_tier && state.store.replica.follows(epoch)).then(|| (epoch, pointer.clone()))
+        (state.awaits_tier && state.store.replica.follows(epoch)).then(|| (epoch, pointer()))
+    }
+
+    /// The leader epoch of its last batch.
+    pub fn last_batch_epoch(&self) -> LeaderEpoch {
+        self.lock_untimed().store.tip().leader_epoch
+    }
+
+    /// See [`semel_store::Store::is_behind`].
+    pub fn is_behind(&self, pointer: &TierPointer) -> bool {
+        self.lock_untimed().store.is_behind(pointer)
     }
 
     /// See [`semel_store::Store::replay_tiered`]. Blocks.
@@ -189,32 +203,38 @@ impl Partition {
     pub(crate) fn waits_for_tier(&self, state: &semel_metadata::Partition, image: &ClusterImage) -> bool {
         let mut locked = self.lock_untimed();
         locked.awaits_tier = false;
-        if !locked.store.must_yield_to_tier(self.id, image) {
+        let must_list =
+            locked.caught_up_for != Some(state.leader_epoch) && locked.store.must_list_tier(self.id, image);
+        if !must_list && !locked.store.must_yield_to_tier(self.id, image) {
             return false;
         }
         let (tier, leader_epoch) = (&locked.store.replica.tier, LeaderEpoch(state.leader_epoch.0 - 1));
-        let can_replay = tier.has_records()
-            && tier.pointer.as_ref().is_some_and(|pointer| pointer.last_epoch <= leader_epoch);
+        let can_replay = must_list
+            || tier.has_records()
+                && tier.pointer.as_ref().is_some_and(|pointer| pointer.last_epoch <= leader_epoch);
         locked.awaits_tier = can_replay;
         drop(locked);
         tracing::warn!(
             partition = self.name(),
-            "elected without records that are in the object store: the log continues behind them"
+            "elected at a possible loss: the log continues behind the records in the object store"
         );
         self.take_role(
             &semel_metadata::Partition { leader: None, leader_epoch, ..state.clone() },
             self.clock.now(),
         );
         if !can_replay {
-            self.yield_to_tier(image);
+            self.yield_to_tier(image, None);
         }
         can_replay
     }
 
-    /// Starts over behind the tiered records, unless it has replayed them. Blocks.
-    pub(crate) fn yield_to_tier(&self, image: &ClusterImage) {
+    /// Starts over behind the tiered records, unless it has replayed them. `found` replaces a stale pointer. Blocks.
+    pub(crate) fn yield_to_tier(&self, image: &ClusterImage, found: Option<&TierPointer>) {
+        self.lock_untimed().caught_up_for = image.partition(self.id).map(|state| state.leader_epoch);
         let yielded = self.with_store_at_rest(|store| {
-            store.must_yield_to_tier(self.id, image).then(|| store.yield_to_tier(self.clock.now()))
+            let listed = image.tier(self.id).filter(|_| store.must_yield_to_tier(self.id, image));
+            let pointer = found.filter(|found| store.is_behind(found)).or(listed)?;
+            Some(store.yield_to(pointer, self.clock.now()))
         });
         if let Some(Err(error)) = yielded.flatten() {
             tracing::error!(

@@ -153,10 +153,15 @@ impl Partitions {
 
     /// Lets a replica lead that has replayed what it could of its [tiered records](Partition::awaited_tier) in `epoch`. Blocks.
     #[doc(hidden)]
-    pub fn lead_after_tier(&self, partition: &Partition, epoch: semel_model::LeaderEpoch) {
+    pub fn lead_after_tier(
+        &self,
+        partition: &Partition,
+        epoch: semel_model::LeaderEpoch,
+        found: &semel_metadata::tier::TierPointer,
+    ) {
         let obeyed = self.obeyed.lock();
         if partition.awaited_tier(&obeyed).is_some_and(|(now, _)| now == epoch) {
-            partition.yield_to_tier(&obeyed);
+            partition.yield_to_tier(&obeyed, Some(found));
             self.take_role(partition.id, &obeyed);
         }
     }

@@ -89,8 +89,7 @@ fn failing_reads(case: &Case<'_>, remote: &[&Partition]) -> Option<Draft> {
 fn stopped_uploads(case: &Case<'_>, tiered: &[&Partition]) -> Option<Draft> {
     let (reports, affected) = reported(case, tiered, |kind| UPLOADS_STOPPED.contains(&kind))?;
     let message = format!("New records of {} may not be reaching the object store.", names(&affected));
-    let remedy =
-        "They stay on the brokers' disks, and clients are not affected. Fix the cause before the disks fill.";
+    let remedy = "They stay on the brokers' disks, so fix the cause before those fill. Each error is about the partition that it names.";
     Some(
         Draft::new(Cause::TieredUploadFailing, Severity::Note, message)
             .evidence(reports.into_iter().map(line))
