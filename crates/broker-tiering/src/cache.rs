@@ -69,11 +69,15 @@ impl Slot {
         self.result.as_ref()?.as_ref().err()
     }
 
+    fn is_idle(&self, now: Instant) -> bool {
+        now >= self.used_at.max(self.changed_at) + IDLE
+    }
+
     fn may_go(&self, now: Instant) -> bool {
         // A response that is being sent keeps the file's space.
         let is_sent =
             matches!(&self.result, Some(Ok(Content::Batches(file, _))) if Arc::strong_count(file) > 1);
-        let is_done = !is_sent && (self.is_read_through || now >= self.used_at.max(self.changed_at) + IDLE);
+        let is_done = !is_sent && (self.is_read_through || self.is_idle(now));
         !self.is_loading && (is_done || now >= self.changed_at + STAY)
     }
 }
@@ -92,7 +96,9 @@ impl Cache {
         let (mut count, mut bytes, mut spare) = (1, u64::from(key.1.size), Vec::new());
         for (other, slot) in held {
             (count, bytes) = (count + 1, bytes + u64::from(other.1.size));
-            spare.extend(slot.may_go(now).then_some((!slot.is_read_through, slot.used_at, *other)));
+            // Idle ones first: a lookup that needs two objects must not evict each for the other.
+            let rank = (!slot.is_idle(now), !slot.is_read_through);
+            spare.extend(slot.may_go(now).then_some((rank, slot.used_at, *other)));
         }
         spare.sort_unstable();
         let mut evicted = 0;
@@ -137,5 +143,8 @@ mod tests {
         assert_eq!(add(&mut cache, 3, now + IDLE), [0, 3]);
         cache.slots.values_mut().for_each(|slot| slot.used_at = now + STAY);
         assert_eq!(add(&mut cache, 4, now + STAY), [3, 4]);
+        let (last, later) = (cache.slots.values_mut().last().unwrap(), now + STAY + IDLE);
+        (last.is_read_through, last.used_at) = (true, later);
+        assert_eq!(add(&mut cache, 5, later), [4, 5]);
     }
 }
