@@ -221,7 +221,9 @@ fn open_transactions_are_aborted_and_groups_continue_behind_the_gap() -> Result<
     assert_eq!(client.ask(5, commit)?.topics[0].partitions[0].error_code, E::None);
     store.next_cut()?;
 
-    assert_eq!(store.replace(&mut node, "--offset-gap 3000000000")?["aborted_transactions"], 1);
+    let report = store.replace(&mut node, "--offset-gap 3000000000")?;
+    assert_eq!(report["aborted_transactions"], 1);
+    assert_eq!(report["first_aborted_offsets"], serde_json::json!({"t-0": 2}));
     let mut client = Client::open(node.kafka())?;
     ensure!(client.init_transactions("new")?.id > 1 << 40);
     assert_eq!(read(at, "t")?, "0:a,1:b,");

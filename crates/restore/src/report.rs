@@ -83,6 +83,7 @@ pub(crate) fn restored(
             "size_bytes": bytes,
             "offset_gap": plan.offset_gap,
             "aborted_transactions": written.map(|written| written.aborted.len()),
+            "first_aborted_offsets": written.map(|written| &written.first_aborted),
             "tiered_objects": written.map(|written| written.tiered_objects),
             "topics": plan.image.topics().map(topic).collect::<Value>(),
             "directories": directories.collect::<Value>(),
@@ -115,8 +116,11 @@ pub(crate) fn restored(
     }
     lines.push(String::new());
     lines.extend(plan.notes.iter().map(|note| format!("note: {note}")));
+    for (partition, offset) in written.iter().flat_map(|written| &written.first_aborted) {
+        lines.push(format!("note: {partition} had a transaction open from offset {offset}"));
+    }
     lines.push(match written {
-        Some(Written { aborted, tiered_objects }) => format!(
+        Some(Written { aborted, tiered_objects, .. }) => format!(
             "Restored as cluster {} (open transactions aborted: {}, tiered objects: {tiered_objects}):",
             plan.cluster_id,
             aborted.len()

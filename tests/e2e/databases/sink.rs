@@ -151,10 +151,13 @@ fn nothing_is_passed_over(stage: &mut Stage) -> Result<()> {
     ends_with(stage.worker("sink")?, "another topic named in")?;
     stage.sql("DELETE FROM semel_sink_positions")?;
     stage.write([10, 11])?;
-    let _sink = stage.worker("sink")?;
+    let sink = stage.worker("sink")?;
     stage.has_applied([0, 1, 2, 6, 10, 11])?;
     assert_eq!(stage.verify(&[])?, [0, 0, 0]);
-    Ok(())
+    drop(sink);
+    // As after a restore of the cluster to before that partition was added.
+    stage.sql("UPDATE semel_sink_positions SET partition_index = 2 WHERE partition_index = 1")?;
+    ends_with(stage.worker("sink")?, "of in-2, but the log has")
 }
 
 fn verify_finds_what_is_wrong(stage: &mut Stage) -> Result<()> {

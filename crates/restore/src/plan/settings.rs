@@ -113,6 +113,13 @@ impl Plan {
             "these topics were deleted before the cut, and need an earlier one",
             source.trash().map(|trashed| trashed.topic.name.as_str()).collect(),
         );
+        let has_grown = |topic: &&Topic| {
+            users.topic(topic.id).is_some_and(|later| later.partition_count() > topic.partition_count())
+        };
+        note(
+            "these topics lose the partitions that were added after the cut, so delete the offsets that applications store for those",
+            self.image.topics().filter(has_grown).map(|topic| topic.name.as_str()).collect(),
+        );
         let of_nodes = source
             .files()
             .map(|(_, file)| file)

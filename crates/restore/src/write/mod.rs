@@ -30,6 +30,8 @@ use crate::{
 pub(crate) struct Written {
     /// The producers that had an open transaction.
     pub(crate) aborted: BTreeSet<ProducerId>,
+    /// The first offset of such a transaction, by the name of its partition.
+    pub(crate) first_aborted: BTreeMap<String, i64>,
     pub(crate) tiered_objects: usize,
 }
 
@@ -54,7 +56,8 @@ pub(crate) fn all(source: &Source, plan: &Plan, target: &Target) -> Result<Writt
     };
     let mut partitions: Vec<_> = plan.partitions.iter().filter(|saved| !dirs_of(saved).is_empty()).collect();
     let bar = workers::progress_bar(plan.cut.number, partitions.iter().map(|saved| saved.bytes()).sum());
-    let (writer, aborted) = (Writer { source, plan, bar }, Mutex::new(BTreeSet::new()));
+    let (writer, aborted) =
+        (Writer { source, plan, bar, first_aborted: Mutex::default() }, Mutex::new(BTreeSet::new()));
 
     partitions.sort_by_key(|saved| Reverse(saved.copy.bytes()));
     workers::for_each(&partitions, |saved| {
@@ -76,13 +79,18 @@ pub(crate) fn all(source: &Source, plan: &Plan, target: &Target) -> Result<Writt
     let copied = partitions.iter().map(|saved| writer.tiered(saved).with_context(|| saved.name.to_string()));
     let tiered_objects = copied.sum::<Result<_>>()?;
     dirs.into_values().try_for_each(BrokerDir::close)?;
-    Ok(Written { aborted: aborted.into_inner().unwrap_or_else(PoisonError::into_inner), tiered_objects })
+    Ok(Written {
+        aborted: aborted.into_inner().unwrap_or_else(PoisonError::into_inner),
+        first_aborted: writer.first_aborted.into_inner().unwrap_or_else(PoisonError::into_inner),
+        tiered_objects,
+    })
 }
 
 struct Writer<'a> {
     source: &'a Source,
     plan: &'a Plan,
     bar: ProgressBar,
+    first_aborted: Mutex<BTreeMap<String, i64>>,
 }
 
 impl Writer<'_> {
@@ -102,6 +110,8 @@ impl Writer<'_> {
         let mut aborted = Vec::new();
         // The next offsets of a mirror's copy belong to its source, which also ends the transactions.
         if self.plan.image.mirrored(saved.id.topic).is_none_or(|topic| !topic.cut_offsets.is_empty()) {
+            let first = replicas.first_open(copy.start).map(|offset| (saved.name.to_string(), offset.0));
+            self.first_aborted.lock().unwrap_or_else(PoisonError::into_inner).extend(first);
             aborted = replicas.abort_open(epoch, self.plan.cut.time)?;
             // Nobody has a position in a topic with a new id.
             if self.plan.image.topic(saved.id.topic).is_some() {

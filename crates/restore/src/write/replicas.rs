@@ -174,6 +174,15 @@ impl<'a> Replicas<'a> {
         Ok(())
     }
 
+    /// Where the first open transaction begins. `start` is the partition's first offset.
+    pub(super) fn first_open(&self, start: Offset) -> Option<Offset> {
+        if self.open_before_start.is_empty() {
+            self.first().replica.first_open_transaction_offset().map(|first| first.max(start))
+        } else {
+            Some(start)
+        }
+    }
+
     /// Aborts every open transaction with the next producer epoch, which also fences its producer. Returns the producers.
     pub(super) fn abort_open(&mut self, epoch: LeaderEpoch, time: Timestamp) -> Result<Vec<ProducerId>> {
         let mut open = std::mem::take(&mut self.open_before_start);

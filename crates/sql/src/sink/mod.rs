@@ -280,7 +280,26 @@ impl<DB: Database> ExactlyOnceSink<DB> {
         work.commit().await?;
         // Asked again, as the last owner may have gone on until a moment ago.
         log_start(cluster, partition, claim.next).await?;
+        // One owner for each topic is enough.
+        if partition.partition.get() == 0 {
+            self.check_no_partition_is_gone(topic).await?;
+        }
         Ok(claim)
+    }
+
+    /// A restored cluster lacks the partitions that were added after its backup. If one is added again, its position would skip records.
+    async fn check_no_partition_is_gone(&mut self, topic: &str) -> Result<(), Error> {
+        let stored = table::stored_positions(&self.pool, &self.name).await?;
+        let count = self.cluster.admin().describe_topic(topic).await?.partitions.len();
+        let is_gone = |of: &TopicPartition| {
+            *of.topic == *topic && usize::try_from(of.partition.get()).is_ok_and(|index| index >= count)
+        };
+        match stored.into_iter().find(|(of, next)| is_gone(of) && *next > Offset::ZERO) {
+            Some((partition, offset)) => {
+                Err(Error::OutOfRange { partition, offset, start: Offset::ZERO, end: Offset::ZERO })
+            }
+            None => Ok(()),
+        }
     }
 
     /// Has the consumer go on at the claimed position.
