@@ -200,6 +200,8 @@ restore:
   # --offset-gap and --keep-retention of `semel backup restore`.
   offsetGap: 0
   keepRetention: false
+  # Of all restored topics. With 0, each keeps its own, up to the number of brokers.
+  replicationFactor: 0
 
 # Mirrors, which copy topics from another cluster.
 mirror:

@@ -24,7 +24,7 @@ VALUES = access.values(
     toolbox={"extraVolumes": [{"name": "keys", "secret": {"secretName": "store-keys"}}],
              "extraVolumeMounts": [{"name": "keys", "mountPath": "/etc/keys"}]})
 OLD = *VALUES, "--set=broker.replicas=2,controller.replicas=1"
-NEW = *VALUES, "--set=broker.replicas=3,controller.replicas=3,minInSyncReplicas=1"
+NEW = *VALUES, "--set=broker.replicas=3,controller.replicas=3"
 
 
 def build_store_image(found: Cluster) -> None:
@@ -138,7 +138,8 @@ def run(found: Cluster) -> None:
         found.wait("all pods but MinIO to end", lambda: len(found.get("pods")["items"]) == 1, 240)
         found.kubectl("delete", "pvc", "--all", "--timeout=2m")
 
-        seconds = runs.install(found, *NEW, *access.values(restore={"name": "drill-1", "clusterId": cluster_id, "cut": cut}))
+        restore = {"name": "drill-1", "clusterId": cluster_id, "cut": cut, "replicationFactor": 3}
+        seconds = runs.install(found, *NEW, *access.values(restore=restore))
         check(found, "after the restore", ["read", "unread"], retention="-1")
         produce(found, "new")
         runs.refused(found, "remove the restore values")

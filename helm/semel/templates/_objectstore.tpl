@@ -93,6 +93,9 @@ initContainers:
       {{- with $values.restore.offsetGap }}
       - --offset-gap={{ int64 . }}
       {{- end }}
+      {{- with $values.restore.replicationFactor }}
+      - --replication-factor={{ int . }}
+      {{- end }}
       {{- if $values.restore.keepRetention }}
       - --keep-retention
       {{- end }}
