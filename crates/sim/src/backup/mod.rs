@@ -7,8 +7,6 @@ mod restore;
 mod setup;
 mod stages;
 mod taker;
-#[cfg(test)]
-mod tests;
 
 use std::{
     cell::{Cell, RefCell},

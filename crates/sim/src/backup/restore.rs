@@ -22,9 +22,9 @@ use crate::{
 };
 
 const COMPLETE: &str = "22: a cut in the bucket has all its objects";
-pub(super) const ONE_INSTANT: &str =
+const ONE_INSTANT: &str =
     "22: a restored cluster holds exactly the transactions that had committed at one instant";
-pub(super) const OFFSETS: &str = "22: a restored group's offsets go with the restored records";
+const OFFSETS: &str = "22: a restored group's offsets go with the restored records";
 
 type Restored = BTreeMap<TopicPartition, Records>;
 

@@ -6,8 +6,6 @@
 mod archive;
 mod checks;
 mod setup;
-#[cfg(test)]
-mod tests;
 mod upload;
 
 use std::time::Duration;

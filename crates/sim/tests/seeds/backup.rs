@@ -1,7 +1,10 @@
 //! A small share of what `scripts/simulate --backup` does.
 
-use super::restore::{OFFSETS, ONE_INSTANT};
-use crate::{Flaw, run_backup};
+use semel_sim::{Flaw, run_backup};
+
+const ONE_INSTANT: &str =
+    "22: a restored cluster holds exactly the transactions that had committed at one instant";
+const OFFSETS: &str = "22: a restored group's offsets go with the restored records";
 
 /// The search goes on from the pinned seed, under the same transaction versions.
 fn find(flaw: Flaw, pinned: u64, invariant: &str) {

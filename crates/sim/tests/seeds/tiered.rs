@@ -1,9 +1,11 @@
 //! A small share of what `scripts/simulate --tiered` does.
 
-use crate::{
-    Flaw, TieredCounts, run_tiered,
-    truth::tiered::{DECIDED, GIVEN_ONCE, LISTED, READABLE},
-};
+use semel_sim::{Flaw, TieredCounts, run_tiered};
+
+const READABLE: &str = "every committed offset from the public start on can be read";
+const LISTED: &str = "no listed object is missing";
+const GIVEN_ONCE: &str = "no uploaded offset is given twice";
+const DECIDED: &str = "5: readers see what is committed and nothing else";
 
 #[test]
 fn a_few_seeds_keep_every_promise() {

@@ -1,4 +1,9 @@
 //! Seeds that run with every test: a small share of what `scripts/simulate` does for hours.
+//!
+//! A whole run belongs here, not in a unit test: that would compile the simulator a second time, which takes minutes.
+
+mod backup;
+mod tiered;
 
 use std::time::Duration;
 
