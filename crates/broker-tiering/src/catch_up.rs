@@ -50,13 +50,18 @@ pub(crate) async fn replay(
     for entry in objects {
         let bytes =
             bucket.get(&entry.key(id), entry.download_limit()).await.map_err(|error| error.to_string())?;
-        let partition = partition.clone();
+        let (partition, earliest) = (partition.clone(), pointer.start);
         let replay = move || {
             entry.verify(&bytes).map_err(|why| {
                 let (key, end) = (entry.key(id), entry.end);
                 format!("{key} is damaged ({why}): put it back, or delete the records before offset {end}")
             })?;
-            partition.replay_tiered(epoch, &bytes.slice(..bytes.len().min(entry.bytes as usize)), continues)
+            partition.replay_tiered(
+                epoch,
+                &bytes.slice(..bytes.len().min(entry.bytes as usize)),
+                continues,
+                earliest,
+            )
         };
         blocking(replay).await?;
         continues = true;

@@ -67,11 +67,13 @@ impl<D: Disk> Store<D> {
     }
 
     /// Takes an object's `batches` into the producers' state and the idempotency keys, and drops them again. What the log has in their
-    /// place is set aside. `continues`: the log is known to be the same as the objects before them.
+    /// place is set aside. `continues`: the log is known to be the same as the objects before them. `earliest`: the partition's start, which
+    /// the metadata may lack.
     pub fn replay_tiered(
         &mut self,
         batches: &Bytes,
         continues: bool,
+        earliest: Offset,
         now: Timestamp,
     ) -> Result<(), FollowError> {
         let (mut rest, mut next) = (batches.clone(), BatchHeader::parse(batches)?);
@@ -91,7 +93,7 @@ impl<D: Disk> Store<D> {
             || from == start
             || self.tip_at(from.min(end)).leader_epoch == next.leader_epoch;
         // Producers and keys outlast deleted records, and this log may be all that is left of them.
-        let follows_deletion = from <= self.replica.tier.start() || self.replica.tier.is_stale && from > end;
+        let follows_deletion = from <= earliest;
         let valid_end = if is_same_before { from } else { from.min(self.replica.high_watermark()) };
         if from < start || !follows_deletion && (!is_same_before || from > end && !continues) {
             self.log.keep_all(now)?;
@@ -126,7 +128,7 @@ impl<D: Disk> Store<D> {
                 // A batch without records stands for the deleted ones.
                 let mut hole = BatchBuilder::new().stamp(pointer.end.plus(-1), epoch);
                 hole.push(Timestamp::NONE, None, None, &[]);
-                return self.replay_tiered(&hole.build()?.emptied().bytes, false, now);
+                return self.replay_tiered(&hole.build()?.emptied().bytes, false, pointer.start, now);
             }
             self.log.keep_all(now)?;
             self.restart_at(pointer.end, now)

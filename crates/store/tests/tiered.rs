@@ -217,18 +217,20 @@ fn a_replay_replaces_the_producers_of_a_divergent_tail_with_the_uploaded_ones() 
     // Producer 10 + n wrote offset n here. In the objects, producers 22 and 23 wrote offsets 2 and 3.
     let uploaded = [(10, 1), (11, 1), (22, 2), (23, 2)]
         .map(|(producer, epoch)| of(producer).stamped(Offset(producer % 10), LeaderEpoch(epoch)).bytes);
-    for (own, from, continues, known) in [
-        (0, 0, false, &[10, 11, 22, 23][..]),
-        (6, 1, false, &[10, 11, 22, 23]),
-        (3, 2, true, &[10, 11, 22, 23]),
-        (3, 3, false, &[23]),
-        (1, 2, false, &[22, 23]),
+    for (own, from, continues, earliest, known) in [
+        (0, 0, false, 0, &[10, 11, 22, 23][..]),
+        (6, 1, false, 0, &[10, 11, 22, 23]),
+        (3, 2, true, 0, &[10, 11, 22, 23]),
+        (3, 3, false, 0, &[23]),
+        (1, 2, false, 0, &[22, 23]),
+        (1, 2, false, 2, &[10, 22, 23]),
+        (6, 2, false, 2, &[10, 11, 22, 23]),
     ] {
         let disk = SimDisk::new(1);
         let mut store = open(&disk, ME);
         (0..own).for_each(|offset| write(&mut store, &of(10 + offset), None));
         take_role(&mut store, OTHER, 2);
-        store.replay_tiered(&uploaded[from..].concat().into(), continues, NOW).unwrap();
+        store.replay_tiered(&uploaded[from..].concat().into(), continues, Offset(earliest), NOW).unwrap();
         drop(store);
         disk.crash_losing_all();
         let store = open(&disk, ME);

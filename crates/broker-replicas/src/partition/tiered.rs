@@ -191,9 +191,18 @@ impl Partition {
     }
 
     /// See [`semel_store::Store::replay_tiered`]. Blocks.
-    pub fn replay_tiered(&self, epoch: LeaderEpoch, batches: &Bytes, continues: bool) -> Result<(), String> {
+    pub fn replay_tiered(
+        &self,
+        epoch: LeaderEpoch,
+        batches: &Bytes,
+        continues: bool,
+        earliest: Offset,
+    ) -> Result<(), String> {
         let replayed = self.with_store_at_rest(|store| {
-            store.replica.follows(epoch).then(|| store.replay_tiered(batches, continues, self.clock.now()))
+            store
+                .replica
+                .follows(epoch)
+                .then(|| store.replay_tiered(batches, continues, earliest, self.clock.now()))
         });
         self.directory().checkpoint_soon();
         replayed.flatten().ok_or("its role has changed")?.map_err(|error| self.follow_failed(&error).message)

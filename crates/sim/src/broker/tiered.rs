@@ -259,6 +259,7 @@ fn replay(
         store.replay_tiered(
             &world.bucket.objects[&entry.key(id)].slice(..entry.bytes as usize),
             continues || at > 0,
+            store.replica.tier.start(),
             now,
         )?;
     }
