@@ -6,7 +6,7 @@ import raw
 from clusters import until
 from deployment import Deployment, Directory
 from lifecycle import check_after_restart
-from model import KEYS, Topic, await_sweep
+from model import EAGER, KEYS, Topic, await_sweep
 from readers import with_transactions
 from replicas import IdleProducers
 
@@ -21,6 +21,15 @@ def recover(cluster: Deployment, backup: bytes) -> None:
     log.write_bytes(backup)
     cluster.run("semel-controller", "--config=controller.toml", "--recover", "--accept-loss")
     cluster.nodes["controller"].restart()
+
+
+def await_unclean_election(topic: Topic, broker: int) -> None:
+    def is_elected() -> bool:
+        topic.cluster.semel("topic", "elect-leaders", topic.name, "--unclean", "--yes", check=False)
+        return topic.state()["leader"] == broker
+
+    until("the election", is_elected, 0.5)
+    topic.producer = clients.producer(topic.cluster)
 
 
 def check_recovered(*topics: Topic) -> None:
@@ -64,19 +73,38 @@ def old_and_unclean(cluster: Deployment) -> None:
     cluster.broker(1).kill()
     recover(cluster, backup)
     cluster.broker(2).restart()
-
-    def is_elected() -> bool:
-        cluster.semel("topic", "elect-leaders", topic.name, "--unclean", "--yes", check=False)
-        return topic.state()["leader"] == 2
-
-    until("the election", is_elected, 0.5)
-    topic.producer = clients.producer(cluster)
+    await_unclean_election(topic, 2)
     assert (first := topic.write()[0].offset) == uploaded, f"offset {first} was given out again"
     producers.check()
     cluster.broker(1).restart()
     topic.move(1, 2)
     topic.fill(1)
     topic.check()
+
+
+def unrecorded_upload(cluster: Deployment) -> None:
+    """An unclean election gives up an upload that was never recorded. It is still in the store when the metadata is recovered."""
+    topic = Topic(cluster, "unrecorded", {"min.insync.replicas": 1}, replicas=[1, 2])
+    backup = (cluster.work / RAFT_LOG).read_bytes()
+    topic.write()
+    topic.offload()
+    cluster.stop("broker-2")
+    topic.alter(EAGER)
+    manifests, kept = topic.objects(".manifest"), list(topic.records)
+    cluster.nodes["controller"].kill()
+    topic.write(20)
+    until("the upload", lambda: topic.objects(".manifest") - manifests)
+    cluster.broker(1).kill()
+    cluster.nodes["controller"].restart()
+    topic.alter({"local.retention.ms": -2})
+    cluster.broker(2).restart()
+    await_unclean_election(topic, 2)
+    topic.records = kept
+    assert (first := topic.write()[0].offset) == 10, f"the upload was recorded: the log continues at {first}"
+    cluster.broker(1).restart()
+    cluster.await_health()
+    recover(cluster, backup)
+    check_recovered(topic)
 
 
 def imported(cluster: Deployment) -> None:

@@ -16,7 +16,7 @@ use semel_metadata::{
     tier::{TierChange, TierPointer, is_on},
 };
 use semel_model::{LeaderEpoch, Offset, OffsetRange, Timestamp, TopicId, TopicPartition};
-use semel_tier::{Adopted, Entry, List, Retention, Sealed, Stamp, object};
+use semel_tier::{Adopted, Entry, List, LocalLog, Retention, Sealed, Stamp, object};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{
@@ -117,11 +117,16 @@ impl Uploader {
             _ if tier.is_stale => {
                 let (found, under) =
                     (stored(&bucket, partition.id).await?, (status.leader_epoch, image.incarnation()));
+                let log = LocalLog {
+                    start: status.local_start,
+                    last_epoch: partition.last_batch_epoch(),
+                    forced_epoch: image.recovery(partition.id).and_then(|one| one.forced_epoch),
+                };
                 let Adopted { list, pointer } = semel_tier::adopt(
                     &found,
                     tier.pointer.as_ref(),
                     under,
-                    status.local_start,
+                    log,
                     self.may_have_been_tiered(&image, partition.id.topic),
                     |epoch, end| partition.has_batch(epoch, end),
                 )?;

@@ -22,5 +22,5 @@ mod tests;
 
 pub use entry::{Entry, Kind, ROOT, Stamp, directory};
 pub use list::{List, Retention, Sealed, keys};
-pub use recovery::{Adopted, Replay, adopt, last_upload, plan_replay, rebuild};
+pub use recovery::{Adopted, LocalLog, Replay, adopt, last_upload, plan_replay, rebuild};
 pub use sweep::{garbage, is_deleted};

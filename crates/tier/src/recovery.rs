@@ -19,6 +19,17 @@ pub struct Adopted {
     pub pointer: TierPointer,
 }
 
+/// The log of the leader that adopts a partition's objects.
+#[derive(Clone, Copy, Debug)]
+pub struct LocalLog {
+    /// Inclusive.
+    pub start: Offset,
+    /// Of its last batch.
+    pub last_epoch: LeaderEpoch,
+    /// Of the last unclean election.
+    pub forced_epoch: Option<LeaderEpoch>,
+}
+
 /// The objects that an elected replica has to read before it leads.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Replay {
@@ -128,8 +139,8 @@ fn check_complete(last_objects: &[Entry], range: OffsetRange) -> Result<(), Stri
     Ok(())
 }
 
-/// Replaces a `stale` or missing pointer by what was `found`, for a leader whose log starts at `local_start`. Objects that end
-/// later must match the log: `has_batch` says whether the log has the batch of an epoch that ends at an offset. `may_have_been_tiered`
+/// Replaces a `stale` or missing pointer by what was `found`, for the leader of `log`. Objects that end
+/// after its start must match it: `has_batch` says whether the log has the batch of an epoch that ends at an offset. `may_have_been_tiered`
 /// refers to the time before the metadata was recovered.
 ///
 /// Errors: records would be lost, so an operator has to decide.
@@ -137,12 +148,21 @@ pub fn adopt(
     found: &[Entry],
     stale: Option<&TierPointer>,
     (leader_epoch, incarnation): (LeaderEpoch, MetadataIndex),
-    local_start: Offset,
+    log: LocalLog,
     may_have_been_tiered: bool,
     has_batch: impl Fn(LeaderEpoch, Offset) -> bool,
 ) -> Result<Adopted, String> {
     let (sequence, deleted) = stale.map_or((0, Offset::ZERO), |stale| (stale.sequence, stale.start));
-    let usable = candidates(found);
+    let (local_start, mut usable) = (log.start, candidates(found));
+    let is_foreign =
+        |entry: &Entry| entry.end > entry.start.max(local_start) && !has_batch(entry.last_epoch, entry.end);
+    // A later leader has continued without these uploads, so their offsets are its own.
+    let overruled =
+        usable.extract_if(.., |entry| entry.stamp.leader_epoch < log.last_epoch && is_foreign(entry));
+    // Unless an election has given them up, they may be the only copy of records that counted.
+    let unexplained =
+        overruled.map(|entry| entry.stamp.leader_epoch).filter(|epoch| Some(*epoch) >= log.forced_epoch);
+    let swept_from = unexplained.max().map_or(LeaderEpoch::NONE, LeaderEpoch::next);
     let of_kind = |kind| usable.iter().filter(move |entry| entry.kind == kind);
     let newest = |kind| of_kind(kind).find(|entry| entry.stamp.sequence >= sequence);
     let listed = newest(Kind::Manifest)
@@ -156,8 +176,8 @@ pub fn adopt(
         start = later.fold(local_start, Offset::min).max(start);
     }
     if let Some(last) = newest(Kind::Manifest).or(newest(Kind::Batches))
-        && last.end > start.max(local_start)
-        && !has_batch(last.last_epoch, last.end)
+        && last.end > start
+        && is_foreign(last)
     {
         return Err(format!(
             "the object store has records before offset {} that the leader's log has lost: bring back a replica that has them, or \
@@ -186,6 +206,7 @@ pub fn adopt(
         first_epoch: found.iter().map(|entry| entry.stamp.leader_epoch).fold(leader_epoch, LeaderEpoch::min),
         ..TierPointer::empty(start, incarnation)
     };
-    let first_epoch = stale.map_or(pointer.first_epoch, |stale| stale.first_epoch.max(pointer.first_epoch));
+    let first_epoch =
+        stale.into_iter().chain([&pointer]).map(|one| one.first_epoch).fold(swept_from, LeaderEpoch::max);
     Ok(Adopted { list, pointer: TierPointer { first_epoch, ..pointer } })
 }

@@ -11,7 +11,7 @@ use semel_model::{
 use semel_record::{Batch, BatchBuilder};
 
 use crate::{
-    Entry, Kind, List, Stamp, adopt, garbage, is_deleted,
+    Entry, Kind, List, LocalLog, Stamp, adopt, garbage, is_deleted,
     object::{self, Aborted, Index},
     plan_replay, rebuild,
 };
@@ -27,6 +27,10 @@ fn stamp(leader_epoch: i32, sequence: u64) -> Stamp {
 
 fn range(start: i64, end: i64) -> OffsetRange {
     OffsetRange { start: Offset(start), end: Offset(end) }
+}
+
+fn local_log(start: Offset, last_epoch: i32) -> LocalLog {
+    LocalLog { start, last_epoch: LeaderEpoch(last_epoch), forced_epoch: None }
 }
 
 /// Each record takes a byte and a millisecond.
@@ -278,8 +282,15 @@ fn adoption_takes_all_that_the_log_confirms_and_gives_up_nothing() {
     let stale = TierPointer { sequence: 1, end: Offset(10), ..EMPTY };
     let end = |found: &[Entry], local: OffsetRange| {
         let has_batch = |_, end| local.start < end && end <= local.end;
-        adopt(found, Some(&stale), (LeaderEpoch(9), MetadataIndex(5)), local.start, true, has_batch)
-            .map(|adopted| adopted.list.0.last().unwrap().end.0)
+        adopt(
+            found,
+            Some(&stale),
+            (LeaderEpoch(9), MetadataIndex(5)),
+            local_log(local.start, 1),
+            true,
+            has_batch,
+        )
+        .map(|adopted| adopted.list.0.last().unwrap().end.0)
     };
     assert_eq!(end(&found, range(5, 30)), Ok(20));
     assert_eq!(end(&[found[0], found[2]], range(5, 30)), Ok(10));
@@ -290,9 +301,29 @@ fn adoption_takes_all_that_the_log_confirms_and_gives_up_nothing() {
 }
 
 #[test]
+fn adoption_passes_over_uploads_whose_offsets_a_later_leader_has_used() {
+    let found = [
+        entry(0, 5, stamp(1, 1)),
+        manifest(0, 5, stamp(1, 1)),
+        entry(5, 15, stamp(1, 2)),
+        manifest(0, 15, stamp(1, 2)),
+    ];
+    for (forced_epoch, swept) in [(Some(LeaderEpoch(2)), 3), (None, 0)] {
+        let log = LocalLog { forced_epoch, ..local_log(Offset(5), 2) };
+        let adopted =
+            adopt(&found, None, (LeaderEpoch(9), MetadataIndex(5)), log, true, |_, _| false).unwrap();
+        assert_eq!(adopted.list.0, found[..1]);
+        let pointer = adopted.list.seal(&adopted.pointer, stamp(9, 3)).pointer;
+        assert_eq!(garbage(&found, &pointer, &pointer, &[found[0]].into()).count(), swept);
+    }
+}
+
+#[test]
 fn objects_that_adoption_did_not_see_are_never_garbage() {
     let of_empty_store = |was_tiered| {
-        adopt(&[], None, (LeaderEpoch(9), MetadataIndex(5)), Offset(20), was_tiered, |_, _| true)
+        adopt(&[], None, (LeaderEpoch(9), MetadataIndex(5)), local_log(Offset(20), 1), was_tiered, |_, _| {
+            true
+        })
     };
     assert!(of_empty_store(true).unwrap_err().contains("no trace of the records before offset 20"));
     let adopted = of_empty_store(false).unwrap();

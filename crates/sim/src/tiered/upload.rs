@@ -10,7 +10,7 @@ use semel_metadata::{
 };
 use semel_model::{LeaderEpoch, Offset, OffsetRange, TopicPartition};
 use semel_partition::tiered::{TierMode, TierState};
-use semel_tier::{Adopted, Entry, List, Retention, Sealed, Stamp, object};
+use semel_tier::{Adopted, Entry, List, LocalLog, Retention, Sealed, Stamp, object};
 
 use super::Simulation;
 use crate::{
@@ -143,11 +143,17 @@ impl Step<'_> {
                     }) == Some(epoch)
                 };
                 let found = sim.stored(broker, id).await?;
+                let last_epoch = sim.as_leader(broker, id, |store, _| Ok(Some(store.tip().leader_epoch)));
+                let log = LocalLog {
+                    start: local_start,
+                    last_epoch: last_epoch.unwrap_or(LeaderEpoch::NONE),
+                    forced_epoch: sim.image(broker).recovery(id).and_then(|one| one.forced_epoch),
+                };
                 let Adopted { list, pointer } = semel_tier::adopt(
                     &found,
                     stale.as_ref(),
                     (leader_epoch, incarnation),
-                    local_start,
+                    log,
                     stale.is_some(),
                     has_batch,
                 )?;

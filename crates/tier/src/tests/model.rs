@@ -108,7 +108,7 @@ impl Model {
             &self.found(),
             self.cuts.first(),
             (LeaderEpoch(self.epoch), MetadataIndex(1)),
-            local_start,
+            super::local_log(local_start, self.epoch - 1000),
             false,
             has_batch,
         )
