@@ -13,6 +13,7 @@
 mod cut;
 mod error;
 mod format;
+pub mod history;
 mod names;
 pub mod plan;
 mod read;

@@ -10,6 +10,7 @@
 mod api;
 mod backups;
 mod held;
+mod history;
 mod holds;
 mod metrics;
 mod peers;

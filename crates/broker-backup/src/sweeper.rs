@@ -60,6 +60,8 @@ async fn sweep(backups: &Backups, duty: Duty, scrub: &mut Scrub) -> Result<bool,
     // Before the listing: a cut that the listing misses is written after this time.
     let retention = Millis(backups.retention().as_millis() as i64);
     let now = backups.retention_clock.lock().now(backups.now(), backups.clock.monotonic(), retention);
+    // After the retention is read: it is not used if this raises it.
+    backups.recover_settings(&bucket).await?;
     let cuts = list_all_cuts(&bucket).await?;
     let objects = list_objects(&bucket).await?;
     if is_on {

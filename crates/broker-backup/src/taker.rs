@@ -105,15 +105,19 @@ impl Taker<'_> {
             ));
         }
         let bucket = backups.storage.claimed()?;
+        let incarnation = backups.recover_settings(&bucket).await?;
         let is_behind = backups.progress.lock().listed.is_some_and(|listed| listed.number > self.base.number);
         let is_reloaded = is_behind || !self.base.is_current;
         if is_reloaded {
-            self.load(&bucket).await.map_err(|error| error.to_string())?;
+            self.load(&bucket).await?;
         }
         self.drop_damaged();
 
         let (id, stamp) = (RealEntropy.next_u64().max(1), backups.clock.monotonic_stamp());
-        let taken = Box::pin(self.take(id, is_reloaded)).await;
+        let mut taken = Box::pin(self.take(id, is_reloaded)).await;
+        if taken.as_ref().is_ok_and(|(cut, _)| cut.image.incarnation() != incarnation) {
+            taken = Err("the metadata was recovered in the meantime".to_owned());
+        }
         if taken.is_err() {
             self.peers.abandon(id).await;
         }
@@ -143,19 +147,12 @@ impl Taker<'_> {
     }
 
     /// Continues the newest cut that is intact.
-    async fn load(&mut self, bucket: &Bucket) -> Result<(), semel_backup::Error> {
-        let names = list_all_cuts(bucket).await?;
+    async fn load(&mut self, bucket: &Bucket) -> Result<(), String> {
+        let names = list_all_cuts(bucket).await.map_err(|error| error.to_string())?;
         let number = names.last().map_or(0, |last| last.number).max(self.base.number);
         let mut base = Base { is_current: true, number, ..Base::default() };
-        for name in names.iter().rev() {
-            match read_cut(bucket, *name).await {
-                Ok(cut) => {
-                    (base.parent, base.copies) = (Some(*name), cut.partitions);
-                    break;
-                }
-                Err(error) if error.is_damage() => tracing::error!(%error, "a backup cut cannot be restored"),
-                Err(error) => return Err(error),
-            }
+        if let Some(cut) = self.backups.resume(bucket, &names).await? {
+            (base.parent, base.copies) = (Some(cut.name), cut.partitions);
         }
         if let Some(newest) = names.iter().rfind(|name| name.is_complete && Some(**name) <= base.parent) {
             let age = self.backups.now().0.saturating_sub(newest.time.0).max(0);

@@ -3,6 +3,7 @@
 //! The lowest of the broker's layers. It knows nothing of logs or of clients' requests, and decides nothing: what a message of the
 //! controllers means is [`semel_metadata::Session`]'s to say. Start with [`Membership`].
 
+mod changes;
 mod controller_clock;
 mod heartbeats;
 mod last_heartbeat;
@@ -10,7 +11,6 @@ mod membership;
 mod metadata_cache;
 mod registration;
 mod settings;
-mod tiers;
 
 pub use membership::Membership;
 pub use metadata_cache::MetadataCache;

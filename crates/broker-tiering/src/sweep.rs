@@ -72,7 +72,11 @@ impl Sweeper {
         }
         let Ok(bucket) = node.storage.claimed() else { return Ok(()) };
         let oldest = match semel_backup::oldest_image(&bucket).await {
-            Ok(Some(oldest)) => Arc::new(oldest),
+            Ok(Some(oldest)) if semel_backup::history::continues(&node.image(), &oldest) == Some(true) => {
+                Arc::new(oldest)
+            }
+            // Later cuts may have lower sequence numbers, so the partitions are only checked.
+            Ok(Some(_)) => Arc::default(),
             Ok(None) if node.membership.settings.value(SEMEL_BACKUP_INTERVAL_MS) == 0 => earlier,
             // The first cut is under way.
             Ok(None) => return Ok(()),
@@ -122,10 +126,13 @@ async fn sweep_partition(
         let rebuilt = semel_tier::rebuild(&found, current);
         return rebuilt.map(|_| false).map_err(|why| format!("in {}, {why}", semel_tier::directory(id)));
     };
-    if let Some((key, _)) =
+    if let Some((key, entry)) =
         needed.iter().find(|(_, entry)| entry.kind == Kind::Batches && found.binary_search(entry).is_err())
     {
-        return Err(format!("{key} is missing"));
+        return Err(format!(
+            "{key} is missing: put it back, or delete the records before offset {}",
+            entry.end
+        ));
     }
     if oldest != current {
         let Ok(earlier) = semel_tier::keys(id, oldest, get).await else { return Ok(false) };
