@@ -17,6 +17,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::shares::{ACCEPT, GROUP, Worker};
+use crate::{lost_metadata, shard_leaders};
 
 const SETTINGS: [(&str, &str); 6] = [
     ("semel.backup.interval.ms", "200"),
@@ -237,6 +238,87 @@ fn open_transactions_are_aborted_and_groups_continue_behind_the_gap() -> Result<
     assert_eq!(read(at, "t -g g")?, "1:b,3000000004:c,");
     assert_eq!(read(at, "t --from 500")?, "3000000004:c,");
     assert_eq!(worker.take(1)?, [(3_000_000_004, 1)]);
+    Ok(())
+}
+
+#[test]
+fn positions_in_a_gap_outlast_the_restored_records() -> Result<()> {
+    let store = Store::new()?;
+    let mut node = store.node("")?;
+    let at = node.addresses().grpc;
+    semel(at, "topic create t -p 1 --set retention.ms=-1", "")?;
+    let old = format!(r#"{{"value": "a", "timestamp": {}}}"#, clock::unix_ms() - 7_200_000);
+    semel(at, "produce t --json", &old)?;
+    assert_eq!(read(at, "t -g g")?, "0:a,");
+    store.next_cut()?;
+    store.replace(&mut node, "--offset-gap 1000")?;
+
+    semel(at, "topic alter t --set retention.ms=1h --yes", "")?;
+    let start = wait::until("the record to expire", LIMIT, || {
+        let found: Value =
+            serde_json::from_str(&semel(at, "topic offsets t --at earliest --output json", "")?)?;
+        Ok(found[0]["offset"].as_i64().filter(|start| *start > 0))
+    })?;
+    assert_eq!(start, 1);
+    assert_eq!(shard_leaders::committed(&mut Client::open(node.kafka())?, "g")?, 1001);
+    semel(at, "produce t", "b")?;
+    assert_eq!(read(at, "t --from 500")?, "1001:b,");
+    Ok(())
+}
+
+/// Leader epochs and offsets repeat after that.
+#[test]
+fn a_cluster_that_is_reset_to_a_copy_does_not_continue_the_later_cuts() -> Result<()> {
+    let store = Store::new()?;
+    let mut node = store.node("")?;
+    let (at, copy, away) = (node.addresses().grpc, node.scratch().join("copy"), node.scratch().join("store"));
+    semel(at, "topic create t -p 1", "")?;
+    semel(at, "produce t", "a")?;
+    node.stop()?;
+    ensure!(Command::new("cp").arg("-a").args([&node.data(), &copy]).status()?.success());
+    node.launch()?;
+    semel(at, "produce t", "old")?;
+    store.next_cut()?;
+    node.stop()?;
+
+    fs::remove_dir_all(node.data())?;
+    fs::rename(&copy, node.data())?;
+    // No cut sees the log while it is shorter than the backup's.
+    fs::rename(store.0.path(), &away)?;
+    node.launch()?;
+    semel(at, "produce t", "new")?;
+    semel(at, "produce t", "z")?;
+    fs::rename(&away, store.0.path())?;
+    store.next_cut()?;
+    store.replace(&mut node, "")?;
+    assert_eq!(read(at, "t")?, "0:a,1:new,2:z,");
+    Ok(())
+}
+
+#[test]
+fn recovered_metadata_gets_the_settings_of_the_newest_cut() -> Result<()> {
+    let store = Store::new()?;
+    let url = store.url();
+    let mut cluster = Cluster::start_with(1, &[("semel.object.store.url", &url)])?;
+    cluster.semel(30, &["config", "set", "semel.backup.retention.ms=1"])?.ok()?;
+    let old = cluster.path("old.log");
+    fs::copy(cluster.path("c1/raft.log"), &old)?;
+    cluster
+        .semel(30, &["config", "set", "semel.backup.retention.ms=30d", "semel.backup.interval.ms=200"])?
+        .ok()?;
+    let first = store.next_cut()?;
+    store.next_cut()?;
+
+    lost_metadata::restore(&mut cluster, &old)?;
+    let before = store.json("list")?.as_array().map(Vec::len);
+    lost_metadata::recover(&cluster, 1, &["--accept-loss"])?.ok()?;
+    cluster.start_controller(0)?;
+    // The sweep runs once in ten intervals.
+    let cuts = wait::until("cuts after the recovery", LIMIT, || {
+        Ok(Some(store.json("list")?)
+            .filter(|cuts| cuts.as_array().map(Vec::len) > before.map(|count| count + 12)))
+    })?;
+    ensure!(cuts.as_array().is_some_and(|cuts| cuts.contains(&first)), "{first} is gone");
     Ok(())
 }
 

@@ -52,7 +52,7 @@ fn await_http(cluster: &Cluster, path: &str, text: &str) -> Result<()> {
 }
 
 /// The only controller goes on from this copy of its log.
-fn restore(cluster: &mut Cluster, log: &Path) -> Result<()> {
+pub(crate) fn restore(cluster: &mut Cluster, log: &Path) -> Result<()> {
     cluster.kill_controller(0)?;
     fs::remove_dir_all(cluster.path("c1"))?;
     fs::create_dir(cluster.path("c1"))?;
@@ -74,7 +74,7 @@ fn rebuild(cluster: &mut Cluster, dirs: &[&str]) -> Result<()> {
     cluster.start_nodes(&nodes)
 }
 
-fn recover(cluster: &Cluster, id: usize, more: &[&str]) -> Result<tools::Output> {
+pub(crate) fn recover(cluster: &Cluster, id: usize, more: &[&str]) -> Result<tools::Output> {
     let mut command = Command::new(binary("semel-controller")?);
     command.args(["--recover", "--node-id", &id.to_string(), "--data"]).arg(cluster.path(&format!("c{id}")));
     command.args(["--grpc", &cluster.controller_address(id - 1).to_string()]).args(more);

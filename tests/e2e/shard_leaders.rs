@@ -50,7 +50,7 @@ fn commit(client: &mut Client, group: &str, offset: i64) -> Result<E> {
     Ok(partition.context("a partition in the answer")?.error_code)
 }
 
-fn committed(client: &mut Client, group: &str) -> Result<i64> {
+pub(crate) fn committed(client: &mut Client, group: &str) -> Result<i64> {
     let topics =
         vec![m::offset_fetch::OffsetFetchRequestTopic { name: TOPIC.into(), partition_indexes: vec![0] }];
     let request =

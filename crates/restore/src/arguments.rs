@@ -103,7 +103,7 @@ pub struct RestoreArgs {
     /// Give up a partition's tiered records before this offset, because an object is lost (repeatable)
     #[arg(long, value_name = "TOPIC:PARTITION:OFFSET", value_parser = position)]
     pub(crate) drop_tiered: Vec<(String, i32, i64)>,
-    /// Never suspend retention.ms, even if that deletes restored records as soon as the brokers start
+    /// Never suspend retention.ms or retention.bytes, even if that deletes restored records as soon as the brokers start
     #[arg(long)]
     pub(crate) keep_retention: bool,
     /// Take users, ACLs and schemas from this cut [default: the newest]

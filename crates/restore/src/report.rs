@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::{
     RestoreArgs, Terminal,
-    plan::Plan,
+    plan::{Plan, joined},
     source::{SavedPartition, Source},
     write::{Written, target::Target},
 };
@@ -61,11 +61,13 @@ pub(crate) fn restored(
     let bytes: u64 = plan.partitions.iter().map(SavedPartition::bytes).sum();
     if terminal.json {
         let topic = |topic: &Topic| {
+            let suspended = |name: &str| plan.suspended.get(&topic.name)?.get(name).copied();
             json!({
                 "name": topic.name.as_str(),
                 "partitions": topic.partition_count(),
                 "replicas": replicas(topic),
-                "suspended_retention_ms": plan.suspended.get(&topic.name),
+                "suspended_retention_ms": suspended("retention.ms"),
+                "suspended_retention_bytes": suspended("retention.bytes"),
             })
         };
         let directories = target
@@ -103,10 +105,15 @@ pub(crate) fn restored(
         format!("\n{:width$}  PARTITIONS  REPLICAS  RETENTION", "TOPIC"),
     ];
     for topic in plan.image.topics() {
-        let retention = plan
-            .suspended
-            .get(&topic.name)
-            .map_or_else(|| "unchanged".to_owned(), |ms| format!("suspended, was retention.ms={ms}"));
+        let retention = plan.suspended.get(&topic.name).map_or_else(
+            || "unchanged".to_owned(),
+            |limits| {
+                format!(
+                    "suspended, was {}",
+                    joined(limits.iter().map(|(name, value)| format!("{name}={value}")), " ")
+                )
+            },
+        );
         lines.push(format!(
             "{:width$}  {:>10}  {:>8}  {retention}",
             topic.name.as_str(),

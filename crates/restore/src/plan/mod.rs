@@ -47,8 +47,8 @@ pub(crate) struct Plan {
     pub(crate) image: ClusterImage,
     /// With the ids that they had in the source.
     pub(crate) partitions: Vec<SavedPartition>,
-    /// The `retention.ms` of the topics that get -1 instead.
-    pub(crate) suspended: BTreeMap<TopicName, i64>,
+    /// The limits of retention that are replaced by -1, by topic and setting.
+    pub(crate) suspended: BTreeMap<TopicName, BTreeMap<&'static str, i64>>,
     pub(crate) notes: Vec<String>,
 }
 
@@ -292,6 +292,6 @@ fn summary(arguments: &RestoreArgs, layout: &Layout, data: &LoadedCut, users: &L
     words.join(" ")
 }
 
-fn joined<T: ToString>(items: impl IntoIterator<Item = T>, separator: &str) -> String {
+pub(crate) fn joined<T: ToString>(items: impl IntoIterator<Item = T>, separator: &str) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(separator)
 }

@@ -88,13 +88,15 @@ impl Plan {
             self.set(resource(), MIN_INSYNC_REPLICAS.name(), Some(&factor.to_string()));
         }
         // Whoever names a cut may be after its oldest records. Whoever takes a fresh one wants to carry on as before.
-        let retention = before.value(RETENTION_MS);
-        let is_old =
-            arguments.which.is_given() || self.attempt.time.since(self.cut.time).get() > retention / 10;
-        let expires = retention >= 0 && before.value(CLEANUP_POLICY).iter().any(|policy| policy == "delete");
-        if expires && is_old && !arguments.keep_retention {
-            self.set(resource(), RETENTION_MS.name(), Some("-1"));
-            self.suspended.insert(topic.name.clone(), retention);
+        let is_old = arguments.which.is_given()
+            || self.attempt.time.since(self.cut.time).get() > before.value(RETENTION_MS) / 10;
+        let has_policy = |name| before.value(CLEANUP_POLICY).iter().any(|policy| policy == name);
+        // A backup has records that compaction has removed since, so the restored log is larger until it is compacted again.
+        for (key, is_at_risk) in [(RETENTION_MS, is_old), (RETENTION_BYTES, has_policy("compact"))] {
+            if is_at_risk && before.value(key) >= 0 && has_policy("delete") && !arguments.keep_retention {
+                self.set(resource(), key.name(), Some("-1"));
+                self.suspended.entry(topic.name.clone()).or_default().insert(key.name(), before.value(key));
+            }
         }
     }
 
@@ -133,7 +135,7 @@ impl Plan {
         }
         if !self.suspended.is_empty() {
             self.notes.push(
-                "topics with suspended retention grow until you run `semel topic alter TOPIC --set retention.ms=VALUE`".to_owned(),
+                "topics with suspended retention grow until you run `semel topic alter TOPIC --set SETTING=VALUE`".to_owned(),
             );
         }
     }

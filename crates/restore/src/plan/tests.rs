@@ -138,6 +138,18 @@ fn settings_fit_fewer_brokers_and_outlast_the_old_files() {
 }
 
 #[test]
+fn size_retention_is_suspended_only_for_a_compacted_topic() {
+    for (policy, limit) in [("compact,delete", "-1"), ("compact", "9"), ("delete", "9")] {
+        let of_topic = |name, value| set(ConfigResource::Topic(TopicName::new("t").unwrap()), name, value);
+        let plan = plan("", &[of_topic("cleanup.policy", policy), of_topic("retention.bytes", "9")]);
+        assert_eq!(
+            text(plan.image.topic_configs("t")),
+            format!("cleanup.policy={policy} retention.bytes={limit}")
+        );
+    }
+}
+
+#[test]
 fn retention_is_suspended_for_a_cut_that_is_named_or_old() {
     for (flags, hours, expected) in [
         ("", 1, ""),

@@ -3,12 +3,12 @@
 //! A member that is still running could otherwise commit a position from after the cut, and new members would wait for its session to
 //! expire. The offsets in an old cut would expire at the first start.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use anyhow::Result;
 use bytes::Bytes;
 use semel_group::{Config, Group, Record, share::Change};
-use semel_model::{ProducerId, Timestamp};
+use semel_model::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp};
 use semel_record::Batch;
 use semel_rsm::{StateMachine as _, Stored as _};
 
@@ -25,13 +25,23 @@ impl GroupShard {
         Ok(semel_shard::read::<Group>(batches, |record| self.0.apply(record), |_| {})?)
     }
 
-    /// The committed offsets and share groups' progress, and the producers whose undecided offsets are dropped.
-    pub(super) fn restored(&self, now: Timestamp) -> Result<(Vec<Batch>, Vec<ProducerId>)> {
+    /// The committed offsets and share groups' progress, and the producers whose undecided offsets are dropped. A group that has
+    /// read up to one of the `gaps` continues behind it, as retention may delete the gap before the group commits again.
+    pub(super) fn restored(
+        &self,
+        now: Timestamp,
+        gaps: &BTreeMap<(&str, PartitionIndex), Range<Offset>>,
+    ) -> Result<(Vec<Batch>, Vec<ProducerId>)> {
         let (mut records, mut aborted) = (self.0.snapshot(), Vec::new());
         records.retain_mut(|record| match record {
-            Record::Offset { offset: Some(offset), .. } => {
+            Record::Offset { key, offset: Some(offset) } => {
                 let offset = Arc::make_mut(offset);
                 (offset.commit_timestamp, offset.expire_timestamp) = (offset.commit_timestamp.max(now), None);
+                if let Some(gap) =
+                    gaps.get(&(&key.topic, key.partition)).filter(|gap| gap.contains(&offset.offset))
+                {
+                    (offset.offset, offset.leader_epoch) = (gap.end, LeaderEpoch::NONE);
+                }
                 true
             }
             Record::Classic { group, .. } => {

@@ -94,6 +94,16 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
+    /// The next offsets of a mirror's copy belong to its source, which also ends the transactions.
+    fn is_writable(&self, saved: &SavedPartition) -> bool {
+        self.plan.image.mirrored(saved.id.topic).is_none_or(|topic| !topic.cut_offsets.is_empty())
+    }
+
+    /// Nobody has a position in a topic with a new id.
+    fn has_gap(&self, saved: &SavedPartition) -> bool {
+        self.plan.offset_gap > 0 && self.is_writable(saved) && self.plan.image.topic(saved.id.topic).is_some()
+    }
+
     /// Returns the producers whose transactions it aborted.
     fn log(&self, saved: &SavedPartition, mut replicas: Replicas<'_>) -> Result<Vec<ProducerId>> {
         let (copy, extents) = (&saved.copy, self.source.extents(saved)?);
@@ -108,15 +118,15 @@ impl Writer<'_> {
             saved.tier.iter().map(|pointer| pointer.last_epoch).fold(copy.last_epoch, LeaderEpoch::max);
         replicas.skip_to(copy.end, epoch)?;
         let mut aborted = Vec::new();
-        // The next offsets of a mirror's copy belong to its source, which also ends the transactions.
-        if self.plan.image.mirrored(saved.id.topic).is_none_or(|topic| !topic.cut_offsets.is_empty()) {
+        if self.is_writable(saved) {
             let first = replicas.first_open(copy.start).map(|offset| (saved.name.to_string(), offset.0));
             self.first_aborted.lock().unwrap_or_else(PoisonError::into_inner).extend(first);
             aborted = replicas.abort_open(epoch, self.plan.cut.time)?;
-            // Nobody has a position in a topic with a new id.
-            if self.plan.image.topic(saved.id.topic).is_some() {
-                replicas.skip_to(replicas.end().plus(self.plan.offset_gap), epoch)?;
-            }
+        }
+        if self.has_gap(saved) {
+            // Otherwise the gap would expire with the old records, and positions in it would be out of range.
+            replicas.roll()?;
+            replicas.skip_to(replicas.end().plus(self.plan.offset_gap), epoch)?;
         }
         let paths = replicas.close(copy.local_start)?;
         for file in &copy.key_files {
@@ -133,7 +143,11 @@ impl Writer<'_> {
             self.bar.inc(bytes.len() as u64);
             shard.replay(bytes)?;
         }
-        let (batches, aborted) = shard.restored(self.plan.attempt.time)?;
+        let gaps = self.plan.partitions.iter().filter(|saved| self.has_gap(saved)).map(|saved| {
+            let (name, end) = (&saved.name, saved.copy.end);
+            ((name.topic.as_str(), name.partition), end..end.plus(self.plan.offset_gap))
+        });
+        let (batches, aborted) = shard.restored(self.plan.attempt.time, &gaps.collect())?;
         for batch in batches {
             replicas.append_new(batch, LeaderEpoch::FIRST)?;
         }

@@ -162,6 +162,14 @@ impl<'a> Replicas<'a> {
         Ok(())
     }
 
+    /// Begins a new segment.
+    pub(super) fn roll(&mut self) -> Result<()> {
+        for (_, Store { replica, log }) in &mut self.stores {
+            log.roll(self.now, &|| replica.snapshot_producers())?;
+        }
+        Ok(())
+    }
+
     /// Fills the offsets before `end` with batches that have no records, as compaction leaves them.
     pub(super) fn skip_to(&mut self, end: Offset, epoch: LeaderEpoch) -> Result<()> {
         while self.end() < end {
