@@ -14,7 +14,7 @@ use semel_budget::Budget;
 use semel_env::Clock;
 use semel_metadata::config::broker::{SEMEL_BACKUP_INTERVAL_MS, SEMEL_BACKUP_RETENTION_MS};
 use semel_metrics::Registry;
-use semel_model::{MetadataIndex, Timestamp};
+use semel_model::Timestamp;
 use semel_runtime::critical;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -39,8 +39,6 @@ pub struct Backups {
     pub(crate) held: Arc<tokio::sync::Mutex<HeldLogs>>,
     pub(crate) progress: Mutex<Progress>,
     pub(crate) retention_clock: Mutex<RetentionClock>,
-    /// The incarnation of the metadata whose settings were compared with the newest cut's.
-    pub(crate) recovered: Mutex<Option<MetadataIndex>>,
 }
 
 /// What the tasks of the broker that takes cuts have found.
@@ -86,7 +84,6 @@ impl Backups {
             held: Arc::default(),
             progress: Mutex::default(),
             retention_clock: Mutex::default(),
-            recovered: Mutex::default(),
         })
     }
 

@@ -10,7 +10,6 @@
 mod api;
 mod backups;
 mod held;
-mod history;
 mod holds;
 mod metrics;
 mod peers;

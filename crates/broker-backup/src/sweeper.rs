@@ -7,6 +7,7 @@ use semel_backup::{
     sweep::{Scrub, expired, list_objects, unneeded},
 };
 use semel_env::{Entropy as _, RealEntropy};
+use semel_metadata::retention::awaits_settings;
 use semel_model::Millis;
 
 use crate::{Backups, backups::Duty};
@@ -60,8 +61,6 @@ async fn sweep(backups: &Backups, duty: Duty, scrub: &mut Scrub) -> Result<bool,
     // Before the listing: a cut that the listing misses is written after this time.
     let retention = Millis(backups.retention().as_millis() as i64);
     let now = backups.retention_clock.lock().now(backups.now(), backups.clock.monotonic(), retention);
-    // After the retention is read: it is not used if this raises it.
-    backups.recover_settings(&bucket).await?;
     let cuts = list_all_cuts(&bucket).await?;
     let objects = list_objects(&bucket).await?;
     if is_on {
@@ -102,6 +101,13 @@ async fn delete(
 ) -> Result<(), Box<dyn Error>> {
     for keys in keys.chunks(DELETIONS_AT_ONCE) {
         backups.confirm(duty).await?;
+        let image = backups.membership.metadata.image();
+        if awaits_settings(&image) || image.history().awaits_inventory(backups.membership.id) {
+            return Err(
+                "the metadata was restored, and a broker that may know a longer retention has not reported"
+                    .into(),
+            );
+        }
         if backups.retention().as_millis() as i64 > retention.0 {
             return Err("the retention was raised in the meantime".into());
         }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use semel_backup::{
-    Copies, Cut, CutName, DataObject, Extent, OBJECT_BYTES, decode_copies, list_all_cuts, read_cut, write_cut,
+    Copies, Cut, CutName, DataObject, Extent, OBJECT_BYTES, decode_copies, history, list_all_cuts, read_cut,
+    read_image, write_cut,
 };
 use semel_broker_bucket::Bucket;
 use semel_cut::{Attempt, Pacing, Response, Step};
@@ -105,7 +106,6 @@ impl Taker<'_> {
             ));
         }
         let bucket = backups.storage.claimed()?;
-        let incarnation = backups.recover_settings(&bucket).await?;
         let is_behind = backups.progress.lock().listed.is_some_and(|listed| listed.number > self.base.number);
         let is_reloaded = is_behind || !self.base.is_current;
         if is_reloaded {
@@ -114,10 +114,7 @@ impl Taker<'_> {
         self.drop_damaged();
 
         let (id, stamp) = (RealEntropy.next_u64().max(1), backups.clock.monotonic_stamp());
-        let mut taken = Box::pin(self.take(id, is_reloaded)).await;
-        if taken.as_ref().is_ok_and(|(cut, _)| cut.image.incarnation() != incarnation) {
-            taken = Err("the metadata was recovered in the meantime".to_owned());
-        }
+        let taken = Box::pin(self.take(id, is_reloaded)).await;
         if taken.is_err() {
             self.peers.abandon(id).await;
         }
@@ -151,8 +148,23 @@ impl Taker<'_> {
         let names = list_all_cuts(bucket).await.map_err(|error| error.to_string())?;
         let number = names.last().map_or(0, |last| last.number).max(self.base.number);
         let mut base = Base { is_current: true, number, ..Base::default() };
-        if let Some(cut) = self.backups.resume(bucket, &names).await? {
-            (base.parent, base.copies) = (Some(cut.name), cut.partitions);
+        for name in names.iter().rev() {
+            match read_cut(bucket, *name).await {
+                Ok(cut) => {
+                    base.parent = Some(*name);
+                    if self.may_continue(bucket, &cut).await? {
+                        base.copies = cut.partitions;
+                    } else {
+                        tracing::info!(
+                            cut = name.number,
+                            "the newest backup cut may be of another history, so everything is uploaded again"
+                        );
+                    }
+                    break;
+                }
+                Err(error) if error.is_damage() => tracing::error!(%error, "a backup cut cannot be restored"),
+                Err(error) => return Err(error.to_string()),
+            }
         }
         if let Some(newest) = names.iter().rfind(|name| name.is_complete && Some(**name) <= base.parent) {
             let age = self.backups.now().0.saturating_sub(newest.time.0).max(0);
@@ -162,6 +174,18 @@ impl Taker<'_> {
         }
         self.base = base;
         Ok(())
+    }
+
+    /// Whether the leader epochs in the cut's copies still identify their records.
+    async fn may_continue(&self, bucket: &Bucket, cut: &Cut) -> Result<bool, String> {
+        let saved = match read_image(bucket, cut).await {
+            Err(error) if error.is_damage() => return Ok(false),
+            saved => saved.map_err(|error| error.to_string())?,
+        };
+        let membership = &self.backups.membership;
+        let is_current = membership.reach_read_index().await;
+        let continues = history::continues(&membership.metadata.image(), &saved).filter(|_| is_current);
+        continues.ok_or_else(|| "the controllers have no leader".to_owned())
     }
 
     fn drop_damaged(&mut self) {

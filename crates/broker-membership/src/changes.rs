@@ -33,9 +33,14 @@ impl Membership {
         Ok(response.accepted)
     }
 
-    /// Sets a broker setting for the whole cluster, and returns once the metadata here shows it.
+    /// Sets a broker setting for the whole cluster, and returns once the metadata here shows it. `Some` is the controller's refusal.
     #[doc(hidden)]
-    pub async fn set_cluster_config(&self, name: &str, value: String, within: Duration) -> Result<(), Error> {
+    pub async fn set_cluster_config(
+        &self,
+        name: &str,
+        value: String,
+        within: Duration,
+    ) -> Result<Option<Error>, Error> {
         let changes = vec![Change { name: name.to_owned(), operation: Operation::Set.into(), value }];
         let resource = Resource { r#type: ResourceType::Broker.into(), changes, ..Resource::default() };
         let request = AlterConfigsRequest { resources: vec![resource], validate_only: false };
@@ -45,6 +50,6 @@ impl Membership {
         });
         let response = call.await?;
         self.metadata.wait_for(MetadataIndex(response.metadata_index), within).await;
-        response.results.into_iter().find_map(|result| result.error).map_or(Ok(()), Err)
+        Ok(response.results.into_iter().find_map(|result| result.error))
     }
 }

@@ -3,6 +3,7 @@
 //! [`apply`] does what the metadata says, with the help of [`open`] and [`removal`]; [`offline`] and [`damaged`] deal with failures.
 
 mod apply;
+mod backup_settings;
 mod checkpoint;
 mod damaged;
 mod describe;
@@ -36,6 +37,7 @@ use semel_log::{LogDir, LogDirError, Opened, PartitionName};
 use semel_metadata::{ClusterImage, Topic, recovery::ForcedElections, retention::Retentions};
 use semel_model::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 
+use self::backup_settings::BackupSettings;
 use self::{hosted::Hosted, keys::KeyIndexes};
 use crate::{
     directory::{Attention, Directory},
@@ -100,6 +102,7 @@ pub struct Partitions {
     swept_at: Mutex<Option<Duration>>,
     retentions: Mutex<Retentions>,
     elections: Mutex<ForcedElections>,
+    backup_settings: Mutex<BackupSettings>,
     /// A directory that was in use had lost its copy of both at the start.
     has_forgotten: bool,
     batch_bytes_max: AtomicUsize,
@@ -151,6 +154,7 @@ impl Partitions {
         let mut found = BTreeMap::new();
         let (mut directories, mut retentions) = (Vec::new(), Retentions::default());
         let (mut elections, mut has_forgotten) = (ForcedElections::default(), false);
+        let mut backup_settings = BackupSettings::default();
         for (number, (dir, opened)) in parts.directories.into_iter().enumerate() {
             dir.note_syncs();
             let remembered = dir.retention();
@@ -158,6 +162,7 @@ impl Partitions {
             let remembered = remembered.unwrap_or_default();
             retentions.merge(&remembered);
             elections.merge(&remembered);
+            backup_settings.merge(&remembered);
             let health = Arc::new(DiskMonitor::default());
             let flusher =
                 Flusher::start(number, dir.journal().clone(), health.clone(), parts.metrics.clone())?;
@@ -203,6 +208,7 @@ impl Partitions {
             swept_at: Mutex::default(),
             retentions: Mutex::new(retentions),
             elections: Mutex::new(elections),
+            backup_settings: Mutex::new(backup_settings),
             has_forgotten,
             batch_bytes_max: AtomicUsize::new(0),
             syncs_by_time: AtomicBool::new(false),

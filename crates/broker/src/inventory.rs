@@ -1,7 +1,7 @@
 //! After a recovery of the metadata, tells the controllers which logs this broker holds besides those assigned to it, and
-//! which topic settings and unclean elections it knows better.
+//! which settings and unclean elections it knows better.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use semel_broker_membership::Membership;
 use semel_broker_replicas::Partitions;
@@ -14,6 +14,8 @@ use semel_proto::{
     },
     metadata::topic_id_bytes,
 };
+
+const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs for as long as the broker.
 pub(crate) async fn report(membership: Arc<Membership>, partitions: Arc<Partitions>) {
@@ -41,6 +43,20 @@ async fn send(
     image: Arc<ClusterImage>,
 ) -> anyhow::Result<()> {
     let restore_index = image.history().restore().map_or(0, |restore| restore.index.get());
+    // No cut is deleted before the report.
+    for (name, value) in partitions.lost_backup_settings(&image) {
+        tracing::warn!(
+            setting = name,
+            value,
+            "the restored metadata would keep fewer backups than the most recent setting; reapplying that setting"
+        );
+        // Partitions wait for the report, so a refusal must not hold it up.
+        if let Some(error) =
+            membership.set_cluster_config(name, value.to_string(), CONTROLLER_TIMEOUT).await?
+        {
+            tracing::error!(setting = name, value, %error, "cannot reapply the setting");
+        }
+    }
     let mut settings = Vec::new();
     for (topic, name, value) in partitions.lost_settings(&image) {
         tracing::warn!(

@@ -50,6 +50,12 @@ impl Partitions {
         }
         let changes = changes_between(before, after);
         self.store_elections(&changes, after);
+        if before.cluster_configs() != after.cluster_configs()
+            || !before.files().eq(after.files())
+            || awaits_inventory(before) != awaits_inventory(after)
+        {
+            self.note_backup_settings(after);
+        }
         let steps = {
             let hosted = self.hosted.load();
             steps(self.me, &changes, after, |first| hosted.starting_at(first).map(|partition| partition.id))

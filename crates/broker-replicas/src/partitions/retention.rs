@@ -1,10 +1,11 @@
-//! What restored metadata has yet to learn: the [topic settings that are in force](semel_metadata::retention), and [`ForcedElections`].
+//! What restored metadata has yet to learn: the [topic settings that are in force](semel_metadata::retention), those of the
+//! backup, and [`ForcedElections`].
 
 use std::sync::atomic::Ordering;
 
 use semel_metadata::{
     Change, ClusterImage, Topic,
-    config::{Effective, resolve_topic},
+    config::{Effective, resolve_broker, resolve_topic},
     recovery::ForcedElections,
 };
 use semel_model::{TopicId, causes::one_line};
@@ -48,6 +49,20 @@ impl Partitions {
         lost
     }
 
+    /// After a change of the broker's settings, or of whether it has reported its inventory.
+    pub(super) fn note_backup_settings(&self, image: &ClusterImage) {
+        let settings = resolve_broker(image, self.me, self.settings.statics());
+        if !image.history().awaits_inventory(self.me) && self.backup_settings.lock().note(&settings, image) {
+            self.directories.iter().for_each(|directory| directory.checkpoint_soon());
+        }
+    }
+
+    /// The backup's settings that the restored `image` has lost.
+    #[doc(hidden)]
+    pub fn lost_backup_settings(&self, image: &ClusterImage) -> Vec<(&'static str, u64)> {
+        self.backup_settings.lock().lost(&resolve_broker(image, self.me, self.settings.statics()), image)
+    }
+
     /// The unclean elections that this broker has heard of.
     #[doc(hidden)]
     pub fn forced_elections(&self) -> ForcedElections {
@@ -83,7 +98,7 @@ impl Partitions {
             retentions.retain(|topic| !image.was_deleted(topic));
             let mut elections = self.elections.lock();
             elections.note_all(image);
-            format!("{retentions}{elections}")
+            format!("{retentions}{elections}{}", self.backup_settings.lock())
         };
         if let Err(error) = directory.reserve().cover(|| directory.dir.write_retention(&text)) {
             tracing::warn!(
