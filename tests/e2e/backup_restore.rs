@@ -246,12 +246,15 @@ fn positions_in_a_gap_outlast_the_restored_records() -> Result<()> {
     let store = Store::new()?;
     let mut node = store.node("")?;
     let at = node.addresses().grpc;
-    semel(at, "topic create t -p 1 --set retention.ms=-1", "")?;
+    semel(at, "topic create t -p 1 --set retention.ms=-1 --set segment.ms=1h", "")?;
     let old = format!(r#"{{"value": "a", "timestamp": {}}}"#, clock::unix_ms() - 7_200_000);
     semel(at, "produce t --json", &old)?;
     assert_eq!(read(at, "t -g g")?, "0:a,");
     store.next_cut()?;
-    store.replace(&mut node, "--offset-gap 1000")?;
+    let restored = store.replace(&mut node, "--offset-gap 1000")?;
+    // As in any copy of the log, segments then end elsewhere.
+    store.next_cut()?;
+    store.replace(&mut node, &format!("--cluster-id={}", text(&restored["cluster_id"])))?;
 
     semel(at, "topic alter t --set retention.ms=1h --yes", "")?;
     let start = wait::until("the record to expire", LIMIT, || {
@@ -296,7 +299,7 @@ fn a_cluster_that_is_reset_to_a_copy_does_not_continue_the_later_cuts() -> Resul
 }
 
 #[test]
-fn recovered_metadata_gets_the_settings_of_the_newest_cut() -> Result<()> {
+fn recovered_metadata_gets_the_latest_backup_settings() -> Result<()> {
     let store = Store::new()?;
     let url = store.url();
     let mut cluster = Cluster::start_with(1, &[("semel.object.store.url", &url)])?;
@@ -309,10 +312,11 @@ fn recovered_metadata_gets_the_settings_of_the_newest_cut() -> Result<()> {
     let first = store.next_cut()?;
     store.next_cut()?;
 
+    cluster.stop_broker(0)?;
     lost_metadata::restore(&mut cluster, &old)?;
     let before = store.json("list")?.as_array().map(Vec::len);
     lost_metadata::recover(&cluster, 1, &["--accept-loss"])?.ok()?;
-    cluster.start_controller(0)?;
+    cluster.start_nodes(&cluster.nodes())?;
     // The sweep runs once in ten intervals.
     let cuts = wait::until("cuts after the recovery", LIMIT, || {
         Ok(Some(store.json("list")?)

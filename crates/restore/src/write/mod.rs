@@ -13,7 +13,7 @@ use std::{
 use anyhow::{Context as _, Result};
 use futures::executor::block_on;
 use indicatif::ProgressBar;
-use semel_model::{LeaderEpoch, Offset, ProducerId};
+use semel_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
 use self::{
     groups::GroupShard,
@@ -124,9 +124,13 @@ impl Writer<'_> {
             aborted = replicas.abort_open(epoch, self.plan.cut.time)?;
         }
         if self.has_gap(saved) {
-            // Otherwise the gap would expire with the old records, and positions in it would be out of range.
-            replicas.roll()?;
-            replicas.skip_to(replicas.end().plus(self.plan.offset_gap), epoch)?;
+            let (end, nobody) = (
+                replicas.end().plus(self.plan.offset_gap),
+                ProducerId(self.plan.image.next_producer_id().0 - 1),
+            );
+            // Batches without records have no age. Without this marker, the gap would expire with the old records.
+            replicas.abort(nobody, ProducerEpoch(0), epoch, self.plan.attempt.time)?;
+            replicas.skip_to(end, epoch)?;
         }
         let paths = replicas.close(copy.local_start)?;
         for file in &copy.key_files {

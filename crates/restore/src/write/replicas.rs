@@ -162,14 +162,6 @@ impl<'a> Replicas<'a> {
         Ok(())
     }
 
-    /// Begins a new segment.
-    pub(super) fn roll(&mut self) -> Result<()> {
-        for (_, Store { replica, log }) in &mut self.stores {
-            log.roll(self.now, &|| replica.snapshot_producers())?;
-        }
-        Ok(())
-    }
-
     /// Fills the offsets before `end` with batches that have no records, as compaction leaves them.
     pub(super) fn skip_to(&mut self, end: Offset, epoch: LeaderEpoch) -> Result<()> {
         while self.end() < end {
@@ -197,14 +189,22 @@ impl<'a> Replicas<'a> {
         let rows =
             self.first().replica.active_producers().filter(|row| row.current_txn_first_offset.is_some());
         open.extend(rows.map(|row| (row.producer_id, row.producer_epoch)));
-        let marker = EndTransactionMarker { outcome: Outcome::Abort, coordinator_epoch: CoordinatorEpoch(0) };
         for (id, producer_epoch) in &open {
-            self.append_new(
-                end_txn_marker(marker, *id, ProducerEpoch(producer_epoch.0.saturating_add(1)), time),
-                epoch,
-            )?;
+            self.abort(*id, ProducerEpoch(producer_epoch.0.saturating_add(1)), epoch, time)?;
         }
         Ok(open.into_keys().collect())
+    }
+
+    /// Appends an abort marker.
+    pub(super) fn abort(
+        &mut self,
+        id: ProducerId,
+        producer_epoch: ProducerEpoch,
+        epoch: LeaderEpoch,
+        time: Timestamp,
+    ) -> Result<()> {
+        let marker = EndTransactionMarker { outcome: Outcome::Abort, coordinator_epoch: CoordinatorEpoch(0) };
+        self.append_new(end_txn_marker(marker, id, producer_epoch, time), epoch)
     }
 
     /// `start` may be inside the first batch. Returns the logs' directories.
