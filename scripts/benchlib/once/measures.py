@@ -41,7 +41,7 @@ ALL = [
     Comparison("storage-commit-pause", "one small transaction after another, without backups and with a cut every 250 ms; three brokers, "
                "separate coordinators, fsync", storage.commit_pause,
                (Bound("backup", "pause_mean_ms", 20, is_upper=True, is_ratio=False, kind="aim"),), quick=False),
-    Comparison("storage-write-cost", "16 KB batches into the page cache, without and with tiering and backup to a directory; the net rate "
+    Comparison("storage-write-cost", "16 KB batches into the page cache, without and with tiering and backup to tmpfs; the net rate "
                "leaves out the CPU time of the store's threads, divided by the cores", storage.write_cost,
                (Bound("both", "net_mb_per_s", 0.9, is_upper=False, kind="aim"),), quick=False),
     Comparison("storage-cold-replay", f"one tiered partition in MinIO: its objects on {storage.PARALLEL_DOWNLOADS} connections, and its "

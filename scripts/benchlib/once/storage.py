@@ -4,6 +4,7 @@ import os
 import re
 import shutil
 import subprocess
+import tempfile
 import time
 import urllib.request
 from collections.abc import Iterator
@@ -65,16 +66,17 @@ def write_cost(run: Any) -> Rounds:
 
     def one_round(is_on: bool, _number: int) -> Figures:
         server = Semel(run.work)
-        server.extra_environment = store_variables(empty_store(run.work), 500) if is_on else {}
-        with started(server):
+        # A real store does not share the log's disk, whose bandwidth would otherwise be what is measured.
+        with tempfile.TemporaryDirectory(prefix="semel-store-", dir="/dev/shm") as store, ExitStack() as stack:
+            server.extra_environment = store_variables(Path(store).as_uri(), 500) if is_on else {}
+            stack.enter_context(started(server))
             programs.run(RAW, "create", server.address, TOPIC, *(TIERED if is_on else PLAIN))
             until("the first cut", lambda: not is_on or metrics(server.http).get("semel_broker_backup_cuts_total", 0) > 0, 0.05)
             cpu_s, upload_s = server.cpu_s(), store_cpu_s(server)
             got = programs.result_of(RAW, "produce", server.address, TOPIC, "--batch", 16_384, "--bytes", size)
             cpu_s, upload_s, after = server.cpu_s() - cpu_s, store_cpu_s(server) - upload_s, metrics(server.http)
         uploaded = sum(after.get(f"semel_broker_{kind}_uploaded_bytes_total", 0) for kind in ("tiered", "backup"))
-        for folder in (server.data, run.work / "store"):
-            shutil.rmtree(folder, ignore_errors=True)
+        shutil.rmtree(server.data, ignore_errors=True)
         net_s = got["seconds"] - upload_s / len(os.sched_getaffinity(0))
         return {"mb_per_s": size / MB / got["seconds"], "net_mb_per_s": size / MB / net_s, "cpu_s_per_gb": cpu_s / (size / 1e9),
                 "upload_s_per_gb": upload_s / (size / 1e9), "uploaded_share": uploaded / size}
