@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use semel_kafka_wire::{ErrorCode as E, messages as m};
-use semel_tests::cluster::Cluster;
+use semel_tests::cluster::{Cluster, Node};
 use semel_tests::node::{Dev, binary, free_port};
 use semel_tests::programs::Programs;
 use semel_tests::typed::{Client, READ_COMMITTED};
@@ -299,30 +299,63 @@ fn a_cluster_that_is_reset_to_a_copy_does_not_continue_the_later_cuts() -> Resul
 }
 
 #[test]
-fn recovered_metadata_gets_the_latest_backup_settings() -> Result<()> {
+fn no_cut_expires_by_the_settings_of_recovered_metadata() -> Result<()> {
     let store = Store::new()?;
     let url = store.url();
     let mut cluster = Cluster::start_with(1, &[("semel.object.store.url", &url)])?;
-    cluster.semel(30, &["config", "set", "semel.backup.retention.ms=1"])?.ok()?;
+    let set =
+        |cluster: &Cluster, values: &[&str]| cluster.semel(30, &[&["config", "set"], values].concat())?.ok();
+    set(&cluster, &["semel.backup.retention.ms=1"])?;
     let old = cluster.path("old.log");
     fs::copy(cluster.path("c1/raft.log"), &old)?;
-    cluster
-        .semel(30, &["config", "set", "semel.backup.retention.ms=30d", "semel.backup.interval.ms=200"])?
-        .ok()?;
+    set(&cluster, &["semel.backup.retention.ms=30d", "semel.backup.interval.ms=200"])?;
+    let first = store.next_cut()?;
+
+    for has_forgotten in [false, true] {
+        cluster.stop_broker(0)?;
+        let before = store.json("list")?.as_array().map(Vec::len);
+        lost_metadata::restore(&mut cluster, &old)?;
+        lost_metadata::recover(&cluster, 1, &["--accept-loss"])?.ok()?;
+        if has_forgotten {
+            fs::remove_file(cluster.path("b1/semel-retention"))?;
+        }
+        cluster.start_nodes(&cluster.nodes())?;
+        if has_forgotten {
+            set(&cluster, &["semel.backup.interval.ms=200"])?;
+        }
+        let cuts = wait::until("cuts after the recovery", LIMIT, || {
+            let has_grown = |cuts: &Value| cuts.as_array().map(Vec::len) > before.map(|count| count + 2);
+            Ok(Some(store.json("list")?).filter(has_grown))
+        })?;
+        ensure!(cuts.as_array().is_some_and(|cuts| cuts.contains(&first)), "{first} is gone");
+        let retention = if has_forgotten { "3153600000000" } else { "2592000000" };
+        ensure!(
+            cluster.semel(30, &["config", "get", "semel.backup.retention.ms"])?.ok()?.contains(retention)
+        );
+    }
+    Ok(())
+}
+
+#[test]
+fn no_cut_expires_after_an_import_until_every_broker_has_reported() -> Result<()> {
+    let store = Store::new()?;
+    let url = store.url();
+    let settings =
+        [("semel.object.store.url", &*url), ("semel.backup.retention.ms", "1"), SETTINGS[0], SETTINGS[5]];
+    let mut cluster = Cluster::of(1, 2, &settings)?;
+    cluster.create_topic("t", 1, 2)?;
+    cluster.stop_broker(0)?;
+    cluster.semel(30, &["config", "set", "semel.backup.retention.ms=30d"])?.ok()?;
     let first = store.next_cut()?;
     store.next_cut()?;
-
-    cluster.stop_broker(0)?;
-    lost_metadata::restore(&mut cluster, &old)?;
-    let before = store.json("list")?.as_array().map(Vec::len);
-    lost_metadata::recover(&cluster, 1, &["--accept-loss"])?.ok()?;
-    cluster.start_nodes(&cluster.nodes())?;
-    // The sweep runs once in ten intervals.
-    let cuts = wait::until("cuts after the recovery", LIMIT, || {
-        Ok(Some(store.json("list")?)
-            .filter(|cuts| cuts.as_array().map(Vec::len) > before.map(|count| count + 12)))
+    cluster.stop_broker(1)?;
+    lost_metadata::import(&mut cluster, &["b1", "b2"])?;
+    cluster.start_nodes(&[Node::Controller(0), Node::Broker(0)])?;
+    wait::until("the sweep to wait", LIMIT, || {
+        let health = cluster.semel(30, &["cluster", "health"])?;
+        Ok(health.stdout.contains("broker 2 may know a longer retention").then_some(()))
     })?;
-    ensure!(cuts.as_array().is_some_and(|cuts| cuts.contains(&first)), "{first} is gone");
+    ensure!(store.json("list")?.as_array().is_some_and(|cuts| cuts.contains(&first)), "{first} is gone");
     Ok(())
 }
 

@@ -62,16 +62,20 @@ pub(crate) fn restore(cluster: &mut Cluster, log: &Path) -> Result<()> {
 
 /// Kills every node, and starts all again with metadata that is made from these log directories.
 fn rebuild(cluster: &mut Cluster, dirs: &[&str]) -> Result<()> {
-    let nodes = cluster.nodes();
+    import(cluster, dirs)?;
+    cluster.start_nodes(&cluster.nodes())
+}
+
+/// As [`rebuild`], and starts nothing.
+pub(crate) fn import(cluster: &mut Cluster, dirs: &[&str]) -> Result<()> {
     // One that is down already stays so.
-    nodes.iter().for_each(|node| _ = cluster.kill_node(*node));
+    cluster.nodes().iter().for_each(|node| _ = cluster.kill_node(*node));
     fs::remove_dir_all(cluster.path("c1"))?;
     let mut import = Command::new(binary("semel")?);
     import.arg("import").args(dirs.iter().map(|name| cluster.path(name)));
     import.args(["--in-place", "--to"]).arg(cluster.path("rebuilt"));
     tools::run(import, None, LIMIT)?.ok()?;
-    fs::rename(cluster.path("rebuilt/controller"), cluster.path("c1"))?;
-    cluster.start_nodes(&nodes)
+    Ok(fs::rename(cluster.path("rebuilt/controller"), cluster.path("c1"))?)
 }
 
 pub(crate) fn recover(cluster: &Cluster, id: usize, more: &[&str]) -> Result<tools::Output> {

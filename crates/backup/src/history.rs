@@ -4,6 +4,7 @@ use semel_metadata::{
     ClusterImage,
     history::{Lineage, Seen, lineage},
 };
+use semel_model::BrokerId;
 
 /// Whether `current` has all the changes of a cut's `saved` metadata. If not, the cluster may have given the cut's epochs and offsets to
 /// other records. `None` for the moment until a new controller's leadership is recorded.
@@ -14,4 +15,14 @@ pub fn continues(current: &ClusterImage, saved: &ClusterImage) -> Option<bool> {
     let is_recorded =
         current.history().last_leadership().is_none_or(|last| last.epoch == current.controller_epoch());
     is_recorded.then(|| lineage(current, &seen) == Lineage::Continued)
+}
+
+/// A broker that has yet to tell restored metadata which settings it had last. An import knows brokers only by their replicas.
+#[must_use]
+pub fn unreported(image: &ClusterImage) -> Option<BrokerId> {
+    let restore = image.history().restore()?;
+    let replicas =
+        image.topics().flat_map(|topic| topic.iter()).flat_map(|(_, state)| state.replicas.iter().copied());
+    let mut known = restore.unreported().chain(image.alive_brokers().map(|broker| broker.id)).chain(replicas);
+    known.find(|broker| !restore.inventoried.contains(broker) && !restore.unregistered.contains(broker))
 }

@@ -3,11 +3,10 @@
 use std::{error::Error, time::Duration};
 
 use semel_backup::{
-    CutName, ObjectId, list_all_cuts, read_cut,
+    CutName, ObjectId, history, list_all_cuts, read_cut,
     sweep::{Scrub, expired, list_objects, unneeded},
 };
 use semel_env::{Entropy as _, RealEntropy};
-use semel_metadata::retention::awaits_settings;
 use semel_model::Millis;
 
 use crate::{Backups, backups::Duty};
@@ -101,12 +100,8 @@ async fn delete(
 ) -> Result<(), Box<dyn Error>> {
     for keys in keys.chunks(DELETIONS_AT_ONCE) {
         backups.confirm(duty).await?;
-        let image = backups.membership.metadata.image();
-        if awaits_settings(&image) || image.history().awaits_inventory(backups.membership.id) {
-            return Err(
-                "the metadata was restored, and a broker that may know a longer retention has not reported"
-                    .into(),
-            );
+        if let Some(broker) = history::unreported(&backups.membership.metadata.image()) {
+            return Err(format!("the metadata was restored, and broker {broker} may know a longer retention: start it, or reassign its partitions and unregister it").into());
         }
         if backups.retention().as_millis() as i64 > retention.0 {
             return Err("the retention was raised in the meantime".into());

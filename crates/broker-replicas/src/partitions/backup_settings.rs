@@ -13,6 +13,8 @@ use semel_metadata::{
 use semel_model::MetadataIndex;
 
 const KEYS: [Key<i64>; 2] = [SEMEL_BACKUP_INTERVAL_MS, SEMEL_BACKUP_RETENTION_MS];
+/// A century, as the retention has no value for "unlimited".
+const RETENTION_MS_UNKNOWN: u64 = 36_500 * 86_400_000;
 
 /// Its text is a line of `backup` and the fields, with tabs between them.
 #[derive(Default)]
@@ -28,7 +30,7 @@ impl BackupSettings {
     /// `settings` are the broker's in `image`. Returns whether they are new.
     pub(super) fn note(&mut self, settings: &Effective, image: &ClusterImage) -> bool {
         let (index, values) = (image.index().0, values(settings, image));
-        let is_new = self.index < index && self.values != values;
+        let is_new = self.index < index && (self.index == 0 || self.values != values);
         if is_new {
             *self = Self {
                 index,
@@ -37,6 +39,13 @@ impl BackupSettings {
             };
         }
         is_new
+    }
+
+    /// For a broker that has lost its values: they may have kept every cut.
+    pub(super) fn assume_unlimited(&mut self) {
+        if self.index == 0 {
+            self.values = [(0, false), (RETENTION_MS_UNKNOWN, true)];
+        }
     }
 
     /// The names and values that the restored `image` has lost, and that keep more. What only a file has changed is meant as it is.

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use semel_metadata::{
     Change, ClusterImage, Topic,
-    config::{Effective, resolve_broker, resolve_topic},
+    config::{Effective, broker::SEMEL_OBJECT_STORE_URL, resolve_broker, resolve_topic},
     recovery::ForcedElections,
 };
 use semel_model::{TopicId, causes::one_line};
@@ -60,7 +60,11 @@ impl Partitions {
     /// The backup's settings that the restored `image` has lost.
     #[doc(hidden)]
     pub fn lost_backup_settings(&self, image: &ClusterImage) -> Vec<(&'static str, u64)> {
-        self.backup_settings.lock().lost(&resolve_broker(image, self.me, self.settings.statics()), image)
+        let (statics, mut remembered) = (self.settings.statics(), self.backup_settings.lock());
+        if self.has_forgotten && statics.contains_key(SEMEL_OBJECT_STORE_URL.name()) {
+            remembered.assume_unlimited();
+        }
+        remembered.lost(&resolve_broker(image, self.me, statics), image)
     }
 
     /// The unclean elections that this broker has heard of.
