@@ -76,14 +76,17 @@ fn is_current_and_has_every_metric_that_the_manual_names() -> Result<()> {
     page.check("metrics.md");
 
     for guide in pages::all()?.iter().filter(|page| page.path.starts_with("docs/") && !page.is_generated()) {
-        for span in
-            guide.spans().iter().filter(|span| span.starts_with("semel_") && !span.contains([':', '.']))
-        {
+        for span in guide.spans().iter().filter(|span| is_metric(span)) {
             let name = span.split(['{', ' ']).next().unwrap_or_default();
             ensure!(page.0.contains(&format!("| `{name}` |")), "{}: there is no metric {name}", guide.path);
         }
     }
     Ok(())
+}
+
+/// Rust paths, files and the SQL sink's table begin in the same way.
+fn is_metric(span: &str) -> bool {
+    span.starts_with("semel_") && !span.contains([':', '.']) && span != "semel_sink_positions"
 }
 
 /// Only the registry's own metrics: it has no gRPC server, and so lacks some of those of other nodes.
