@@ -12,6 +12,7 @@ use semel_metadata::{
     ClusterImage,
     config::broker::REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND,
     config::topic::REMOTE_STORAGE_ENABLE,
+    retention::awaits_settings,
     tier::{TierChange, TierPointer, is_on},
 };
 use semel_model::{LeaderEpoch, Offset, OffsetRange, Timestamp, TopicId, TopicPartition};
@@ -71,10 +72,7 @@ impl Uploader {
 
     /// Restored metadata may have settings that keep less than the last ones did, until the brokers have reported.
     fn has_all_settings(&self, image: &ClusterImage) -> bool {
-        // Also those that were added after the backup was taken.
-        let is_reported =
-            image.history().restore().is_none_or(|restore| restore.unreported().next().is_none());
-        is_reported && !image.history().awaits_inventory(self.node.membership.id)
+        !awaits_settings(image) && !image.history().awaits_inventory(self.node.membership.id)
     }
 
     /// Before the metadata was recovered. If not, it is no surprise that the store has nothing of the topic.

@@ -128,7 +128,7 @@ impl<S: LogStore> Recovery<S> {
                 index,
                 first_epoch: epoch,
                 first_producer_id,
-                brokers: self.image.brokers().map(|broker| broker.id).collect(),
+                brokers: self.image.known_brokers(),
                 brokers_as_of: last,
                 inventoried: [].into(),
                 absent: [].into(),

@@ -82,7 +82,7 @@ pub struct Seen {
     pub epoch_max: i32,
     /// The first producer id that was not given out.
     pub next_producer_id: i64,
-    /// The registered brokers.
+    /// The registered brokers, and those that a recovery still waits for.
     pub brokers: BTreeSet<BrokerId>,
 }
 
@@ -219,7 +219,7 @@ impl Seen {
         // A leadership changes nothing before it is recorded.
         if image.index() >= self.index && last.is_none_or(|last| last.epoch == image.controller_epoch()) {
             (self.index, self.leadership) = (image.index(), last.map_or(0, |last| last.id));
-            self.brokers = image.brokers().map(|broker| broker.id).collect();
+            self.brokers = image.known_brokers();
         }
     }
 
@@ -258,6 +258,14 @@ impl ClusterImage {
     #[must_use]
     pub fn history(&self) -> &History {
         &self.history
+    }
+
+    /// The registered brokers, and those that a recovery still waits for: the next recovery must wait for them too.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn known_brokers(&self) -> BTreeSet<BrokerId> {
+        let unreported = self.history.restore().into_iter().flat_map(Restore::unreported);
+        self.brokers().map(|broker| broker.id).chain(unreported).collect()
     }
 
     /// The highest controller, leader, partition or lease epoch. Visits every partition.

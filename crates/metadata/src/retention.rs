@@ -147,11 +147,12 @@ impl fmt::Display for Retentions {
     }
 }
 
-/// Whether the metadata was restored, and a broker that it knows from before has yet to report.
+/// Whether the metadata was restored, and a broker from before has yet to report, also one that was added after the copy was taken.
 #[must_use]
 pub fn awaits_settings(image: &ClusterImage) -> bool {
     image.history().restore().is_some_and(|restore| {
-        restore.brokers.difference(&restore.inventoried).any(|broker| image.broker(*broker).is_some())
+        let is_member = |broker| image.broker(broker).is_some() || !restore.unregistered.contains(&broker);
+        restore.brokers.difference(&restore.inventoried).copied().any(is_member)
     })
 }
 

@@ -470,35 +470,51 @@ fn a_backup_from_before_the_first_transaction_finds_the_coordinators_topics() ->
 
 #[test]
 fn retention_waits_for_a_broker_that_may_know_a_later_setting() -> Result<()> {
+    retention_waits_for_broker_2(2, 1)
+}
+
+#[test]
+fn retention_waits_for_a_broker_that_was_added_after_the_backup() -> Result<()> {
+    retention_waits_for_broker_2(1, 2)
+}
+
+fn retention_waits_for_broker_2(brokers_in_backup: usize, recoveries: usize) -> Result<()> {
     let settings = [("log.retention.check.interval.ms", "50"), ("semel.unclean.recovery.timeout.ms", "0")];
-    let mut cluster = Cluster::of(1, 2, &settings)?;
-    semel(&cluster, "topic create split --assign 0=1 --assign 1=2 --set retention.ms=1")?;
+    let mut cluster = Cluster::of(1, brokers_in_backup, &settings)?;
+    semel(&cluster, "topic create split --assign 0=1 --assign 1=1 --set retention.ms=1")?;
     append(&cluster, "split", 0, "x")?;
     let backup = cluster.path("backup.log");
     fs::copy(cluster.path("c1/raft.log"), &backup)?;
+    (brokers_in_backup..2).try_for_each(|_| cluster.add_broker().map(drop))?;
+    semel(&cluster, "topic reassign split --partition 1 --replicas 2")?;
+    wait::until("the move", LIMIT, || Ok((!cluster.path("b1/split-1").exists()).then_some(())))?;
     cluster.stop_broker(0)?;
     semel(&cluster, "topic alter split --set retention.ms=-1")?;
     append(&cluster, "split", 1, "x")?;
     cluster.stop_broker(1)?;
-    restore(&mut cluster, &backup)?;
-    recover(&cluster, 1, &["--accept-loss"])?.ok()?;
-    cluster.start_controller(0)?;
-    cluster.start_broker(0)?;
-    // It fails for the partition on broker 2.
-    wait::until("the election", LIMIT, || {
-        cluster.semel(30, &["topic", "elect-leaders", "split", "--unclean"])?;
-        Ok(cluster.partitions("split")?[0]["leader"].as_u64())
-    })?;
-    append(&cluster, "split", 0, "a")?;
-    semel(&cluster, "topic create expired --assign 0=1 --set retention.ms=1")?;
-    for end in 1..3 {
-        append(&cluster, "expired", 0, "x")?;
-        wait::until("a pass of retention", LIMIT, || {
-            Ok((Conn::open(cluster.kafka())?.list_offset("expired", 0, -2)?.2 == end).then_some(()))
+    for recovery in 0..recoveries {
+        restore(&mut cluster, &backup)?;
+        recover(&cluster, 1, &["--accept-loss"])?.ok()?;
+        cluster.start_controller(0)?;
+        cluster.start_broker(0)?;
+        // It may fail for the partition on broker 2.
+        wait::until("the election", LIMIT, || {
+            cluster.semel(30, &["topic", "elect-leaders", "split", "--unclean"])?;
+            Ok(cluster.partitions("split")?[0]["leader"].as_u64())
         })?;
+        append(&cluster, "split", 0, "a")?;
+        let expired = format!("expired-{recovery}");
+        semel(&cluster, &format!("topic create {expired} --assign 0=1 --set retention.ms=1"))?;
+        for end in 1..3 {
+            append(&cluster, &expired, 0, "x")?;
+            wait::until("a pass of retention", LIMIT, || {
+                Ok((Conn::open(cluster.kafka())?.list_offset(&expired, 0, -2)?.2 == end).then_some(()))
+            })?;
+        }
+        let start = Conn::open(cluster.kafka())?.list_offset("split", 0, -2)?.2;
+        ensure!(start <= 1, "after recovery {recovery}, the log starts at {start}");
+        cluster.stop_broker(0)?;
     }
-    let start = Conn::open(cluster.kafka())?.list_offset("split", 0, -2)?.2;
-    ensure!(start <= 1, "the log starts at {start}");
     Ok(())
 }
 

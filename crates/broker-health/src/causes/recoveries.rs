@@ -15,7 +15,7 @@ impl Diagnosis<'_> {
         let unreported = image.history().restore().into_iter().flat_map(|restore| restore.unreported());
         // Those that the metadata knows are reported as fenced already.
         for broker in unreported.filter(|broker| image.broker(*broker).is_none()) {
-            let message = "it was added after the backup of the metadata and has not started since the recovery; partitions that only it has are missing";
+            let message = "it was added after the backup of the metadata and has not started since the recovery; partitions that only it has are missing, and retention is paused";
             let remedy = "start it; if it is permanently lost: semel cluster unregister ID --force";
             self.add(
                 Kind { remedy, ..kind::BROKER_FENCED },
