@@ -46,7 +46,11 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
                 );
                 self.raw.raft.become_follower(term, raft::INVALID_ID);
                 self.notice_role();
-                self.raw.campaign().map_err(NodeError::Raft)?;
+                // An only voter wins at once, and raft-rs asserts that a new leader has stored its log. Else the election timer does it.
+                let log = &self.raw.raft.raft_log;
+                if log.persisted == log.last_index() {
+                    self.raw.campaign().map_err(NodeError::Raft)?;
+                }
             }
         }
         Ok(())

@@ -8,14 +8,15 @@ mod voters;
 
 use std::collections::BTreeMap;
 
-use harness::{Cluster, bring_up_broker, created, topic};
+use harness::{Cluster, address, bring_up_broker, created, id, topic};
 use proptest::prelude::*;
 use semel_control::{
     Error, Reply, Request,
     node::Member,
     ops::{coordinators::CoordinatorBeat, heartbeat::Heartbeat},
+    recovery::Recovery,
 };
-use semel_metadata::{CoordinatorId, CoordinatorKind};
+use semel_metadata::{CoordinatorId, CoordinatorKind, history::Seen};
 use semel_model::{BrokerEpoch, BrokerId, MetadataIndex};
 
 #[test]
@@ -35,6 +36,23 @@ fn a_single_voter_leads_at_once() {
     assert_eq!(after.topics().count(), 40);
     assert_eq!(after.cluster_id(), before.cluster_id());
     assert!(after.controller_epoch() > before.controller_epoch());
+}
+
+#[test]
+fn a_recovered_voter_raises_its_epoch_while_it_has_entries_to_store() {
+    let mut cluster = Cluster::new(1, 1);
+    cluster.crash(0);
+    let recovery = Recovery::read(cluster.disks[0].clone(), &cluster.arena).unwrap();
+    recovery.commit(&cluster.arena, id(0), &address(id(0))).unwrap();
+    cluster.start(0);
+    bring_up_broker(&mut cluster, 0);
+    let seen = Seen { index: MetadataIndex(1000), leadership: 7, epoch_max: 9_000_000, ..Seen::default() };
+    let (moment, node) = (cluster.moment(), cluster.nodes[0].as_mut().unwrap());
+    node.request(&moment, topic("t".to_owned()), 100).unwrap();
+    node.request(&moment, Request::NoteSeen(seen), 101).unwrap();
+    cluster.advance(0);
+    cluster.elect();
+    assert!(cluster.nodes[0].as_ref().unwrap().image().controller_epoch().get() > 9_000_000);
 }
 
 #[test]
