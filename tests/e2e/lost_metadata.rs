@@ -6,6 +6,7 @@ use std::process::Command;
 
 mod markers;
 mod rehearsals;
+mod retention;
 
 use anyhow::{Context as _, Result, ensure};
 use semel_tests::batch::{Batch, batches};

@@ -3,6 +3,7 @@
 use semel_metadata::{
     ClusterImage,
     history::{Lineage, Seen, lineage},
+    retention::awaited_brokers,
 };
 use semel_model::BrokerId;
 
@@ -23,6 +24,8 @@ pub fn unreported(image: &ClusterImage) -> Option<BrokerId> {
     let restore = image.history().restore()?;
     let replicas =
         image.topics().flat_map(|topic| topic.iter()).flat_map(|(_, state)| state.replicas.iter().copied());
-    let mut known = restore.unreported().chain(image.alive_brokers().map(|broker| broker.id)).chain(replicas);
-    known.find(|broker| !restore.inventoried.contains(broker) && !restore.unregistered.contains(broker))
+    let mut known = image.alive_brokers().map(|broker| broker.id).chain(replicas);
+    let is_unreported =
+        |broker: &BrokerId| !restore.inventoried.contains(broker) && !restore.unregistered.contains(broker);
+    awaited_brokers(image).pop_first().or_else(|| known.find(is_unreported))
 }

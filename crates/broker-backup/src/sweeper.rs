@@ -101,7 +101,7 @@ async fn delete(
     for keys in keys.chunks(DELETIONS_AT_ONCE) {
         backups.confirm(duty).await?;
         if let Some(broker) = history::unreported(&backups.membership.metadata.image()) {
-            return Err(format!("the metadata was restored, and broker {broker} may know a longer retention: start it, or reassign its partitions and unregister it").into());
+            return Err(format!("the metadata was restored, and broker {broker} may know a longer retention: start it with all its log directories, or reassign its partitions and unregister it").into());
         }
         if backups.retention().as_millis() as i64 > retention.0 {
             return Err("the retention was raised in the meantime".into());

@@ -30,6 +30,8 @@ kinds! {
         "check its log, and the network between it and the leader";
     BROKER_FENCED = "broker_fenced", Warning,
         "start it, or check its log; if it is permanently lost: semel cluster drain ID, then semel cluster unregister ID";
+    RETENTION_PAUSED = "retention_paused", Warning,
+        "start the broker with all its log directories; if it or one of them is permanently lost, stop it and run: semel cluster unregister ID --force";
     BROKER_UNREACHABLE = "broker_unreachable", Critical,
         "check its process, network and certificates, and whether its disk hangs";
     BROKER_UNCHECKED = "broker_unchecked", Warning,

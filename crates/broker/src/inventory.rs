@@ -43,6 +43,8 @@ async fn send(
     image: Arc<ClusterImage>,
 ) -> anyhow::Result<()> {
     let restore_index = image.history().restore().map_or(0, |restore| restore.index.get());
+    let earlier_reports =
+        image.history().restore().and_then(|restore| restore.inventoried.len().try_into().ok());
     // No cut is deleted before the report.
     for (name, value) in partitions.lost_backup_settings(&image) {
         tracing::warn!(
@@ -60,10 +62,10 @@ async fn send(
     let mut settings = Vec::new();
     for (topic, name, value) in partitions.lost_settings(&image) {
         tracing::warn!(
-            topic = image.topic(topic).map(|topic| topic.name.as_str()),
+            topic = image.topic_or_trashed(topic).map(|topic| topic.name.as_str()),
             setting = name,
             value,
-            "the restored metadata would delete more records than this topic's most recent setting; reapplying that setting"
+            "the restored metadata would delete records that this broker's last setting for the topic kept; changing the setting"
         );
         settings.push(Setting { topic_id: topic_id_bytes(topic), name: name.to_owned(), value });
     }
@@ -81,6 +83,7 @@ async fn send(
         broker_epoch: membership.registration.epoch().get(),
         restore_index,
         settings,
+        earlier_reports,
         elections,
         logs: logs
             .iter()

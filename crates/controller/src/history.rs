@@ -72,6 +72,7 @@ impl HistoryService for ControllerRpc {
         }
         let inventory = ReportInventory {
             elections,
+            earlier_reports: request.earlier_reports.map(|count| count as usize),
             coordinator_topics: lacking.collect(),
             settings: settings.collect::<Result<_, Status>>()?,
             broker: BrokerId(request.broker_id),

@@ -39,9 +39,9 @@ pub struct Restore {
     pub first_epoch: i32,
     /// Likewise for producer ids.
     pub first_producer_id: ProducerId,
-    /// The brokers that the cluster had, by the newest metadata that any node has reported from before.
+    /// The brokers that the cluster had, by what nodes have reported from before.
     pub brokers: BTreeSet<BrokerId>,
-    /// The index of that metadata.
+    /// The index of the newest metadata that a node has reported from before.
     pub brokers_as_of: MetadataIndex,
     /// The brokers that have reported which logs they hold besides those assigned to them.
     pub inventoried: BTreeSet<BrokerId>,
@@ -172,10 +172,20 @@ impl Restore {
         seen.epoch_max >= self.first_epoch || seen.next_producer_id > self.first_producer_id.0
     }
 
-    /// Whether a node knows better which brokers there were.
-    #[must_use]
-    pub fn has_older_brokers_than(&self, seen: &Seen) -> bool {
-        seen.index > self.brokers_as_of && !seen.brokers.is_empty()
+    /// Takes note of the brokers that a node has seen. Returns whether it knew better.
+    ///
+    /// The newest report decides about the brokers that `image` has. Any other counts once it is named: after several recoveries the
+    /// newest metadata need not descend from all that is older.
+    pub fn note_brokers(&mut self, seen: &Seen, image: &ClusterImage) -> bool {
+        let is_added = |broker: &&BrokerId| image.broker(**broker).is_none();
+        let before = self.brokers.len();
+        self.brokers.extend(seen.brokers.iter().filter(is_added));
+        let is_newest = seen.index > self.brokers_as_of && !seen.brokers.is_empty();
+        if is_newest {
+            self.brokers = self.brokers.iter().filter(is_added).chain(&seen.brokers).copied().collect();
+            self.brokers_as_of = seen.index;
+        }
+        is_newest || self.brokers.len() > before
     }
 
     /// The brokers that have yet to report, also those that were added after the copy was taken.

@@ -552,6 +552,11 @@ impl ClusterImage {
                     self.mirrors.topics.insert(*id, topic.clone());
                 }
             }
+            Record::TrashedTopicConfig(id, key, value) => {
+                if let Some(trashed) = self.trash.topics.get_mut(id) {
+                    set(&mut Arc::make_mut(trashed).topic.configs, key, Some(value));
+                }
+            }
             Record::Tier(id, Some(pointer)) => drop(self.tiers.insert(*id, pointer.clone())),
             Record::Tier(id, None) => drop(self.tiers.remove(id)),
             Record::Leadership(leadership) => self.history.begin(*leadership),

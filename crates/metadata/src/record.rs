@@ -176,6 +176,9 @@ pub enum Record {
     /// A tiered partition's pointer; `None` removes it. From [`crate::version::OBJECT_STORAGE`] on.
     #[doc(hidden)]
     Tier(TopicPartition, Option<crate::tier::TierPointer>),
+    /// The name and value of a setting of a topic in the trash, whose name another topic may have.
+    #[doc(hidden)]
+    TrashedTopicConfig(TopicId, Arc<str>, Arc<str>),
 }
 
 /// A broker as it registers.

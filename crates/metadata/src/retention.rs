@@ -1,15 +1,18 @@
-//! The topic settings by which records are removed, as a broker remembers them beside its logs.
+//! The topic settings by which records are removed, as a broker remembers them for every topic.
 //!
 //! Metadata that is restored from a backup may have earlier values, and one pass of retention or compaction would then remove what
 //! was meant to stay. So the broker goes on with the values that keep more, and gives them to the controllers with its inventory.
 //! It may have been down when they changed, so it removes nothing until every broker has done that.
 
-use std::{collections::BTreeMap, fmt};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
-use semel_model::{MetadataIndex, TopicId};
+use semel_model::{BrokerId, MetadataIndex, TopicId};
 
 use crate::{
-    ClusterImage,
+    ClusterImage, Topic,
     config::{Effective, topic::*},
     history::{Lineage, Seen, lineage},
 };
@@ -87,21 +90,6 @@ impl Retentions {
         self.0.get(&topic).map(|noted| noted.index)
     }
 
-    /// The settings with which a topic loses no record, if a broker may yet tell the restored `image` of later ones than it has.
-    #[must_use]
-    pub fn suspended(&self, topic: TopicId, image: &ClusterImage) -> Vec<(&'static str, &'static str)> {
-        let restore = image.history().restore().filter(|_| awaits_settings(image));
-        if restore.is_none_or(|restore| self.since(topic).is_none_or(|since| since >= restore.index)) {
-            return Vec::new();
-        }
-        unlimited().into()
-    }
-
-    /// The topics that it knows.
-    pub fn topics(&self) -> impl Iterator<Item = TopicId> {
-        self.0.keys().copied()
-    }
-
     /// The names and values that the restored `image` has lost, and that keep more than the topic's `settings` in it.
     #[must_use]
     pub fn lost(
@@ -109,14 +97,23 @@ impl Retentions {
         topic: TopicId,
         settings: &Effective,
         image: &ClusterImage,
-    ) -> Vec<(&'static str, &str)> {
-        let newer = self.0.get(&topic).filter(|&&Noted { index, leadership, .. }| {
-            lineage(image, &Seen { index, leadership, ..Seen::default() }) == Lineage::Restored
+    ) -> Vec<(&'static str, String)> {
+        let (Some(noted), Some(restore)) = (self.0.get(&topic), image.history().restore()) else {
+            return Vec::new();
+        };
+        let seen = Seen { index: noted.index, leadership: noted.leadership, ..Seen::default() };
+        let is_newer = lineage(image, &seen) == Lineage::Restored;
+        let lost = names().into_iter().zip(&noted.values).filter_map(|(name, had)| {
+            let now = settings.text(name).unwrap_or_default();
+            // Each policy removes what the other keeps. Once a broker has reported, nobody knows whose value is the later one.
+            let value = if name == CLEANUP_POLICY.name() && !restore.inventoried.is_empty() {
+                common_policies(had, now)
+            } else {
+                is_newer.then(|| had.clone())?
+            };
+            keeps_more(name, &value, now).then_some((name, value))
         });
-        let had = newer
-            .into_iter()
-            .flat_map(|noted| names().into_iter().zip(noted.values.iter().map(String::as_str)));
-        had.filter(|(name, had)| keeps_more(name, had, settings.text(name).unwrap_or_default())).collect()
+        lost.collect()
     }
 
     /// Adds what [`Display`](fmt::Display) wrote, where that is newer.
@@ -147,13 +144,42 @@ impl fmt::Display for Retentions {
     }
 }
 
-/// Whether the metadata was restored, and a broker from before has yet to report, also one that was added after the copy was taken.
+/// The brokers that may yet tell restored metadata of later settings: they have not reported, or did so without a log directory.
+#[must_use]
+pub fn awaited_brokers(image: &ClusterImage) -> BTreeSet<BrokerId> {
+    let Some(restore) = image.history().restore() else { return BTreeSet::new() };
+    // The newest report may come from after another recovery, which never knew a broker of this copy.
+    let registered = image
+        .brokers()
+        .filter(|one| one.epoch.0.unsigned_abs() < restore.index.0 || restore.brokers.contains(&one.id))
+        .map(|one| one.id)
+        .filter(|id| !restore.inventoried.contains(id));
+    registered.chain(restore.unreported()).chain(restore.absent.values().copied()).collect()
+}
+
+/// Whether there are [`awaited_brokers`].
 #[must_use]
 pub fn awaits_settings(image: &ClusterImage) -> bool {
-    image.history().restore().is_some_and(|restore| {
-        let is_member = |broker| image.broker(broker).is_some() || !restore.unregistered.contains(&broker);
-        restore.brokers.difference(&restore.inventoried).copied().any(is_member)
-    })
+    !awaited_brokers(image).is_empty()
+}
+
+/// The settings with which a topic loses no record, if a broker may yet tell the restored `image` of later ones than it has.
+#[must_use]
+pub fn suspended(topic: &Topic, image: &ClusterImage) -> Vec<(&'static str, &'static str)> {
+    // A topic that was created since begins with the first epoch.
+    let predates = image.history().restore().is_some_and(|restore| {
+        topic.iter().next().is_some_and(|(_, first)| first.leader_epoch.get() >= restore.first_epoch)
+    });
+    if predates && !topic.name.is_internal() && awaits_settings(image) {
+        unlimited().into()
+    } else {
+        Vec::new()
+    }
+}
+
+fn common_policies(had: &str, now: &str) -> String {
+    let is_common = |policy: &&str| had.split(',').any(|kept| kept.trim() == *policy);
+    now.split(',').map(str::trim).filter(is_common).collect::<Vec<_>>().join(",")
 }
 
 /// Whether the setting `name` keeps records or idempotency keys with the value `had` that it removes with the value `now`.
@@ -188,5 +214,13 @@ mod tests {
         }
         assert!(keeps_more("cleanup.policy", "delete", "compact"));
         assert!(!keeps_more("segment.ms", "2000", "1000"));
+    }
+
+    #[test]
+    fn only_common_policies_remain() {
+        assert_eq!(common_policies("compact", "delete"), "");
+        assert_eq!(common_policies("delete, compact", "compact"), "compact");
+        assert_eq!(common_policies("delete", "compact, delete"), "delete");
+        assert!(keeps_more("cleanup.policy", "", "compact") && !keeps_more("cleanup.policy", "delete", ""));
     }
 }

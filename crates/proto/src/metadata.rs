@@ -259,6 +259,11 @@ impl From<&Record> for pb::MetadataRecord {
             Record::Leadership(leadership) => P::Leadership(leadership.into()),
             Record::Restore(restore) => P::Restore(restore.into()),
             Record::Mirror(name, state) => P::Mirror(mirror::mirror_record(name, state.as_deref())),
+            Record::TrashedTopicConfig(id, key, value) => P::TrashedTopicConfig(pb::TrashedTopicConfig {
+                topic_id: topic_id_bytes(*id),
+                key: key.to_string(),
+                value: value.to_string(),
+            }),
             Record::Tier(id, pointer) => P::Tier(tier::encode(*id, pointer.as_ref())),
             Record::MirroredTopic(id, topic) => P::MirroredTopic(mirror::topic_record(*id, topic)),
             Record::PartitionRecovery { partition, recovery } => {
@@ -370,6 +375,9 @@ impl TryFrom<pb::MetadataRecord> for Record {
             }
             P::Leadership(leadership) => Self::Leadership(leadership.into()),
             P::Restore(restore) => Self::Restore(restore.into()),
+            P::TrashedTopicConfig(config) => {
+                Self::TrashedTopicConfig(topic_id(&config.topic_id)?, config.key.into(), config.value.into())
+            }
             P::Tier(record) => tier::decode(record)?,
             P::Mirror(record) => mirror::mirror(record)?,
             P::MirroredTopic(record) => mirror::topic(record)?,
@@ -662,6 +670,7 @@ mod tests {
                 version: semel_metadata::NodeVersion { release: "0.1.0".into(), levels: 25..=26 },
             },
             Record::TopicTrashed { id: topic, deleted_at: Timestamp(1000), until: Timestamp(61_000) },
+            Record::TrashedTopicConfig(topic, "retention.ms".into(), "-1".into()),
             file(FileOwner::Broker(BrokerId(2))),
             file(FileOwner::Controller),
             file(FileOwner::Coordinator(CoordinatorKind::Group)),

@@ -16,11 +16,11 @@ use super::{await_http, recover, restore};
 
 const CONTROLLER: Node = Node::Controller(0);
 
-fn semel(cluster: &Cluster, words: &str) -> Result<String> {
+pub(super) fn semel(cluster: &Cluster, words: &str) -> Result<String> {
     cluster.semel(60, &words.split(' ').collect::<Vec<_>>())?.ok()
 }
 
-fn append(cluster: &Cluster, topic: &str, partition: i32, value: &str) -> Result<()> {
+pub(super) fn append(cluster: &Cluster, topic: &str, partition: i32, value: &str) -> Result<()> {
     let batch = Batch::of(clock::unix_ms(), &[(None, Some(value.as_bytes()))]).encode();
     wait::until(format!("an append to {topic}-{partition}"), LIMIT, || {
         let mut conn = Conn::open(cluster.kafka_of(cluster.leader_of(topic, partition.try_into()?)?))?;
@@ -29,7 +29,7 @@ fn append(cluster: &Cluster, topic: &str, partition: i32, value: &str) -> Result
 }
 
 /// Waits until the partition serves exactly these values.
-fn await_values(cluster: &Cluster, topic: &str, partition: i32, expected: &str) -> Result<()> {
+pub(super) fn await_values(cluster: &Cluster, topic: &str, partition: i32, expected: &str) -> Result<()> {
     let mut last = String::new();
     let served = wait::until(format!("{expected:?} in {topic}-{partition}"), LIMIT, || {
         let mut conn = Conn::open(cluster.kafka_of(cluster.leader_of(topic, partition.try_into()?)?))?;
@@ -376,53 +376,6 @@ fn a_backup_is_refused_also_when_its_index_is_higher() -> Result<()> {
     refusing.line("the ready line", LIMIT, |line| line.starts_with("semel-broker ready").then_some(()))
 }
 
-#[test]
-fn a_backup_does_not_bring_a_shorter_retention_back() -> Result<()> {
-    for (restarts, forgets) in [(false, false), (true, false), (true, true)] {
-        let mut cluster = Cluster::of(1, 1, &[("log.retention.check.interval.ms", "50")])?;
-        semel(&cluster, "topic create kept --set retention.ms=1")?;
-        semel(&cluster, "topic create expired --set retention.ms=1")?;
-        let backup = cluster.path("backup.log");
-        fs::copy(cluster.path("c1/raft.log"), &backup)?;
-        semel(&cluster, "topic alter kept --set retention.ms=-1")?;
-        append(&cluster, "kept", 0, "a")?;
-        if restarts {
-            cluster.stop_broker(0)?;
-        }
-        if forgets {
-            fs::remove_file(cluster.path("b1/semel-retention"))?;
-        }
-        restore(&mut cluster, &backup)?;
-        if restarts {
-            // Without the flag at first, until its index has passed that of the setting.
-            for _ in 0..3 {
-                cluster.start_controller(0)?;
-                cluster.await_controller(0)?;
-                cluster.kill_controller(0)?;
-            }
-        }
-        recover(&cluster, 1, &["--accept-loss"])?.ok()?;
-        cluster.start_controller(0)?;
-        if restarts {
-            cluster.start_broker(0)?;
-        }
-        wait::until("the setting", LIMIT, || {
-            let entries = cluster.json(&["topic", "configs", "kept"]).unwrap_or_default();
-            let mut entries = entries.as_array().into_iter().flatten();
-            Ok(entries.any(|entry| entry["name"] == "retention.ms" && entry["value"] == "-1").then_some(()))
-        })?;
-        if forgets {
-            semel(&cluster, "topic alter expired --yes --set retention.ms=1")?;
-        }
-        append(&cluster, "expired", 0, "x")?;
-        wait::until("a pass of retention", LIMIT, || {
-            Ok((Conn::open(cluster.kafka())?.list_offset("expired", 0, -2)?.2 > 0).then_some(()))
-        })?;
-        await_values(&cluster, "kept", 0, "a")?;
-    }
-    Ok(())
-}
-
 /// The runbooks for partitions that refuse writes, a missing broker and an impaired controller.
 #[test]
 fn a_broker_and_a_controller_are_gone_for_good() -> Result<()> {
@@ -466,56 +419,6 @@ fn a_backup_from_before_the_first_transaction_finds_the_coordinators_topics() ->
     append(&cluster, "t", 0, "b")?;
     assert_eq!(semel(&cluster, "consume t --group g --exit-at-end")?.lines().count(), 1);
     load.finish()?.check(&cluster.addresses()).map(drop)
-}
-
-#[test]
-fn retention_waits_for_a_broker_that_may_know_a_later_setting() -> Result<()> {
-    retention_waits_for_broker_2(2, 1)
-}
-
-#[test]
-fn retention_waits_for_a_broker_that_was_added_after_the_backup() -> Result<()> {
-    retention_waits_for_broker_2(1, 2)
-}
-
-fn retention_waits_for_broker_2(brokers_in_backup: usize, recoveries: usize) -> Result<()> {
-    let settings = [("log.retention.check.interval.ms", "50"), ("semel.unclean.recovery.timeout.ms", "0")];
-    let mut cluster = Cluster::of(1, brokers_in_backup, &settings)?;
-    semel(&cluster, "topic create split --assign 0=1 --assign 1=1 --set retention.ms=1")?;
-    append(&cluster, "split", 0, "x")?;
-    let backup = cluster.path("backup.log");
-    fs::copy(cluster.path("c1/raft.log"), &backup)?;
-    (brokers_in_backup..2).try_for_each(|_| cluster.add_broker().map(drop))?;
-    semel(&cluster, "topic reassign split --partition 1 --replicas 2")?;
-    wait::until("the move", LIMIT, || Ok((!cluster.path("b1/split-1").exists()).then_some(())))?;
-    cluster.stop_broker(0)?;
-    semel(&cluster, "topic alter split --set retention.ms=-1")?;
-    append(&cluster, "split", 1, "x")?;
-    cluster.stop_broker(1)?;
-    for recovery in 0..recoveries {
-        restore(&mut cluster, &backup)?;
-        recover(&cluster, 1, &["--accept-loss"])?.ok()?;
-        cluster.start_controller(0)?;
-        cluster.start_broker(0)?;
-        // It may fail for the partition on broker 2.
-        wait::until("the election", LIMIT, || {
-            cluster.semel(30, &["topic", "elect-leaders", "split", "--unclean"])?;
-            Ok(cluster.partitions("split")?[0]["leader"].as_u64())
-        })?;
-        append(&cluster, "split", 0, "a")?;
-        let expired = format!("expired-{recovery}");
-        semel(&cluster, &format!("topic create {expired} --assign 0=1 --set retention.ms=1"))?;
-        for end in 1..3 {
-            append(&cluster, &expired, 0, "x")?;
-            wait::until("a pass of retention", LIMIT, || {
-                Ok((Conn::open(cluster.kafka())?.list_offset(&expired, 0, -2)?.2 == end).then_some(()))
-            })?;
-        }
-        let start = Conn::open(cluster.kafka())?.list_offset("split", 0, -2)?.2;
-        ensure!(start <= 1, "after recovery {recovery}, the log starts at {start}");
-        cluster.stop_broker(0)?;
-    }
-    Ok(())
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The causes that come from the replicas' reports and objections.
 
+use semel_metadata::retention::awaited_brokers;
 use semel_proto::recovery_v1::{PartitionRecovery, ReplicaRecovery};
 
 use super::Diagnosis;
@@ -15,7 +16,7 @@ impl Diagnosis<'_> {
         let unreported = image.history().restore().into_iter().flat_map(|restore| restore.unreported());
         // Those that the metadata knows are reported as fenced already.
         for broker in unreported.filter(|broker| image.broker(*broker).is_none()) {
-            let message = "it was added after the backup of the metadata and has not started since the recovery; partitions that only it has are missing, and retention is paused";
+            let message = "it was added after the backup of the metadata, or the metadata was imported, and it has not started since; partitions that only it has are missing";
             let remedy = "start it; if it is permanently lost: semel cluster unregister ID --force";
             self.add(
                 Kind { remedy, ..kind::BROKER_FENCED },
@@ -23,6 +24,20 @@ impl Diagnosis<'_> {
                 message.to_owned(),
                 None,
             );
+        }
+        let is_partial =
+            |broker| image.history().restore().is_some_and(|one| one.absent.values().any(|of| *of == broker));
+        for broker in awaited_brokers(image) {
+            let lacks = match (is_partial(broker), image.is_alive(broker)) {
+                (true, _) => "it has started without one of its log directories",
+                (false, false) => "it has not started",
+                // It is about to report.
+                (false, true) => continue,
+            };
+            let message = format!(
+                "{lacks} since the metadata was recovered, and may know later settings; retention and compaction are paused"
+            );
+            self.add(kind::RETENTION_PAUSED, &format!("broker {broker}"), message, None);
         }
         let all: Vec<_> = image.topics().flat_map(|topic| describe_recoveries(image, topic)).collect();
         let in_state = |state| all.iter().filter(|one| one.state == state).collect::<Vec<_>>();

@@ -40,21 +40,34 @@ impl Partitions {
         let mut to_reconfigure = BTreeSet::new();
         // A node's file may have turned keys on before the cluster could keep them, and retention is remembered from here on.
         let awaits_inventory = |image: &ClusterImage| {
-            (image.history().awaits_inventory(self.me), semel_metadata::retention::awaits_settings(image))
+            let restore = image.history().restore().map(|restore| restore.index);
+            (
+                restore,
+                image.history().awaits_inventory(self.me),
+                semel_metadata::retention::awaits_settings(image),
+            )
         };
-        if reaches(version::IDEMPOTENCY_KEYS)
+        let is_new_phase = reaches(version::IDEMPOTENCY_KEYS)
             || reaches(version::RECOVERY)
-            || awaits_inventory(before) != awaits_inventory(after)
-        {
+            || awaits_inventory(before) != awaits_inventory(after);
+        if is_new_phase {
             to_reconfigure.extend(self.all().iter().map(|partition| partition.id.topic));
         }
         let changes = changes_between(before, after);
         self.store_elections(&changes, after);
-        if before.cluster_configs() != after.cluster_configs()
+        if is_new_phase
+            || before.cluster_configs() != after.cluster_configs()
+            || before.broker_configs(self.me) != after.broker_configs(self.me)
             || !before.files().eq(after.files())
-            || awaits_inventory(before) != awaits_inventory(after)
         {
             self.note_backup_settings(after);
+            self.note_topic_settings(after, after.topics());
+        } else {
+            let changed = changes.iter().filter_map(|change| match change {
+                Change::TopicCreated(id) | Change::TopicConfigs(id) => after.topic(*id),
+                _ => None,
+            });
+            self.note_topic_settings(after, changed);
         }
         let steps = {
             let hosted = self.hosted.load();

@@ -7,6 +7,7 @@ use semel_metadata::{
     Change, ClusterImage, Topic,
     config::{Effective, broker::SEMEL_OBJECT_STORE_URL, resolve_broker, resolve_topic},
     recovery::ForcedElections,
+    retention::suspended,
 };
 use semel_model::{TopicId, causes::one_line};
 
@@ -16,37 +17,55 @@ use crate::directory::Directory;
 impl Partitions {
     /// The settings of a topic that is hosted here.
     pub(super) fn resolve(&self, image: &ClusterImage, topic: &Topic) -> Effective {
-        let resolve = |configs| resolve_topic(image, self.me, self.settings.statics(), configs);
-        let (settings, mut retentions) = (resolve(&topic.configs), self.retentions.lock());
         let mut configs = topic.configs.clone();
         if image.history().awaits_inventory(self.me) {
-            if self.has_forgotten && !topic.name.is_internal() {
-                retentions.assume_unlimited(topic.id, &settings);
-            }
-            for (name, value) in retentions.lost(topic.id, &settings, image) {
+            for (name, value) in self.lost_of(image, topic) {
                 configs.insert(name.into(), value.into());
             }
-        } else if image.has_recoveries() && retentions.note(topic.id, &settings, image) {
-            self.directories.iter().for_each(|directory| directory.checkpoint_soon());
         }
-        for (name, value) in
-            retentions.suspended(topic.id, image).into_iter().filter(|_| !topic.name.is_internal())
-        {
+        for (name, value) in suspended(topic, image) {
             configs.insert(name.into(), value.into());
         }
-        if configs == topic.configs { settings } else { resolve(&configs) }
+        resolve_topic(image, self.me, self.settings.statics(), &configs)
     }
 
     /// The topic settings that the restored `image` has lost, and without which records would be removed.
     #[doc(hidden)]
     pub fn lost_settings(&self, image: &ClusterImage) -> Vec<(TopicId, &'static str, String)> {
-        let (retentions, mut lost) = (self.retentions.lock(), Vec::new());
-        for topic in retentions.topics().filter_map(|id| image.topic(id)) {
-            let settings = resolve_topic(image, self.me, self.settings.statics(), &topic.configs);
-            let of_topic = retentions.lost(topic.id, &settings, image).into_iter();
-            lost.extend(of_topic.map(|(name, value)| (topic.id, name, value.to_owned())));
+        let topics = image.topics().chain(image.trash().map(|trashed| &trashed.topic));
+        topics
+            .flat_map(|topic| {
+                self.lost_of(image, topic).into_iter().map(|(name, value)| (topic.id, name, value))
+            })
+            .collect()
+    }
+
+    fn lost_of(&self, image: &ClusterImage, topic: &Topic) -> Vec<(&'static str, String)> {
+        let settings = resolve_topic(image, self.me, self.settings.statics(), &topic.configs);
+        let mut retentions = self.retentions.lock();
+        if self.has_forgotten && !topic.name.is_internal() {
+            retentions.assume_unlimited(topic.id, &settings);
         }
-        lost
+        retentions.lost(topic.id, &settings, image)
+    }
+
+    /// Also of topics that are not hosted here: their replicas may be down while the settings change.
+    pub(super) fn note_topic_settings<'a>(
+        &self,
+        image: &ClusterImage,
+        topics: impl Iterator<Item = &'a Topic>,
+    ) {
+        if !image.has_recoveries() || image.history().awaits_inventory(self.me) {
+            return;
+        }
+        let mut has_new = false;
+        for topic in topics {
+            let settings = resolve_topic(image, self.me, self.settings.statics(), &topic.configs);
+            has_new |= self.retentions.lock().note(topic.id, &settings, image);
+        }
+        if has_new {
+            self.directories.iter().for_each(|directory| directory.checkpoint_soon());
+        }
     }
 
     /// After a change of the broker's settings, or of whether it has reported its inventory.

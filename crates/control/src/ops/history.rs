@@ -35,7 +35,7 @@ pub(crate) fn is_unrecorded(image: &ClusterImage) -> bool {
 pub fn restore_to_update<'a>(image: &'a ClusterImage, seen: &Seen) -> Option<&'a Restore> {
     image.history().restore().filter(|restore| {
         lineage(image, seen) == Lineage::Restored
-            && (restore.is_short_of(seen) || restore.has_older_brokers_than(seen))
+            && (restore.is_short_of(seen) || Restore::clone(restore).note_brokers(seen, image))
     })
 }
 
@@ -89,9 +89,7 @@ impl Control {
                     changes.push(record);
                 }
             }
-            if restore.has_older_brokers_than(seen) {
-                (restore.brokers, restore.brokers_as_of) = (seen.brokers.clone(), seen.index);
-            }
+            restore.note_brokers(seen, &self.image);
             changes.push(Record::Restore(restore));
             settle_restored(&mut changes);
         }

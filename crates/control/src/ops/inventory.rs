@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use semel_metadata::{
-    Broker, ClusterImage, ConfigResource, CoordinatorKind, Partition, Record, RegisterBroker, Topic,
-    history::Restore, recovery::ForcedElections, retention::keeps_more,
+    Broker, ClusterImage, ConfigResource, CoordinatorKind, DirectoryId, Partition, Record, RegisterBroker,
+    Topic, history::Restore, recovery::ForcedElections, retention::keeps_more,
 };
 use semel_model::{
     BrokerEpoch, BrokerId, LeaderEpoch, MetadataIndex, PartitionEpoch, PartitionIndex, TopicId, TopicName,
@@ -38,6 +38,8 @@ pub struct ReportInventory {
     pub coordinator_topics: BTreeMap<CoordinatorKind, TopicId>,
     /// The names and values of [topic settings that were lost](semel_metadata::retention).
     pub settings: Vec<(TopicId, String, String)>,
+    /// How many brokers had reported when it compared the settings. If more have by now, it must compare them again.
+    pub earlier_reports: Option<usize>,
     /// The unclean elections that it has heard of.
     pub elections: ForcedElections,
 }
@@ -52,7 +54,11 @@ impl Control {
         let broker = request.broker;
         self.live_broker(broker, request.epoch)?;
         let mut changes = Changes::on(self, ctx);
-        let is_awaited = |one: &&Restore| one.index == request.restore && !one.inventoried.contains(&broker);
+        let is_awaited = |one: &&Restore| {
+            one.index == request.restore
+                && !one.inventoried.contains(&broker)
+                && request.earlier_reports.is_none_or(|count| count == one.inventoried.len())
+        };
         if let Some(mut restore) = self.image.history().restore().filter(is_awaited).cloned() {
             let mut budget = self.partition_budget();
             for (kind, id) in request.coordinator_topics.iter().filter(|_| self.image.has_recoveries()) {
@@ -94,21 +100,37 @@ impl Control {
 }
 
 /// Before a broker's registration is recorded: its inventory will lack the directories that are gone, and is due again when one is back.
-pub(crate) fn note_directories(changes: &mut Changes<'_>, new: &RegisterBroker) {
+pub(crate) fn note_directories(changes: &mut Changes<'_>, new: &RegisterBroker, is_blank: bool) {
     let image = changes.image();
     let Some(before) = image.history().restore() else { return };
     let mut restore = before.clone();
     restore.absent.retain(|id, _| !new.directories.contains(id));
+    let (known, unknown) = (image.broker(new.broker), unknown_directory(new.broker));
+    if !is_blank
+        && known.is_some_and(|known| new.directories.iter().any(|id| !known.directories.contains(id)))
+    {
+        restore.absent.remove(&unknown);
+    }
     if restore.absent.len() < before.absent.len() {
         restore.inventoried.remove(&new.broker);
     }
-    if let Some(known) = image.broker(new.broker).filter(|_| !before.inventoried.contains(&new.broker)) {
+    if let Some(known) = known.filter(|_| !before.inventoried.contains(&new.broker)) {
         let gone = known.directories.iter().filter(|id| !new.directories.contains(id));
         restore.absent.extend(gone.map(|id| (*id, new.broker)));
+        // The new epoch no longer tells that it is from before the recovery.
+        restore.brokers.extend((known.epoch.0.unsigned_abs() < before.index.0).then_some(new.broker));
+    }
+    if is_blank && known.is_none() && before.unreported().any(|broker| broker == new.broker) {
+        restore.absent.insert(unknown, new.broker);
     }
     if restore != *before {
         changes.push(Record::Restore(restore));
     }
+}
+
+/// Stands for the log directories of a broker that was added after the copy was taken, and has started without them.
+fn unknown_directory(broker: BrokerId) -> DirectoryId {
+    DirectoryId((u128::MAX - u128::from(broker.0.unsigned_abs())).to_be_bytes())
 }
 
 /// Without partitions, which the logs bring. `grow_internal_topics` gives it its `min.insync.replicas`.
@@ -169,9 +191,14 @@ pub(crate) fn check_partitions_are_known(
 /// Unless another broker has brought a value that keeps more.
 fn set_again(changes: &mut Changes<'_>, topic: TopicId, name: &str, value: &str) {
     let is_lost = |topic: &&Topic| topic.configs.get(name).is_none_or(|now| keeps_more(name, value, now));
-    let Some(topic) = changes.image().topic(topic).filter(is_lost) else { return };
-    let resource = ConfigResource::Topic(topic.name.clone());
-    changes.push(Record::ConfigChange { resource, key: name.into(), value: Some(value.into()) });
+    let Some(topic) = changes.image().topic_or_trashed(topic).filter(is_lost) else { return };
+    let record = if changes.image().trashed(topic.id).is_some() {
+        Record::TrashedTopicConfig(topic.id, name.into(), value.into())
+    } else {
+        let resource = ConfigResource::Topic(topic.name.clone());
+        Record::ConfigChange { resource, key: name.into(), value: Some(value.into()) }
+    };
+    changes.push(record);
 }
 
 /// A partition that has been led since the recovery stays as it is, and the broker keeps its log aside.

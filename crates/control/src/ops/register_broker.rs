@@ -89,7 +89,7 @@ impl Control {
                 reelect_replicas_of(&mut changes, id);
             }
         }
-        inventory::note_directories(&mut changes, &request.broker);
+        inventory::note_directories(&mut changes, &request.broker, request.cluster_id.is_none());
         let kept = self.kept(&request);
         if kept != Kept::All {
             let default = default_durability(&self.image, &request);

@@ -68,6 +68,7 @@ fn reports(bench: &mut Bench, id: i32, unassigned: &[i32], end: Option<i64>) {
         restore: MetadataIndex(RESTORED_AT),
         logs,
         settings: Vec::new(),
+        earlier_reports: None,
         coordinator_topics: [].into(),
         elections: Default::default(),
     };

@@ -11,7 +11,8 @@ use crate::{
 };
 
 /// Causes that are found from the subject's own partitions, or that block no client.
-const SKIPPED: [&str; 14] = [
+const SKIPPED: [&str; 15] = [
+    "retention_paused",
     "mirror_stopped",
     "mirror_failing",
     "mirror_source_written",

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use semel_metadata::{
     ClusterImage, ConfigResource, Record, Topic,
     config::{FileOwner, Source, StaticConfigs, broker, resolve_topic, topic::*},
+    retention::suspended,
 };
 use semel_model::BrokerId;
 
@@ -90,13 +91,27 @@ impl Plan {
         // Whoever names a cut may be after its oldest records. Whoever takes a fresh one wants to carry on as before.
         let is_old = arguments.which.is_given()
             || self.attempt.time.since(self.cut.time).get() > before.value(RETENTION_MS) / 10;
+        // The old cluster did not act on these settings, which may be outdated.
+        let was_paused = !suspended(topic, source).is_empty();
         let has_policy = |name| before.value(CLEANUP_POLICY).iter().any(|policy| policy == name);
         // A backup has records that compaction has removed since, so the restored log is larger until it is compacted again.
         for (key, is_at_risk) in [(RETENTION_MS, is_old), (RETENTION_BYTES, has_policy("compact"))] {
-            if is_at_risk && before.value(key) >= 0 && has_policy("delete") && !arguments.keep_retention {
+            if (is_at_risk || was_paused)
+                && before.value(key) >= 0
+                && has_policy("delete")
+                && !arguments.keep_retention
+            {
                 self.set(resource(), key.name(), Some("-1"));
                 self.suspended.entry(topic.name.clone()).or_default().insert(key.name(), before.value(key));
             }
+        }
+        if was_paused && has_policy("compact") && !arguments.keep_retention {
+            let (name, lag) = (MIN_COMPACTION_LAG_MS.name(), before.value(MIN_COMPACTION_LAG_MS));
+            self.set(resource(), name, Some(&i64::MAX.to_string()));
+            self.notes.push(format!(
+                "compaction of {} was paused after a metadata recovery, and stays so until you set {name} again; it was {lag}",
+                topic.name
+            ));
         }
     }
 

@@ -150,6 +150,27 @@ fn size_retention_is_suspended_only_for_a_compacted_topic() {
 }
 
 #[test]
+fn a_pause_of_retention_goes_on() {
+    let restore = Record::Restore(semel_metadata::history::Restore {
+        index: MetadataIndex(5),
+        first_epoch: 4,
+        first_producer_id: semel_model::ProducerId(1),
+        brokers: [BrokerId(4)].into(),
+        brokers_as_of: MetadataIndex(1),
+        inventoried: [].into(),
+        absent: [].into(),
+        unregistered: [].into(),
+    });
+    for (policy, expected) in
+        [("delete", "retention.ms=-1"), ("compact", "min.compaction.lag.ms=9223372036854775807")]
+    {
+        let of_topic = set(ConfigResource::Topic(TopicName::new("t").unwrap()), "cleanup.policy", policy);
+        let plan = plan("", &[of_topic, restore.clone()]);
+        assert_eq!(text(plan.image.topic_configs("t")), format!("cleanup.policy={policy} {expected}"));
+    }
+}
+
+#[test]
 fn retention_is_suspended_for_a_cut_that_is_named_or_old() {
     for (flags, hours, expected) in [
         ("", 1, ""),

@@ -124,6 +124,7 @@ impl Running {
             // A backup is restored here only while it has every partition where it is.
             let (broker, epoch) = (self.id, self.registration.epoch);
             let inventory = ReportInventory {
+                earlier_reports: None,
                 broker,
                 epoch,
                 restore: restore.index,
