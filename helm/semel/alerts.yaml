@@ -164,6 +164,14 @@ groups:
           summary: 'Leaders of {{ $value }} topics lack committed records that their followers have'
           description: 'The followers keep them, and stay out of sync. See how many: semel topic elect-leaders --unclean --dry-run.'
           runbook: docs/how-to/runbooks.md#semeltruncationrefused
+      - alert: SemelRetentionPaused
+        expr: max by (namespace) (semel_health_causes{cause="retention_paused"}) > 0
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: 'Retention and compaction wait for {{ $value }} brokers after a metadata recovery'
+          description: 'The disks fill up meanwhile. See which brokers: semel cluster health.'
+          runbook: docs/how-to/runbooks.md#semelretentionpaused
       - alert: SemelReplicationFails
         expr: max by (namespace, cause) (semel_health_causes{cause=~"replicas_offline|replication_failing|reassignment_stalled"}) > 0
         for: 5m
