@@ -17,6 +17,11 @@ fn records_written_after_an_unclean_election_stay() -> Result<()> {
     run(&["emptied_replica", "old_and_unclean"])
 }
 
+#[test]
+fn tiering_outlasts_recovered_settings() -> Result<()> {
+    run(&["lost_settings"])
+}
+
 fn run(arguments: &[&str]) -> Result<()> {
     let mut command = Command::new(tools::root().join(".tools/clients/bin/python"));
     command.arg("-B").arg(tools::root().join("tests/tiering")).args(arguments);

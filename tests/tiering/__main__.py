@@ -21,13 +21,13 @@ from deployment import Deployment
 from lifecycle import delete_records, deletion, disabling, pages, retention_size, retention_time
 from outages import outage
 from readers import aborts, boundary, caught_up, full_queue, lag, lookups, protocols, shares, wide
-from recovery import imported, old_and_unclean, old_metadata, unrecorded_upload
+from recovery import imported, lost_settings, old_and_unclean, old_metadata, unrecorded_upload
 from replicas import deleted_gap, emptied_replica, erased, leaders, lost_markers, lost_object, reassigned, unclean
 
 ANY_SIZE = [boundary, aborts, protocols, lookups, lag, caught_up, shares, wide, retention_time, retention_size, delete_records, deletion,
             disabling, pages, outage, full_queue]
 REPLICATED = [leaders, erased, reassigned, unclean, deleted_gap, emptied_replica, lost_object, lost_markers, old_metadata, old_and_unclean,
-              unrecorded_upload, imported]
+              lost_settings, unrecorded_upload, imported]
 SCENARIOS = {scenario.__name__: scenario for scenario in ANY_SIZE + REPLICATED}
 
 

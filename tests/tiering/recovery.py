@@ -62,6 +62,28 @@ def old_metadata(cluster: Deployment) -> None:
         shutil.rmtree(stray)
 
 
+def lost_settings(cluster: Deployment) -> None:
+    """Tiering was turned on or off after the metadata backup. In the second recovery, the brokers have also lost their notes."""
+    enabled, compacted = Topic(cluster, "enabled", {"remote.storage.enable": "false"}), Topic(cluster, "compacted")
+    backup = (cluster.work / RAFT_LOG).read_bytes()
+    enabled.alter({"remote.storage.enable": "true"})
+    compacted.alter({"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"})
+    compacted.alter({"cleanup.policy": "compact"})
+    enabled.fill(2)
+    for has_notes in (True, False):
+        cluster.stop(*(f"broker-{number}" for number in cluster.listeners))
+        for number in () if has_notes else cluster.listeners:
+            (cluster.work / f"broker-{number}/semel-retention").unlink()
+        recover(cluster, backup)
+        for number in cluster.listeners:
+            cluster.broker(number).restart()
+        enabled.check()
+        if has_notes:
+            settings = {entry["name"]: entry["value"] for entry in cluster.query("topic", "configs", compacted.name)}
+            assert (settings["cleanup.policy"], settings["remote.log.copy.disable"]) == ("", "true"), settings
+            compacted.alter({"segment.ms": 5000})
+
+
 def old_and_unclean(cluster: Deployment) -> None:
     """After a recovery, a replica is elected that lacks uploads of which the metadata knows nothing."""
     topic = Topic(cluster, "behind", KEYS | {"min.insync.replicas": 1}, replicas=[1, 2])

@@ -105,6 +105,8 @@ pub struct Partitions {
     backup_settings: Mutex<BackupSettings>,
     /// A directory that was in use had lost its copy of both at the start.
     has_forgotten: bool,
+    /// The topics whose logs were in use when this broker started.
+    listed: BTreeSet<TopicId>,
     batch_bytes_max: AtomicUsize,
     /// Whether a topic here has had `semel.durability=interval` since the start.
     pub(crate) syncs_by_time: AtomicBool,
@@ -194,6 +196,7 @@ impl Partitions {
             given_up: GivenUp::default(),
             hosted: ArcSwap::default(),
             obeyed: Mutex::new(ClusterImage::new()),
+            listed: found.values().filter_map(|found| found.log.topic_id).collect(),
             found: Mutex::new(found),
             unopened: Mutex::default(),
             is_up_to_date: AtomicBool::new(false),

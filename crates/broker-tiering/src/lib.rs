@@ -13,13 +13,14 @@ mod sweep;
 mod upload;
 mod worker;
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use semel_broker_bucket::ObjectStorage;
 use semel_broker_membership::Membership;
 use semel_broker_replicas::Partitions;
 use semel_env::Clock;
 use semel_metrics::Registry;
+use semel_model::TopicId;
 use tokio_util::sync::CancellationToken;
 
 use crate::{downloads::Downloads, metrics::Metrics, node::Node};
@@ -41,4 +42,12 @@ pub fn start(
     semel_runtime::boxed(async move {
         stop.run_until_cancelled(futures::future::join3(uploads, downloads.tend(), sweep::run(&node))).await;
     })
+}
+
+/// The topics that have objects in the store.
+///
+/// Errors: it cannot be listed.
+pub async fn stored_topics(storage: &ObjectStorage) -> Result<BTreeSet<TopicId>, String> {
+    let names = storage.bucket()?.list_dirs(semel_tier::ROOT).await.map_err(|error| error.to_string())?;
+    Ok(names.iter().filter_map(|name| TopicId::parse(name)).collect())
 }

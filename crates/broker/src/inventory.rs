@@ -1,8 +1,9 @@
 //! After a recovery of the metadata, tells the controllers which logs this broker holds besides those assigned to it, and
 //! which settings and unclean elections it knows better.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use semel_broker_bucket::ObjectStorage;
 use semel_broker_membership::Membership;
 use semel_broker_replicas::Partitions;
 use semel_controller_client::RECONNECT_PAUSE;
@@ -16,9 +17,14 @@ use semel_proto::{
 };
 
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(10);
+const STORE_RETRY: Duration = Duration::from_secs(2);
 
 /// Runs for as long as the broker.
-pub(crate) async fn report(membership: Arc<Membership>, partitions: Arc<Partitions>) {
+pub(crate) async fn report(
+    membership: Arc<Membership>,
+    partitions: Arc<Partitions>,
+    storage: Arc<ObjectStorage>,
+) {
     let mut applied = membership.metadata.follow();
     loop {
         let image = membership.metadata.image();
@@ -26,7 +32,7 @@ pub(crate) async fn report(membership: Arc<Membership>, partitions: Arc<Partitio
         if image.history().awaits_inventory(membership.id)
             && image.has_registration(membership.id, membership.registration.epoch())
         {
-            if let Err(error) = send(&membership, partitions.clone(), image).await {
+            if let Err(error) = send(&membership, partitions.clone(), &storage, image).await {
                 tracing::debug!(error = format!("{error:#}"), "cannot report the inventory yet");
             }
             tokio::time::sleep(RECONNECT_PAUSE * 4).await;
@@ -40,11 +46,26 @@ pub(crate) async fn report(membership: Arc<Membership>, partitions: Arc<Partitio
 async fn send(
     membership: &Membership,
     partitions: Arc<Partitions>,
+    storage: &ObjectStorage,
     image: Arc<ClusterImage>,
 ) -> anyhow::Result<()> {
     let restore_index = image.history().restore().map_or(0, |restore| restore.index.get());
     let earlier_reports =
         image.history().restore().and_then(|restore| restore.inventoried.len().try_into().ok());
+    let mut stored = BTreeSet::new();
+    if partitions.has_forgotten_tiering(&image) {
+        match semel_broker_tiering::stored_topics(storage).await {
+            Ok(topics) => stored = topics,
+            Err(error) => {
+                tracing::warn!(
+                    error,
+                    "semel-retention is lost, and only the object store tells which topics are tiered; waiting for it"
+                );
+                tokio::time::sleep(STORE_RETRY).await;
+                anyhow::bail!(error);
+            }
+        }
+    }
     // No cut is deleted before the report.
     for (name, value) in partitions.lost_backup_settings(&image) {
         tracing::warn!(
@@ -60,7 +81,7 @@ async fn send(
         }
     }
     let mut settings = Vec::new();
-    for (topic, name, value) in partitions.lost_settings(&image) {
+    for (topic, name, value) in partitions.lost_settings(&image, &stored) {
         tracing::warn!(
             topic = image.topic_or_trashed(topic).map(|topic| topic.name.as_str()),
             setting = name,

@@ -99,7 +99,7 @@ impl Layers {
         tasks.spawn_critical("offline replicas", &stop, async move {
             report_offline_replicas(&member, &replicas, until).await
         });
-        let inventory = crate::inventory::report(membership.clone(), partitions.clone());
+        let inventory = crate::inventory::report(membership.clone(), partitions.clone(), storage.clone());
         tasks.spawn_critical("inventory", &stop, stop.clone().run_until_cancelled_owned(inventory));
         let reports = checkpoint_reports::report(membership.clone(), partitions.clone());
         tasks.spawn_critical("checkpoint reports", &stop, stop.clone().run_until_cancelled_owned(reports));

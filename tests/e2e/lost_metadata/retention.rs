@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use semel_tests::cluster::Cluster;
+use semel_tests::cluster::{Cluster, Kind};
 use semel_tests::wait;
 use semel_tests::wire::{Conn, LIMIT};
 
@@ -265,4 +265,41 @@ fn brokers_that_disagree_on_a_cleanup_policy_leave_none() -> Result<()> {
         await_values(&cluster, "t", 0, "a")?;
     }
     Ok(())
+}
+
+#[test]
+fn recovered_settings_do_not_contradict_each_other() -> Result<()> {
+    let mut cluster = start(1)?;
+    semel(&cluster, "topic create t --set cleanup.policy=compact --set max.compaction.lag.ms=1000")?;
+    let backup = back_up(&cluster, "backup.log")?;
+    semel(&cluster, "topic alter t --set max.compaction.lag.ms=9000 --set min.compaction.lag.ms=5000 --yes")?;
+    await_setting(&cluster, "t", "min.compaction.lag.ms", "5000")?;
+    cluster.stop_broker(0)?;
+    recover_from(&mut cluster, &backup)?;
+    cluster.start_broker(0)?;
+    await_setting(&cluster, "t", "min.compaction.lag.ms", "5000")?;
+    semel(&cluster, "topic alter t --set segment.ms=5000").map(drop)
+}
+
+#[test]
+fn offsets_are_found_on_a_broker_that_is_late_and_has_lost_its_notes() -> Result<()> {
+    let settings = [("offsets.topic.num.partitions", "2"), ("offsets.topic.replication.factor", "1")];
+    let mut cluster = Cluster::of(1, 1, &settings)?;
+    cluster.add(Kind::Group)?;
+    cluster.create_topic("t", 1, 1)?;
+    let backup = back_up(&cluster, "backup.log")?;
+    append(&cluster, "t", 0, "a")?;
+    assert_eq!(semel(&cluster, "consume t --group g --exit-at-end")?.lines().count(), 1);
+    cluster.add_broker()?;
+    cluster.stop_broker(0)?;
+    fs::remove_file(cluster.path("b1/semel-retention"))?;
+    recover_from(&mut cluster, &backup)?;
+    // Looking for a coordinator creates the topic, if the controller lets it.
+    cluster.semel(60, &["group", "describe", "g", "--timeout", "2s"])?;
+    cluster.start_broker(0)?;
+    append(&cluster, "t", 0, "b")?;
+    assert_eq!(semel(&cluster, "consume t --group g --exit-at-end")?.lines().count(), 1);
+    wait::until("the end of the stray logs", LIMIT, || {
+        Ok((!cluster.semel(30, &["cluster", "health"])?.stdout.contains("logs_set_aside")).then_some(()))
+    })
 }

@@ -118,8 +118,10 @@ impl Partitions {
             let (retentions, named) =
                 (self.retentions.lock(), logs.iter().filter(|(_, name)| *name == kind.topic()));
             // An earlier one may have been set aside before.
-            let newest = named.filter_map(|(id, _)| Some((retentions.since(id.topic)?, id.topic))).max();
-            lacking.extend(newest.map(|(_, topic)| (topic, kind)));
+            let noted = |topic| (retentions.since(topic), self.listed.contains(&topic));
+            lacking.extend(
+                named.map(|(id, _)| id.topic).max_by_key(|topic| noted(*topic)).map(|topic| (topic, kind)),
+            );
         }
         let is_unassigned = |id: &TopicPartition| match image.topic_or_trashed(id.topic) {
             Some(topic) => topic.partition(id.partition).is_none_or(|one| !one.replicas.contains(&self.me)),

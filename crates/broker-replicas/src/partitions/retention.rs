@@ -1,15 +1,18 @@
 //! What restored metadata has yet to learn: the [topic settings that are in force](semel_metadata::retention), those of the
 //! backup, and [`ForcedElections`].
 
-use std::sync::atomic::Ordering;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::atomic::Ordering,
+};
 
 use semel_metadata::{
     Change, ClusterImage, Topic,
-    config::{Effective, broker::SEMEL_OBJECT_STORE_URL, resolve_broker, resolve_topic},
+    config::{Effective, broker::SEMEL_OBJECT_STORE_URL, resolve_broker, resolve_topic, topic::*},
     recovery::ForcedElections,
     retention::suspended,
 };
-use semel_model::{TopicId, causes::one_line};
+use semel_model::{MetadataIndex, TopicId, causes::one_line};
 
 use super::Partitions;
 use crate::directory::Directory;
@@ -19,7 +22,7 @@ impl Partitions {
     pub(super) fn resolve(&self, image: &ClusterImage, topic: &Topic) -> Effective {
         let mut configs = topic.configs.clone();
         if image.history().awaits_inventory(self.me) {
-            for (name, value) in self.lost_of(image, topic) {
+            for (name, value) in self.lost_of(image, topic, false) {
                 configs.insert(name.into(), value.into());
             }
         }
@@ -29,24 +32,48 @@ impl Partitions {
         resolve_topic(image, self.me, self.settings.statics(), &configs)
     }
 
-    /// The topic settings that the restored `image` has lost, and without which records would be removed.
+    /// Whether only the object store can tell which topics were tiered.
     #[doc(hidden)]
-    pub fn lost_settings(&self, image: &ClusterImage) -> Vec<(TopicId, &'static str, String)> {
-        let topics = image.topics().chain(image.trash().map(|trashed| &trashed.topic));
-        topics
-            .flat_map(|topic| {
-                self.lost_of(image, topic).into_iter().map(|(name, value)| (topic.id, name, value))
-            })
-            .collect()
+    pub fn has_forgotten_tiering(&self, image: &ClusterImage) -> bool {
+        let retentions = self.retentions.lock();
+        let is_assumed = |topic: &Topic| retentions.since(topic.id) == Some(MetadataIndex::ZERO);
+        self.settings.statics().contains_key(SEMEL_OBJECT_STORE_URL.name())
+            && (self.has_forgotten || image.topics().any(is_assumed))
     }
 
-    fn lost_of(&self, image: &ClusterImage, topic: &Topic) -> Vec<(&'static str, String)> {
+    /// The topic settings that the restored `image` has lost, and without which records would be removed.
+    /// The topics in `stored` have tiered objects, and count as tiered.
+    #[doc(hidden)]
+    pub fn lost_settings(
+        &self,
+        image: &ClusterImage,
+        stored: &BTreeSet<TopicId>,
+    ) -> Vec<(TopicId, &'static str, String)> {
+        let mut lost = Vec::new();
+        for topic in image.topics().chain(image.trash().map(|trashed| &trashed.topic)) {
+            let of_topic = self.lost_of(image, topic, stored.contains(&topic.id));
+            lost.extend(of_topic.into_iter().map(|(name, value)| (topic.id, name, value)));
+        }
+        lost
+    }
+
+    fn lost_of(
+        &self,
+        image: &ClusterImage,
+        topic: &Topic,
+        is_stored: bool,
+    ) -> BTreeMap<&'static str, String> {
         let settings = resolve_topic(image, self.me, self.settings.statics(), &topic.configs);
         let mut retentions = self.retentions.lock();
         if self.has_forgotten && !topic.name.is_internal() {
             retentions.assume_unlimited(topic.id, &settings);
         }
-        retentions.lost(topic.id, &settings, image)
+        let mut lost: BTreeMap<_, _> = retentions.lost(topic.id, &settings, image).into_iter().collect();
+        if is_stored && !settings.value(REMOTE_STORAGE_ENABLE) {
+            lost.insert(REMOTE_STORAGE_ENABLE.name(), "true".to_owned());
+        }
+        make_valid(&mut lost, &settings);
+        lost
     }
 
     /// Also of topics that are not hosted here: their replicas may be down while the settings change.
@@ -128,6 +155,26 @@ impl Partitions {
                 error = one_line(&error),
                 "cannot store the topics' retention settings and unclean elections"
             );
+        }
+    }
+}
+
+/// Changes more of a topic's `settings`, where the `lost` ones contradict them. It removes no more records for that.
+fn make_valid(lost: &mut BTreeMap<&'static str, String>, settings: &Effective) {
+    let lag = lost.get(MIN_COMPACTION_LAG_MS.name()).and_then(|lag| lag.parse().ok());
+    if lag.is_some_and(|lag: i64| lag > settings.value(MAX_COMPACTION_LAG_MS)) {
+        lost.insert(MAX_COMPACTION_LAG_MS.name(), i64::MAX.to_string());
+    }
+    let policy = lost.get(CLEANUP_POLICY.name()).map(String::as_str).or(settings.text(CLEANUP_POLICY.name()));
+    let was_tiered = settings.value(REMOTE_STORAGE_ENABLE);
+    if policy.is_some_and(|policy| policy.contains("compact"))
+        && (was_tiered || lost.contains_key(REMOTE_STORAGE_ENABLE.name()))
+    {
+        lost.insert(CLEANUP_POLICY.name(), String::new());
+        // Tiering was turned off since. Doing that again must not delete what the disks have now.
+        if was_tiered {
+            lost.insert(REMOTE_LOG_COPY_DISABLE.name(), "true".to_owned());
+            lost.extend([LOCAL_RETENTION_MS, LOCAL_RETENTION_BYTES].map(|key| (key.name(), "-2".to_owned())));
         }
     }
 }

@@ -6,8 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use semel_metadata::{
-    Broker, ClusterImage, ConfigResource, CoordinatorKind, DirectoryId, Partition, Record, RegisterBroker,
-    Topic, history::Restore, recovery::ForcedElections, retention::keeps_more,
+    ClusterImage, ConfigResource, CoordinatorKind, DirectoryId, Partition, Record, RegisterBroker,
+    history::Restore,
+    recovery::ForcedElections,
+    retention::{awaited_brokers, keeps_more},
 };
 use semel_model::{
     BrokerEpoch, BrokerId, LeaderEpoch, MetadataIndex, PartitionEpoch, PartitionIndex, TopicId, TopicName,
@@ -82,7 +84,12 @@ impl Control {
                 }
             }
             for (topic, name, value) in &request.settings {
-                set_again(&mut changes, *topic, name, value);
+                // An earlier build may have compared them before another broker brought a value that keeps more.
+                let now =
+                    self.image.topic_or_trashed(*topic).and_then(|topic| topic.configs.get(name.as_str()));
+                if request.earlier_reports.is_some() || now.is_none_or(|now| keeps_more(name, value, now)) {
+                    set_again(&mut changes, *topic, name, value);
+                }
             }
             if self.image.has_recoveries() {
                 request
@@ -152,14 +159,18 @@ fn create_again(changes: &mut Changes<'_>, kind: CoordinatorKind, id: TopicId) -
     Ok(())
 }
 
-/// Errors: [`Error::PolicyViolation`] for a coordinators' topic while a running broker may yet report logs of it.
+/// Errors: [`Error::PolicyViolation`] for a coordinators' topic while a broker may yet report logs of it.
 pub(crate) fn check_not_awaited(image: &ClusterImage, name: &TopicName) -> Result<(), Error> {
-    let is_awaited = |broker: &&Broker| broker.is_alive() && image.history().awaits_inventory(broker.id);
-    let is_coordinators = CoordinatorKind::of_topic(name.as_str()).is_some();
-    match image.brokers().find(is_awaited).filter(|_| is_coordinators && image.has_recoveries()) {
+    if CoordinatorKind::of_topic(name.as_str()).is_none() || !image.has_recoveries() {
+        return Ok(());
+    }
+    let mut running = image.alive_brokers().map(|broker| broker.id);
+    match awaited_brokers(image)
+        .pop_first()
+        .or_else(|| running.find(|id| image.history().awaits_inventory(*id)))
+    {
         Some(broker) => Err(Error::PolicyViolation(format!(
-            "the metadata was restored, and broker {} has not reported yet whether it has {name}; try again",
-            broker.id
+            "the metadata was restored, and broker {broker} has not reported yet whether it has {name}; see semel cluster health"
         ))),
         None => Ok(()),
     }
@@ -188,10 +199,8 @@ pub(crate) fn check_partitions_are_known(
     )))
 }
 
-/// Unless another broker has brought a value that keeps more.
 fn set_again(changes: &mut Changes<'_>, topic: TopicId, name: &str, value: &str) {
-    let is_lost = |topic: &&Topic| topic.configs.get(name).is_none_or(|now| keeps_more(name, value, now));
-    let Some(topic) = changes.image().topic_or_trashed(topic).filter(is_lost) else { return };
+    let Some(topic) = changes.image().topic_or_trashed(topic) else { return };
     let record = if changes.image().trashed(topic.id).is_some() {
         Record::TrashedTopicConfig(topic.id, name.into(), value.into())
     } else {

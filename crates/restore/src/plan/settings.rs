@@ -108,6 +108,9 @@ impl Plan {
         if was_paused && has_policy("compact") && !arguments.keep_retention {
             let (name, lag) = (MIN_COMPACTION_LAG_MS.name(), before.value(MIN_COMPACTION_LAG_MS));
             self.set(resource(), name, Some(&i64::MAX.to_string()));
+            if before.value(MAX_COMPACTION_LAG_MS) < i64::MAX {
+                self.set(resource(), MAX_COMPACTION_LAG_MS.name(), Some(&i64::MAX.to_string()));
+            }
             self.notes.push(format!(
                 "compaction of {} was paused after a metadata recovery, and stays so until you set {name} again; it was {lag}",
                 topic.name
