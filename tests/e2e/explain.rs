@@ -478,7 +478,10 @@ fn partitions_without_a_leader_or_under_their_minimum() -> Result<()> {
     cli.run("topic create lone --assign 0=2")?;
     cli.run("topic create strict --assign 0=1,2 --set min.insync.replicas=2")?;
     cluster.await_in_sync("strict", 2)?;
-    ensure!(cli.explain("topic strict")?["findings"] == json!([]));
+    // This cluster has no coordinators, which is noted after a few seconds.
+    let healthy = cli.explain("topic strict")?;
+    let is_that_note = |one: &Value| one["cause"] == "no_coordinator" && one["severity"] == "note";
+    ensure!(healthy["findings"].as_array().is_some_and(|all| all.iter().all(is_that_note)), "{healthy:#}");
     cluster.kill_broker(1)?;
     cli.names(
         "topic lone",
