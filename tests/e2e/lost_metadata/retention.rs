@@ -97,8 +97,7 @@ fn a_backup_does_not_bring_a_shorter_retention_back() -> Result<()> {
         let mut cluster = Cluster::of(1, 1, &[("log.retention.check.interval.ms", "50")])?;
         semel(&cluster, "topic create kept --set retention.ms=1")?;
         semel(&cluster, "topic create expired --set retention.ms=1")?;
-        let backup = cluster.path("backup.log");
-        fs::copy(cluster.path("c1/raft.log"), &backup)?;
+        let backup = back_up(&cluster, "backup.log")?;
         semel(&cluster, "topic alter kept --set retention.ms=-1")?;
         append(&cluster, "kept", 0, "a")?;
         if restarts {
@@ -125,10 +124,7 @@ fn a_backup_does_not_bring_a_shorter_retention_back() -> Result<()> {
         if forgets {
             semel(&cluster, "topic alter expired --yes --set retention.ms=1")?;
         }
-        append(&cluster, "expired", 0, "x")?;
-        wait::until("a pass of retention", LIMIT, || {
-            Ok((Conn::open(cluster.kafka())?.list_offset("expired", 0, -2)?.2 > 0).then_some(()))
-        })?;
+        await_expiry(&cluster, "expired")?;
         await_values(&cluster, "kept", 0, "a")?;
     }
     Ok(())

@@ -38,18 +38,15 @@ impl Partitions {
             self.all().iter().for_each(|partition| _ = partition.tend(|_, log| log.enable_seals()));
         }
         let mut to_reconfigure = BTreeSet::new();
-        // A node's file may have turned keys on before the cluster could keep them, and retention is remembered from here on.
-        let awaits_inventory = |image: &ClusterImage| {
-            let restore = image.history().restore().map(|restore| restore.index);
-            (
-                restore,
-                image.history().awaits_inventory(self.me),
-                semel_metadata::retention::awaits_settings(image),
-            )
+        let recovery_phase = |image: &ClusterImage| {
+            let history = image.history();
+            let restore = history.restore().map(|restore| restore.index);
+            (restore, history.awaits_inventory(self.me), semel_metadata::retention::awaits_settings(image))
         };
+        // A node's file may have turned keys on before the cluster could keep them, and retention is remembered from here on.
         let is_new_phase = reaches(version::IDEMPOTENCY_KEYS)
             || reaches(version::RECOVERY)
-            || awaits_inventory(before) != awaits_inventory(after);
+            || recovery_phase(before) != recovery_phase(after);
         if is_new_phase {
             to_reconfigure.extend(self.all().iter().map(|partition| partition.id.topic));
         }
