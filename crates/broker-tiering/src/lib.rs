@@ -48,6 +48,5 @@ pub fn start(
 ///
 /// Errors: it cannot be listed.
 pub async fn stored_topics(storage: &ObjectStorage) -> Result<BTreeSet<TopicId>, String> {
-    let names = storage.bucket()?.list_dirs(semel_tier::ROOT).await.map_err(|error| error.to_string())?;
-    Ok(names.iter().filter_map(|name| TopicId::parse(name)).collect())
+    sweep::topics_in(&storage.bucket()?).await
 }

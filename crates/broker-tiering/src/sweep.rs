@@ -143,18 +143,19 @@ async fn sweep_partition(
     delete(node, keys).await.map(|()| true)
 }
 
+pub(crate) async fn topics_in(bucket: &Bucket) -> Result<BTreeSet<TopicId>, String> {
+    let names = bucket.list_dirs(ROOT).await.map_err(|error| error.to_string())?;
+    Ok(names.iter().filter_map(|name| TopicId::parse(name)).collect())
+}
+
 async fn delete_topics(
     node: &Node,
     bucket: &Bucket,
     oldest: &ClusterImage,
     image: &ClusterImage,
 ) -> Result<(), String> {
-    let found = bucket.list_dirs(ROOT).await.map_err(|error| error.to_string())?;
-    let mut topics: BTreeSet<_> = found
-        .iter()
-        .filter_map(|name| TopicId::parse(name))
-        .chain(image.tiers().map(|(id, _)| id.topic))
-        .collect();
+    let mut topics = topics_in(bucket).await?;
+    topics.extend(image.tiers().map(|(id, _)| id.topic));
     topics.retain(|topic| semel_tier::is_deleted(image, *topic) && semel_tier::is_deleted(oldest, *topic));
     for topic in topics {
         let objects = bucket.list(&format!("{ROOT}/{topic}")).await.map_err(|error| error.to_string())?;
