@@ -47,7 +47,28 @@ fn main() -> Result<(), Box<dyn Error>> {
     std::fs::write(out.join("descriptors.bin"), prost_message_bytes(&descriptors))?;
     // Payloads are `Bytes`: slices of the frame they came in, never copies. Maps keep one order in every run.
     tonic_prost_build::configure().bytes(".").btree_map(".").compile_fds(descriptors)?;
+    for entry in std::fs::read_dir(out)? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|extension| extension == "rs") {
+            std::fs::write(&path, erase_unary_types(&std::fs::read_to_string(&path)?))?;
+        }
+    }
     Ok(())
+}
+
+/// Routes unary methods through `src/unary.rs`. Each generated method names its codec once, before its call.
+fn erase_unary_types(stubs: &str) -> String {
+    const CODEC: &str = "tonic_prost::ProstCodec::default()";
+    let mut methods = stubs.split(CODEC);
+    let mut result = methods.next().unwrap_or_default().to_owned();
+    for method in methods {
+        let erased = method
+            .replace("self.inner.unary(", "crate::unary::call(&mut self.inner, ")
+            .replace("grpc.unary(method,", "grpc.unary(crate::unary::ErasedMethod::new(method),");
+        result += if erased == method { CODEC } else { "crate::unary::ErasedCodec" };
+        result += &erased;
+    }
+    result
 }
 
 /// The descriptor set as bytes, for gRPC reflection.

@@ -24,6 +24,7 @@ pub mod pieces;
 pub mod recovery;
 #[cfg(feature = "internal")]
 mod tier;
+mod unary;
 #[cfg(feature = "internal")]
 pub mod version;
 
