@@ -1,15 +1,12 @@
 //! `AclService`.
 
-use std::sync::Arc;
-
-use semel_broker_ops::Operations;
 use semel_proto::v1::{self, acl_service_server::AclService};
 use tonic::{Request, Response, Status};
 
-use crate::{admin::WITHIN, context::split, gate::Gate, service::service};
+use crate::{admin::WITHIN, context::split, gate::OperationsGate, service::service};
 
 pub(crate) struct AclApi {
-    pub(crate) gate: Arc<Gate<Operations>>,
+    pub(crate) gate: OperationsGate,
 }
 
 service!(

@@ -1,9 +1,9 @@
 //! `AdminService`: topics, configurations, the cluster.
 
 use semel_acl::{Operation, Resource};
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
-use semel_broker_ops::{Failure, Named, Operations, VoterChange, ids, offline};
+use semel_broker_ops::{Failure, Named, VoterChange, ids, offline};
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{ClusterImage, Topic, config::Source, feature::FEATURES};
 use semel_model::{BrokerId, Offset, ProducerId};
@@ -13,7 +13,7 @@ use semel_proto::{
 };
 use tonic::{Request, Response, Status};
 
-use crate::{context::context, gate::Gate, service::service};
+use crate::{context::context, gate::OperationsGate, service::service};
 
 /// How long a change may take when the caller gave no deadline.
 pub(crate) const WITHIN: Duration = Duration::from_secs(30);
@@ -21,7 +21,7 @@ pub(crate) const WITHIN: Duration = Duration::from_secs(30);
 /// Answers for one broker.
 #[derive(Clone)]
 pub(crate) struct AdminApi {
-    pub(crate) gate: Arc<Gate<Operations>>,
+    pub(crate) gate: OperationsGate,
 }
 
 /// A topic as clients see it.

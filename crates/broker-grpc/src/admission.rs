@@ -17,7 +17,13 @@ use tonic::{
     server::NamedService,
 };
 
-use crate::{context::of_head, gate::Gate, log::LogApi, produce::Grant, tickets::Tickets};
+use crate::{
+    context::of_head,
+    gate::{Gate, OperationsGate},
+    log::LogApi,
+    produce::Grant,
+    tickets::Tickets,
+};
 
 /// The calls whose messages are counted. The server counts the others.
 const COUNTED: [&str; 2] = ["/semel.v1.LogService/Produce", "/semel.v1.LogService/ProduceStream"];
@@ -31,7 +37,7 @@ type Log = LogServiceServer<LogApi>;
 #[derive(Clone)]
 pub(crate) struct Admission {
     pub(crate) inner: Log,
-    pub(crate) gate: Arc<Gate<Operations>>,
+    pub(crate) gate: OperationsGate,
     pub(crate) room: Budget,
     /// Its limit.
     pub(crate) room_bytes: usize,

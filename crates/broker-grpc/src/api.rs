@@ -22,8 +22,17 @@ use semel_proto::{
 use semel_transport::grpc::Server;
 
 use crate::{
-    acls::AclApi, admin::AdminApi, admission::Admission, cluster::ClusterApi, gate::Gate, health::HealthApi,
-    inspection::InspectionApi, local::LocalLog, log::LogApi, once::OnceApi, recovery::RecoveryApi,
+    acls::AclApi,
+    admin::AdminApi,
+    admission::Admission,
+    cluster::ClusterApi,
+    gate::{Gate, OperationsGate},
+    health::HealthApi,
+    inspection::InspectionApi,
+    local::LocalLog,
+    log::LogApi,
+    once::OnceApi,
+    recovery::RecoveryApi,
     shard_log::ShardLogApi,
 };
 
@@ -56,13 +65,13 @@ impl GrpcApi {
     #[doc(hidden)]
     #[must_use]
     pub fn local_log(&self) -> LocalLog {
-        LocalLog { gate: self.gate.clone(), produce_memory: self.produce_memory.clone() }
+        LocalLog { gate: OperationsGate::new(self.gate.clone()), produce_memory: self.produce_memory.clone() }
     }
 
     /// Adds the services to a server.
     #[must_use]
     pub fn add_to(&self, server: Server) -> Server {
-        let (gate, bytes_max) = (|| self.gate.clone(), self.message_bytes_max);
+        let (gate, bytes_max) = (|| OperationsGate::new(self.gate.clone()), self.message_bytes_max);
         let log = LogServiceServer::new(LogApi { gate: gate() })
             .max_decoding_message_size(bytes_max)
             .max_encoding_message_size(usize::MAX);

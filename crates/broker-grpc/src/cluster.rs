@@ -2,7 +2,7 @@
 
 use semel_access::Rights;
 use semel_acl::{Operation, Resource};
-use std::{pin::Pin, sync::Arc};
+use std::pin::Pin;
 
 use semel_broker_ops::{Failure, Operations};
 use semel_kafka_wire::ErrorCode;
@@ -14,13 +14,14 @@ use tonic::{Request, Response, Status};
 use crate::{
     admin::{describe_broker, describe_topic},
     context::split,
-    gate::Gate,
+    gate::OperationsGate,
+    service::service,
 };
 
 /// Answers for one broker.
 #[derive(Clone)]
 pub(crate) struct ClusterApi {
-    pub(crate) gate: Arc<Gate<Operations>>,
+    pub(crate) gate: OperationsGate,
 }
 
 /// The whole picture.
@@ -85,14 +86,14 @@ fn difference(old: &ClusterImage, new: &ClusterImage, rights: &Rights) -> Option
     (!silent).then_some(response)
 }
 
-#[tonic::async_trait]
+service!(
 impl ClusterService for ClusterApi {
     type WatchClusterStream = Pin<Box<dyn Stream<Item = Result<v1::WatchClusterResponse, Status>> + Send>>;
 
     async fn watch_cluster(
         &self,
         request: Request<v1::WatchClusterRequest>,
-    ) -> Result<Response<Self::WatchClusterStream>, Status> {
+    ) -> Result<Response<<Self as ClusterService>::WatchClusterStream>, Status> {
         let (context, v1::WatchClusterRequest { after_index: after }) = split(request);
         let Operations { cluster, access, .. } = Operations::clone(&*self.gate.get()?);
         let mut applied = cluster.changes();
@@ -158,3 +159,4 @@ impl ClusterService for ClusterApi {
         Ok(Response::new(v1::FindCoordinatorResponse { grpc_addresses }))
     }
 }
+);

@@ -14,7 +14,7 @@ use futures::{
     future::{AbortHandle, Abortable, BoxFuture},
     stream::{BoxStream, FuturesUnordered},
 };
-use semel_broker_ops::{CLIENT_THREADS, Failure, Operations, RequestContext};
+use semel_broker_ops::{CLIENT_THREADS, Failure, RequestContext};
 use semel_budget::{Budget, Permit};
 use semel_kafka_wire::ErrorCode;
 use semel_proto::v1::{self, fetch_many_response::Outcome};
@@ -26,7 +26,7 @@ use tonic::Status;
 
 use crate::{
     fetch::{Queued, Reading},
-    gate::{Gate, stopping},
+    gate::{OperationsGate, stopping},
 };
 
 /// Requests of one stream that wait for their answers.
@@ -44,7 +44,7 @@ type Requests = BoxStream<'static, Result<v1::FetchManyRequest, Status>>;
 
 /// The requests of one stream.
 pub(crate) struct Fetches {
-    gate: Arc<Gate<Operations>>,
+    gate: OperationsGate,
     memory: Option<ResponseShare>,
     context: RequestContext,
     closed: CancellationToken,
@@ -55,11 +55,7 @@ pub(crate) struct Fetches {
 }
 
 impl Fetches {
-    pub(crate) fn new(
-        gate: Arc<Gate<Operations>>,
-        memory: Option<ResponseShare>,
-        context: RequestContext,
-    ) -> Self {
+    pub(crate) fn new(gate: OperationsGate, memory: Option<ResponseShare>, context: RequestContext) -> Self {
         Self {
             closed: gate.closed(),
             gate,

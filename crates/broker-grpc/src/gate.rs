@@ -1,10 +1,10 @@
 //! Keeps calls away from a broker that starts or stops.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{borrow::Borrow, convert::Infallible, ops::Deref, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _};
 use parking_lot::RwLock;
-use semel_broker_ops::Failure;
+use semel_broker_ops::{Failure, Operations};
 use semel_kafka_wire::ErrorCode;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -108,6 +108,24 @@ impl<T> Gate<T> {
         let last =
             futures::stream::once(async move { closed.is_cancelled().then(|| Err(stopping().into())) });
         stream.take_until(self.closed.clone().cancelled_owned()).chain(last.filter_map(std::future::ready))
+    }
+}
+
+/// The gate of a broker's operations, behind `dyn`: rustc would otherwise prove all of the broker `Sync` for each method of a service.
+#[derive(Clone)]
+pub(crate) struct OperationsGate(Arc<dyn Borrow<Gate<Operations>> + Send + Sync>);
+
+impl OperationsGate {
+    pub(crate) fn new(gate: Arc<Gate<Operations>>) -> Self {
+        Self(gate)
+    }
+}
+
+impl Deref for OperationsGate {
+    type Target = Gate<Operations>;
+
+    fn deref(&self) -> &Self::Target {
+        (*self.0).borrow()
     }
 }
 

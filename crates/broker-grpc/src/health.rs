@@ -1,8 +1,5 @@
 //! `HealthService` for operators, and `BrokerProbeService` for the broker that checks on their behalf.
 
-use std::sync::Arc;
-
-use semel_broker_ops::Operations;
 use semel_proto::{
     internal::v1::{
         ProbeBrokerRequest, ProbeBrokerResponse, broker_probe_service_server::BrokerProbeService,
@@ -13,12 +10,12 @@ use tonic::{Request, Response, Status};
 
 use crate::{
     context::{context, split},
-    gate::Gate,
+    gate::OperationsGate,
     service::service,
 };
 
 pub(crate) struct HealthApi {
-    pub(crate) gate: Arc<Gate<Operations>>,
+    pub(crate) gate: OperationsGate,
 }
 
 service!(

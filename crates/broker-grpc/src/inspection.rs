@@ -1,7 +1,5 @@
 //! `BrokerInspectionService` and `DiagnosisService`.
 
-use std::sync::Arc;
-
 use semel_broker_ops::{Failure, Operations, QuotaKind, RequestContext};
 use semel_budget::Budget;
 use semel_proto::diagnosis_v1::{self as diagnosis, diagnosis_service_server::DiagnosisService};
@@ -10,7 +8,7 @@ use tonic::{Request, Response, Status};
 
 use crate::{
     context::{context, split},
-    gate::Gate,
+    gate::OperationsGate,
     service::service,
 };
 
@@ -18,12 +16,12 @@ use crate::{
 const INSPECTIONS_MAX: usize = 4;
 
 pub(crate) struct InspectionApi {
-    gate: Arc<Gate<Operations>>,
+    gate: OperationsGate,
     permits: Budget,
 }
 
 impl InspectionApi {
-    pub(crate) fn new(gate: Arc<Gate<Operations>>) -> Self {
+    pub(crate) fn new(gate: OperationsGate) -> Self {
         Self { gate, permits: Budget::new("partition_inspections", INSPECTIONS_MAX) }
     }
 

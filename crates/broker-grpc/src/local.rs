@@ -1,21 +1,19 @@
 //! Produce and FetchMany for callers within the broker, with the same ACLs, quotas and memory limits as over a connection.
 
-use std::sync::Arc;
-
 use bytes::{Bytes, BytesMut};
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::BoxStream};
-use semel_broker_ops::{Failure, Operations, RequestContext};
+use semel_broker_ops::{Failure, RequestContext};
 use semel_budget::Budget;
 use semel_proto::v1::{self, fetch_many_response::Outcome};
 use semel_transport::grpc::ResponseShare;
 use tonic::Status;
 
-use crate::{admission::grant, fetch_many::Fetches, gate::Gate, produce::produce};
+use crate::{admission::grant, fetch_many::Fetches, gate::OperationsGate, produce::produce};
 
 /// This broker's LogService without the network. Cheap to clone.
 #[derive(Clone)]
 pub struct LocalLog {
-    pub(crate) gate: Arc<Gate<Operations>>,
+    pub(crate) gate: OperationsGate,
     pub(crate) produce_memory: Budget,
 }
 

@@ -16,8 +16,9 @@ use crate::{
     context::{context, split},
     fetch::{Reading, isolation},
     fetch_many::Fetches,
-    gate::Gate,
+    gate::{Gate, OperationsGate},
     produce::{Grant, produce, produce_stream},
+    service::service,
 };
 
 type MessageStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -25,13 +26,14 @@ type MessageStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 /// Answers for one broker.
 #[derive(Clone)]
 pub(crate) struct LogApi {
-    pub(crate) gate: Arc<Gate<Operations>>,
+    pub(crate) gate: OperationsGate,
 }
 
-#[tonic::async_trait]
+service!(
 impl LogService for LogApi {
     type ProduceStreamStream = MessageStream<v1::ProduceStreamResponse>;
     type FetchStream = MessageStream<v1::FetchResponse>;
+    type FetchManyStream = MessageStream<v1::FetchManyResponse>;
 
     async fn produce(
         &self,
@@ -45,13 +47,13 @@ impl LogService for LogApi {
     async fn produce_stream(
         &self,
         request: Request<Streaming<v1::ProduceStreamRequest>>,
-    ) -> Result<Response<Self::ProduceStreamStream>, Status> {
+    ) -> Result<Response<<Self as LogService>::ProduceStreamStream>, Status> {
         let grants = request.extensions().get().cloned();
         let (context, requests) = split(request);
         Ok(Response::new(Box::pin(produce_stream(&self.gate, context, requests, grants))))
     }
 
-    async fn fetch(&self, request: Request<v1::FetchRequest>) -> Result<Response<Self::FetchStream>, Status> {
+    async fn fetch(&self, request: Request<v1::FetchRequest>) -> Result<Response<<Self as LogService>::FetchStream>, Status> {
         let (memory, (context, request)) = (request.extensions().get().cloned(), split(request));
         let reading = Reading::new(&self.gate, memory, &context, request)?;
         // One message ahead of HTTP/2's own window, while the next is made.
@@ -60,12 +62,10 @@ impl LogService for LogApi {
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver).map(|(message, _memory)| message))))
     }
 
-    type FetchManyStream = MessageStream<v1::FetchManyResponse>;
-
     async fn fetch_many(
         &self,
         request: Request<Streaming<v1::FetchManyRequest>>,
-    ) -> Result<Response<Self::FetchManyStream>, Status> {
+    ) -> Result<Response<<Self as LogService>::FetchManyStream>, Status> {
         let (memory, (context, requests)) = (request.extensions().get().cloned(), split(request));
         let responses = Fetches::new(self.gate.clone(), memory, context).spawn(Box::pin(requests));
         Ok(Response::new(Box::pin(responses.map(|(message, _memory)| message))))
@@ -127,6 +127,7 @@ impl LogService for LogApi {
         Ok(Response::new(v1::DeleteRecordsResponse { log_start_offset: log_start_offset.get() }))
     }
 }
+);
 
 fn position(query: &v1::list_offsets_request::Query) -> Result<Position, Failure> {
     use v1::list_offsets_request::{Position as Asked, query::At};

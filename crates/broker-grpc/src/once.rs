@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use semel_broker_ops::{Failure, Operations, QuotaKind};
+use semel_broker_ops::{Failure, QuotaKind};
 use semel_kafka_wire::ErrorCode;
 use semel_model::{Offset, PartitionIndex, TopicId, TopicPartition};
 use semel_proto::{
@@ -12,19 +12,19 @@ use semel_proto::{
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
-use crate::{context::split, gate::Gate, service::service};
+use crate::{context::split, gate::OperationsGate, service::service};
 
 const KEYS_MAX: usize = 100_000;
 /// Calls that walk logs at a time; others wait.
 const WALKS_MAX: usize = 4;
 
 pub(crate) struct OnceApi {
-    gate: Arc<Gate<Operations>>,
+    gate: OperationsGate,
     walks: Arc<Semaphore>,
 }
 
 impl OnceApi {
-    pub(crate) fn new(gate: Arc<Gate<Operations>>) -> Self {
+    pub(crate) fn new(gate: OperationsGate) -> Self {
         Self { gate, walks: Arc::new(Semaphore::new(WALKS_MAX)) }
     }
 }

@@ -17,7 +17,7 @@ use semel_transport::grpc::Grants;
 use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
-use crate::gate::{Gate, InFlight};
+use crate::gate::{Gate, InFlight, OperationsGate};
 
 /// The acknowledgement's time limit where the caller gave none.
 const PRODUCE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -43,7 +43,7 @@ struct Pending {
 }
 
 pub(crate) async fn produce(
-    gate: &Arc<Gate<Operations>>,
+    gate: &OperationsGate,
     context: &RequestContext,
     request: v1::ProduceRequest,
     grant: Option<Grant>,
@@ -52,7 +52,7 @@ pub(crate) async fn produce(
 }
 
 pub(crate) fn produce_stream(
-    gate: &Arc<Gate<Operations>>,
+    gate: &OperationsGate,
     context: RequestContext,
     requests: Streaming<v1::ProduceStreamRequest>,
     grants: Option<Arc<Grants<Grant>>>,
@@ -92,7 +92,7 @@ pub(crate) fn produce_stream(
 
 /// Appends in place, unless the user has to wait for a thread.
 async fn append_in_turn(
-    gate: &Arc<Gate<Operations>>,
+    gate: &OperationsGate,
     context: &RequestContext,
     request: v1::ProduceRequest,
     grant: Option<Grant>,

@@ -1,25 +1,23 @@
 //! `semel.recovery.v1.RecoveryService`.
 
-use std::sync::Arc;
-
 use semel_broker_ops::{Failure, Operations, QuotaKind, RequestContext};
 use semel_budget::Budget;
 use semel_proto::recovery_v1::{self as pb, recovery_service_server::RecoveryService};
 use tonic::{Request, Response, Status};
 
-use crate::{context::split, gate::Gate, service::service};
+use crate::{context::split, gate::OperationsGate, service::service};
 
 /// Calls of each kind at a time; others wait. A disk that hangs then takes few threads, and does not hold up the other kind.
 const CALLS_MAX: usize = 2;
 
 pub(crate) struct RecoveryApi {
-    gate: Arc<Gate<Operations>>,
+    gate: OperationsGate,
     descriptions: Budget,
     listings: Budget,
 }
 
 impl RecoveryApi {
-    pub(crate) fn new(gate: Arc<Gate<Operations>>) -> Self {
+    pub(crate) fn new(gate: OperationsGate) -> Self {
         let permits = |name| Budget::new(name, CALLS_MAX);
         Self { gate, descriptions: permits("recovery_descriptions"), listings: permits("recovery_listings") }
     }

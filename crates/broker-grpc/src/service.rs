@@ -13,7 +13,10 @@ macro_rules! service {
     }) => {
         impl $api {
             $($(#[$attribute])* fn $name(&$this, $request: $input) -> futures::future::BoxFuture<'_, $output> {
-                Box::pin(async move $body)
+                Box::pin(async move {
+                    let response: $output = $body;
+                    response
+                })
             })*
         }
 

@@ -1,10 +1,8 @@
 //! `ShardLogService`: what coordinators write. The owner of an internal partition appends to it under its lease, and
 //! transaction coordinators end transactions in all others.
 
-use std::sync::Arc;
-
 use futures::{StreamExt as _, future::join_all, stream::BoxStream};
-use semel_broker_ops::{Ending, Failure, Operations, RequestContext, TopicRef};
+use semel_broker_ops::{Ending, Failure, RequestContext, TopicRef};
 use semel_kafka_wire::ErrorCode;
 use semel_model::{
     CoordinatorEpoch, EpochEnd, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp,
@@ -19,15 +17,15 @@ use semel_record::{EndTransactionMarker, Outcome};
 use semel_transport::grpc::answer_calls;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::{context::split, gate::Gate};
+use crate::{context::split, gate::OperationsGate, service::service};
 
 /// Answers for one broker.
 #[derive(Clone)]
 pub(crate) struct ShardLogApi {
-    pub(crate) gate: Arc<Gate<Operations>>,
+    pub(crate) gate: OperationsGate,
 }
 
-#[tonic::async_trait]
+service!(
 impl ShardLogService for ShardLogApi {
     type AppendsStream = BoxStream<'static, Result<pb::CallsResponse, Status>>;
     type MarkersStream = Self::AppendsStream;
@@ -43,7 +41,7 @@ impl ShardLogService for ShardLogApi {
     async fn appends(
         &self,
         calls: Request<Streaming<pb::CallsRequest>>,
-    ) -> Result<Response<Self::AppendsStream>, Status> {
+    ) -> Result<Response<<Self as ShardLogService>::AppendsStream>, Status> {
         let (api, (context, calls)) = (self.clone(), split(calls));
         // All that come in one message are in the log before the first is waited for: one sync serves them.
         let answers =
@@ -54,7 +52,7 @@ impl ShardLogService for ShardLogApi {
     async fn markers(
         &self,
         calls: Request<Streaming<pb::CallsRequest>>,
-    ) -> Result<Response<Self::MarkersStream>, Status> {
+    ) -> Result<Response<<Self as ShardLogService>::MarkersStream>, Status> {
         let (api, (context, calls)) = (self.clone(), split(calls));
         let answers = answer_calls(calls, self.gate.closed(), move |request| {
             api.clone().mark(context.clone(), request)
@@ -70,6 +68,7 @@ impl ShardLogService for ShardLogApi {
         self.clone().mark(context, request).await.map(Response::new)
     }
 }
+);
 
 impl ShardLogApi {
     /// Appends at once, and answers when that is replicated.
