@@ -258,6 +258,7 @@ impl<D: Disk> LogDir<D> {
     /// Takes the directory for this process, making it if it is missing, replays its journal, and reads all but the logs.
     ///
     /// Works on a full disk too, unless the directory is a new one.
+    #[inline(never)]
     pub fn open(disk: D, path: PathBuf, identity: &Identity) -> Result<(Self, Opened), LogDirError> {
         disk.create_dir_durably(&path).doing("create", &path)?;
         let lock_path = path.join(LOCK);

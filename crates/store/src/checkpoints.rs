@@ -104,6 +104,7 @@ impl Checkpoints {
     }
 
     /// Writes the files whose content differs from `written`, the last that was.
+    #[inline(never)]
     pub fn write<D: Disk>(mut self, dir: &LogDir<D>, written: &mut Self) -> Result<(), StorageError> {
         let unsure = std::mem::replace(&mut written.unsure, true);
         let listed = std::mem::take(&mut self.listed);

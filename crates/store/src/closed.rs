@@ -235,6 +235,7 @@ impl ClosedLog {
     }
 
     /// Creates or recovers the log, and builds its replica from what is in it.
+    #[inline(never)]
     pub fn open<D: Disk>(
         &self,
         dir: &LogDir<D>,

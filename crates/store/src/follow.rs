@@ -223,6 +223,7 @@ impl<D: Disk> Store<D> {
     }
 
     /// A follower drops all it has and goes on at `offset`, where its leader's log starts. Durable when it returns.
+    #[inline(never)]
     pub fn start_over(&mut self, offset: Offset, now: Timestamp) -> Result<(), FollowError> {
         self.set_aside_if_overruled(now)?;
         self.restart_at(offset, now)
@@ -257,6 +258,7 @@ impl<D: Disk> Store<D> {
 
     /// A follower appends batches as its leader sent them: whole ones, one behind the other. Its high watermark stays
     /// until [`leader_moved`](Self::leader_moved).
+    #[inline(never)]
     pub fn replicate(&mut self, batches: &Bytes, now: Timestamp) -> Result<(), FollowError> {
         self.enforce_invariants()?;
         if !batches.is_empty() {

@@ -24,6 +24,7 @@ mod error_code;
 mod feed;
 pub mod first_copy;
 pub mod follow;
+mod instances;
 pub mod invariants;
 mod kafka_producers;
 mod key_snapshot;

@@ -94,6 +94,7 @@ impl<D: Disk> Store<D> {
 
     /// Ends the log in order and [retires](Self::retire): nothing may be appended behind what was synced and checkpointed.
     /// `Some` if the high watermark moved with the last sync.
+    #[inline(never)]
     pub fn close(&mut self) -> Result<Option<Offset>, StorageError> {
         let closed = self.log.close(&self.replica.snapshot_producers());
         let moved = closed.map(|()| self.replica.flushed(self.log.durable_end()));
