@@ -1,7 +1,5 @@
 //! A broker's start and stop, against a controller that does only what the test tells it.
 
-mod fake;
-
 use std::{path::Path, time::Duration};
 
 use semel_broker::{Broker, Config, FrontDoor, Limits, ListenerConfig, StartError, Surroundings};

@@ -1,7 +1,5 @@
 //! A partition's side of transactions and of coordinators' leases, with a coordinator that only does what the test tells it.
 
-mod fake;
-
 use std::{net::SocketAddr, path::Path, time::Duration};
 
 use bytes::Bytes;

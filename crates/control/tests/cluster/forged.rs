@@ -8,7 +8,7 @@ use raft::eraftpb as pb;
 use semel_control::{Error, NodeError};
 use semel_metadata::ClusterImage;
 
-use crate::harness::{Cluster, bring_up_broker, keep, topic};
+use super::harness::{Cluster, bring_up_broker, keep, topic};
 
 #[test]
 fn a_deposed_leader_refuses_requests_of_the_same_turn() {

@@ -2,7 +2,7 @@
 
 use semel_model::MetadataIndex;
 
-use crate::harness::{Cluster, bring_up_broker, catch_up, create, id, topic};
+use super::harness::{Cluster, bring_up_broker, catch_up, create, id, topic};
 
 /// How the follower's disk is lost: what the leader notices of it, and whether it has more to send.
 #[derive(Clone, Copy, Debug)]

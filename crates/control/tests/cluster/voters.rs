@@ -10,7 +10,7 @@ use semel_control::{
 use semel_metadata::ClusterImage;
 use semel_model::ControllerId;
 
-use crate::harness::{Arena, Cluster, Disk, address, bring_up_broker, catch_up, create, created, id, topic};
+use super::harness::{Arena, Cluster, Disk, address, bring_up_broker, catch_up, create, created, id, topic};
 
 /// Tokens of changes; those of topics are smaller.
 const CHANGES: u32 = 1_000_000;

@@ -6,7 +6,7 @@ use semel_metadata::{Record, feature::METADATA_VERSION, version};
 use semel_model::{ControllerEpoch, MetadataIndex};
 use semel_rsm::StateMachine as _;
 
-use crate::bench::{Bench, say};
+use super::bench::{Bench, say};
 
 pub(crate) fn reads(principal: &str, topic: &str) -> Acl {
     Acl {

@@ -12,7 +12,7 @@ use semel_control::{
 };
 use semel_model::{BrokerId, TopicPartition};
 
-use crate::bench::{Bench, check, named, say};
+use super::bench::{Bench, check, named, say};
 
 #[test]
 fn a_stopped_broker_is_forgotten() {

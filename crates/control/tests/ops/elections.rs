@@ -12,7 +12,7 @@ use semel_control::{
 use semel_metadata::DirectoryId;
 use semel_model::{BrokerEpoch, BrokerId};
 
-use crate::bench::{Bench, check};
+use super::bench::{Bench, check};
 
 /// How a broker's earlier life ended.
 #[derive(Clone, Copy, Debug, PartialEq)]

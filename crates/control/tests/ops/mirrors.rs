@@ -20,7 +20,7 @@ use semel_metadata::{
 use semel_model::{LeaderEpoch, MetadataIndex, Millis, Offset, TopicId};
 use semel_rsm::{Ctx, StateMachine as _};
 
-use crate::{
+use super::{
     acls::{reads, replacing},
     bench::Bench,
     trash::{delete, restore},

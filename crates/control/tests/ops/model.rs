@@ -22,7 +22,7 @@ use semel_metadata::{
 };
 use semel_model::{BrokerEpoch, BrokerId, Completeness, EpochEnd, LeaderEpoch, Offset};
 
-use crate::bench::Bench;
+use super::bench::Bench;
 
 const BROKERS: i32 = 4;
 

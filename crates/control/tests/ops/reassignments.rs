@@ -10,7 +10,7 @@ use semel_control::{
 };
 use semel_model::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 
-use crate::bench::{Bench, check};
+use super::bench::{Bench, check};
 
 fn moves(bench: &mut Bench, name: &str, target: &[i32], any_factor: bool) -> String {
     let replicas = target.iter().copied().map(BrokerId).collect();

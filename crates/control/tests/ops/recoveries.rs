@@ -7,7 +7,7 @@ use semel_control::{
 use semel_metadata::recovery::{Objection, ReplicaLog};
 use semel_model::{BrokerId, Completeness, EpochEnd, LeaderEpoch, Offset};
 
-use crate::bench::Bench;
+use super::bench::Bench;
 
 const LOST: Completeness = Completeness::Incomplete { high_watermark: Offset(5), tip: None };
 

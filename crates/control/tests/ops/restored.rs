@@ -21,7 +21,7 @@ use semel_model::{
 };
 use semel_rsm::{Ctx, StateMachine as _};
 
-use crate::bench::Bench;
+use super::bench::Bench;
 
 const RESTORED_AT: u64 = 1000;
 

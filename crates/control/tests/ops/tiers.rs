@@ -21,7 +21,7 @@ use semel_model::{
 };
 use semel_rsm::StateMachine as _;
 
-use crate::{
+use super::{
     bench::{Bench, named},
     trash,
 };

@@ -10,7 +10,7 @@ use semel_control::{
 use semel_metadata::DirectoryId;
 use semel_model::{Millis, Timestamp, TopicId};
 
-use crate::bench::Bench;
+use super::bench::Bench;
 
 pub(crate) fn delete(bench: &mut Bench, name: &str) -> TopicId {
     let id = bench.first(name).topic;

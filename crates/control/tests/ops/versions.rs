@@ -18,7 +18,7 @@ use semel_metadata::{
 use semel_model::{BrokerId, ControllerEpoch, MetadataIndex};
 use semel_rsm::StateMachine as _;
 
-use crate::{
+use super::{
     bench::{Bench, named, say},
     trash::delete,
 };

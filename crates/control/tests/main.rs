@@ -1,0 +1,5 @@
+//! The integration tests of the controller core, linked as one program.
+
+mod cluster;
+mod coordinators;
+mod ops;
