@@ -10,6 +10,8 @@ need_rust() {
     say "then run this again: the toolchain that Semel names in rust-toolchain.toml installs itself."
     exit 1
   fi
+  # rustc's allocator then uses huge pages, which spares most of its page faults.
+  [[ ! -d /sys/kernel/mm/transparent_hugepage ]] || export MALLOC_CONF=${MALLOC_CONF-thp:always,metadata_thp:always}
   # Rust links with the system's C compiler.
   if ! command -v cc >/dev/null 2>&1; then
     if [[ $(id -u) == 0 ]] && command -v apt-get >/dev/null 2>&1; then
@@ -21,20 +23,24 @@ need_rust() {
   fi
 }
 
+# cpu_seconds PID: the processor time of the commands that this shell has waited for.
+cpu_seconds() { awk -v ticks="$(getconf CLK_TCK)" '{ print int(($16 + $17) / ticks) }' "/proc/$1/stat" 2>/dev/null || echo 0; }
+
 # step NAME COMMAND...: runs it, tells how long it took, keeps its exit code.
 step() {
-  local name=$1 begin=$SECONDS code=0; shift
+  local name=$1 begin=$SECONDS shell=$BASHPID cpu code=0; shift
+  cpu=$(cpu_seconds "$shell")
   echo "=== $name"
   "$@" || code=$?
-  echo "=== $name: $((SECONDS - begin)) s$( ((code == 0)) || echo ", FAILED ($code)")"
+  echo "=== $name: $((SECONDS - begin)) s, $(($(cpu_seconds "$shell") - cpu)) CPU-seconds$( ((code == 0)) || echo ", FAILED ($code)")"
   return "$code"
 }
 
 # verdict [NAME...]: ends the script with a failure if any part is named.
-verdict() { (($# == 0)) || { echo "FAILED: $*"; exit 1; }; }
+verdict() { (($# == 0)) || { printf 'FAILED: %s\n' "$@"; exit 1; }; }
 
 # What a release build makes: every program of Semel's, as arguments for cargo.
-PROGRAMS=(-p semel -p semel-broker -p semel-controller -p semel-transaction-coordinator -p semel-group-coordinator -p semel-registry)
+PROGRAMS=(-p semel)
 
 # The commits whose interfaces and stored data every later one keeps, the oldest first. docs/how-to/upgrade.md has their names.
-RELEASES=(c12d60a 831b725)
+RELEASES=(c12d60a 831b725 58d75ff2)

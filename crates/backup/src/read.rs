@@ -1,6 +1,7 @@
 //! Reading a backup. This needs no cluster.
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use semel_bucket::Bucket;
 use semel_metadata::ClusterImage;
 
@@ -16,16 +17,18 @@ pub async fn list_cuts(bucket: &Bucket) -> Result<Vec<CutName>, Error> {
 }
 
 /// As [`list_cuts`], with the partial ones.
-pub async fn list_all_cuts(bucket: &Bucket) -> Result<Vec<CutName>, Error> {
-    let mut names: Vec<_> =
-        bucket.list(CUTS).await?.iter().filter_map(|one| CutName::parse(&one.key)).collect();
-    names.sort_unstable();
-    Ok(names)
+pub fn list_all_cuts(bucket: &Bucket) -> BoxFuture<'_, Result<Vec<CutName>, Error>> {
+    Box::pin(async move {
+        let mut names: Vec<_> =
+            bucket.list(CUTS).await?.iter().filter_map(|one| CutName::parse(&one.key)).collect();
+        names.sort_unstable();
+        Ok(names)
+    })
 }
 
 /// Reads and checks a cut's own object.
-pub async fn read_cut(bucket: &Bucket, name: CutName) -> Result<Cut, Error> {
-    Cut::parse(name, &bucket.get(&name.key(), CUT_BYTES_MAX).await?)
+pub fn read_cut(bucket: &Bucket, name: CutName) -> BoxFuture<'_, Result<Cut, Error>> {
+    Box::pin(async move { Cut::parse(name, &bucket.get(&name.key(), CUT_BYTES_MAX).await?) })
 }
 
 /// Reads and checks an extent.
@@ -49,12 +52,15 @@ pub async fn read_extent(bucket: &Bucket, extent: &Extent) -> Result<Bytes, Erro
 }
 
 /// The metadata at a cut.
-pub async fn read_image(bucket: &Bucket, cut: &Cut) -> Result<ClusterImage, Error> {
-    let mut bytes = Vec::new();
-    for extent in &cut.image {
-        bytes.extend_from_slice(&read_extent(bucket, extent).await?);
-    }
-    semel_proto::metadata::decode_image(bytes.into()).map_err(|_| Error::Unsupported { key: cut.name.key() })
+pub fn read_image<'a>(bucket: &'a Bucket, cut: &'a Cut) -> BoxFuture<'a, Result<ClusterImage, Error>> {
+    Box::pin(async move {
+        let mut bytes = Vec::new();
+        for extent in &cut.image {
+            bytes.extend_from_slice(&read_extent(bucket, extent).await?);
+        }
+        semel_proto::metadata::decode_image(bytes.into())
+            .map_err(|_| Error::Unsupported { key: cut.name.key() })
+    })
 }
 
 /// The metadata of the oldest cut that can be restored; `None` if there is no such cut.
@@ -64,10 +70,15 @@ pub async fn oldest_image(bucket: &Bucket) -> Result<Option<ClusterImage>, Error
 }
 
 /// The extents with a partition's batches, in order. The first may begin with batches below `local_start`.
-pub async fn log_extents(bucket: &Bucket, copy: &PartitionCopy) -> Result<Vec<Extent>, Error> {
-    let mut extents = expand(bucket, copy).await?;
-    extents.retain(|extent| extent.depth == 0);
-    Ok(extents)
+pub fn log_extents<'a>(
+    bucket: &'a Bucket,
+    copy: &'a PartitionCopy,
+) -> BoxFuture<'a, Result<Vec<Extent>, Error>> {
+    Box::pin(async move {
+        let mut extents = expand(bucket, copy).await?;
+        extents.retain(|extent| extent.depth == 0);
+        Ok(extents)
+    })
 }
 
 /// As [`log_extents`], with the pages.

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use semel_broker_membership::Membership;
 use semel_broker_replicas::{Partition, Partitions};
 use semel_env::Clock;
@@ -82,89 +82,95 @@ pub(crate) struct Prober {
 
 impl Prober {
     /// Ends within [`TIMEOUT`].
-    pub(crate) async fn gather(&self, health: &HealthCheck, scope: Scope) -> Facts {
-        let membership = &health.membership;
-        let image = membership.metadata.image();
-        let mut controllers: BTreeSet<String> = membership.controller.addresses().iter().cloned().collect();
-        controllers.extend(image.controllers().map(|one| one.grpc_address.to_string()));
-        let peers: Vec<_> =
-            image.brokers().filter(|one| scope == Scope::Cluster && one.id != membership.id).collect();
-        let coordinators = CoordinatorKind::ALL.into_iter().flat_map(|kind| image.coordinators(kind));
-        let mut processes = controllers.clone();
-        processes.extend(coordinators.map(|one| one.grpc_address.to_string()));
-        processes.extend(peers.iter().map(|one| one.grpc_address.to_string()));
-        self.channels.lock().retain(|address, _| processes.contains(address));
+    pub(crate) fn gather<'a>(&'a self, health: &'a HealthCheck, scope: Scope) -> BoxFuture<'a, Facts> {
+        Box::pin(async move {
+            let membership = &health.membership;
+            let image = membership.metadata.image();
+            let mut controllers: BTreeSet<String> =
+                membership.controller.addresses().iter().cloned().collect();
+            controllers.extend(image.controllers().map(|one| one.grpc_address.to_string()));
+            let peers: Vec<_> =
+                image.brokers().filter(|one| scope == Scope::Cluster && one.id != membership.id).collect();
+            let coordinators = CoordinatorKind::ALL.into_iter().flat_map(|kind| image.coordinators(kind));
+            let mut processes = controllers.clone();
+            processes.extend(coordinators.map(|one| one.grpc_address.to_string()));
+            processes.extend(peers.iter().map(|one| one.grpc_address.to_string()));
+            self.channels.lock().retain(|address, _| processes.contains(address));
 
-        let quorum = join_all(controllers.into_iter().map(|address| async move {
-            let deadline = Instant::now() + COMMIT_TIMEOUT;
-            let probed = self.describe_quorum(&address).await;
-            let stalled = match &probed {
-                Ok(first) => {
-                    self.fails_to_commit(&address, first, deadline).await.then_some(first.controller_id)
+            let quorum = join_all(controllers.into_iter().map(|address| async move {
+                let deadline = Instant::now() + COMMIT_TIMEOUT;
+                let probed = self.describe_quorum(&address).await;
+                let stalled = match &probed {
+                    Ok(first) => {
+                        self.fails_to_commit(&address, first, deadline).await.then_some(first.controller_id)
+                    }
+                    Err(_) => None,
+                };
+                ((address, probed), stalled)
+            }));
+            let processes = join_all(processes.into_iter().map(|address| async move {
+                let call = |channel| async {
+                    ProcessProbeServiceClient::new(channel)
+                        .probe_process(internal::ProbeProcessRequest {})
+                        .await
+                };
+                let (probed, headers) = self.call_for_headers(&address, call).await;
+                ((address, probed), headers.contains_key(OPEN_NODE_HEADER))
+            }));
+            let brokers = join_all(peers.into_iter().map(|peer| async move {
+                let call = |channel| async {
+                    BrokerProbeServiceClient::new(channel).probe_broker(internal::ProbeBrokerRequest {}).await
+                };
+                let (probed, headers) = self.call_for_headers(&peer.grpc_address, call).await;
+                ((peer.id, probed), (peer.id, ListenerLogins::from_headers(&headers)))
+            }));
+            let transactional_ids = async {
+                match scope {
+                    Scope::Cluster => self.transactional_ids(&image).await,
+                    Scope::Monitor => BTreeMap::new(),
                 }
-                Err(_) => None,
             };
-            ((address, probed), stalled)
-        }));
-        let processes = join_all(processes.into_iter().map(|address| async move {
-            let call = |channel| async {
-                ProcessProbeServiceClient::new(channel).probe_process(internal::ProbeProcessRequest {}).await
-            };
-            let (probed, headers) = self.call_for_headers(&address, call).await;
-            ((address, probed), headers.contains_key(OPEN_NODE_HEADER))
-        }));
-        let brokers = join_all(peers.into_iter().map(|peer| async move {
-            let call = |channel| async {
-                BrokerProbeServiceClient::new(channel).probe_broker(internal::ProbeBrokerRequest {}).await
-            };
-            let (probed, headers) = self.call_for_headers(&peer.grpc_address, call).await;
-            ((peer.id, probed), (peer.id, ListenerLogins::from_headers(&headers)))
-        }));
-        let transactional_ids = async {
-            match scope {
-                Scope::Cluster => self.transactional_ids(&image).await,
-                Scope::Monitor => BTreeMap::new(),
+            let (quorum, shards, processes, brokers, transactional_ids, own, own_process) = tokio::join!(
+                quorum,
+                self.shards(&image),
+                processes,
+                brokers,
+                transactional_ids,
+                health.report(),
+                within(probe_process())
+            );
+            let responses = quorum.iter().filter_map(|((_, probed), _)| probed.as_ref().ok());
+            let ours = responses.filter(|one| Some(one.cluster_id.as_str()) == image.cluster_id());
+            if let Some(committed) = ours.map(|one| MetadataIndex(one.applied_index)).max() {
+                health.metadata_lag.observe(committed, membership.metadata.image().index(), Instant::now());
             }
-        };
-        let (quorum, shards, processes, brokers, transactional_ids, own, own_process) = tokio::join!(
-            quorum,
-            self.shards(&image),
-            processes,
-            brokers,
-            transactional_ids,
-            health.report(),
-            within(probe_process())
-        );
-        let responses = quorum.iter().filter_map(|((_, probed), _)| probed.as_ref().ok());
-        let ours = responses.filter(|one| Some(one.cluster_id.as_str()) == image.cluster_id());
-        if let Some(committed) = ours.map(|one| MetadataIndex(one.applied_index)).max() {
-            health.metadata_lag.observe(committed, membership.metadata.image().index(), Instant::now());
-        }
-        let own_process = image.broker(membership.id).map(|me| (me.grpc_address.to_string(), own_process));
-        let own_process = own_process.map(|probed| (probed, !node::own().is_enforced()));
-        let processes: Vec<_> = processes.into_iter().chain(own_process).collect();
-        let open_nodes = processes
-            .iter()
-            .filter(|(_, is_open)| *is_open)
-            .map(|((address, _), _)| address.clone())
-            .collect();
-        let own = ((membership.id, Ok(own)), (membership.id, health.logins.clone()));
-        let (brokers, logins) = brokers.into_iter().chain([own]).unzip();
-        Facts {
-            me: membership.id,
-            now: health.clock.now(),
-            // Again: a node that did not respond may have been fenced meanwhile.
-            image: membership.metadata.image(),
-            stalled_controllers: quorum.iter().filter_map(|(_, stalled)| *stalled).collect(),
-            quorum: quorum.into_iter().map(|(probed, _)| probed).collect(),
-            shards,
-            processes: processes.into_iter().map(|(probed, _)| probed).collect(),
-            brokers,
-            logins,
-            open_nodes,
-            intended_open: membership.settings.value(SEMEL_OPEN_LISTENERS),
-            transactional_ids,
-        }
+            let own_process =
+                image.broker(membership.id).map(|me| (me.grpc_address.to_string(), own_process));
+            let own_process = own_process.map(|probed| (probed, !node::own().is_enforced()));
+            let processes: Vec<_> = processes.into_iter().chain(own_process).collect();
+            let open_nodes = processes
+                .iter()
+                .filter(|(_, is_open)| *is_open)
+                .map(|((address, _), _)| address.clone())
+                .collect();
+            let own = ((membership.id, Ok(own)), (membership.id, health.logins.clone()));
+            let (brokers, logins) = brokers.into_iter().chain([own]).unzip();
+            Facts {
+                me: membership.id,
+                now: health.clock.now(),
+                // Again: a node that did not respond may have been fenced meanwhile.
+                image: membership.metadata.image(),
+                stalled_controllers: quorum.iter().filter_map(|(_, stalled)| *stalled).collect(),
+                quorum: quorum.into_iter().map(|(probed, _)| probed).collect(),
+                shards,
+                processes: processes.into_iter().map(|(probed, _)| probed).collect(),
+                brokers,
+                logins,
+                open_nodes,
+                intended_open: membership.settings.value(SEMEL_OPEN_LISTENERS),
+                transactional_ids,
+            }
+        })
     }
 
     async fn describe_quorum(&self, address: &str) -> Probed<internal::DescribeQuorumResponse> {

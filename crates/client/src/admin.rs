@@ -1,5 +1,6 @@
 //! Topics, configurations and the cluster.
 
+use futures::future::BoxFuture;
 use semel_env::{Entropy as _, RealEntropy};
 use semel_model::BrokerId;
 use semel_proto::v1::{
@@ -126,24 +127,34 @@ impl Admin {
         topic: v1::NewTopic,
         validate_only: bool,
     ) -> Result<v1::create_topics_response::Result, Error> {
-        let name = topic.name.clone();
-        let request = v1::CreateTopicsRequest { topics: vec![topic], validate_only };
-        let (cluster, request) = (&self.cluster, &request);
-        let safety = if validate_only { Safety::Read } else { Safety::Once };
-        let result = cluster
-            .retry(&format!("create topic {name}"), safety, || async move {
-                let address = cluster.any();
-                let mut client = cluster.admin_client(&address)?;
-                let response = cluster.settle(&address, client.create_topics(request.clone())).await?;
-                let result = only(&address, response.results)?;
-                match result.error.clone() {
-                    Some(error) => Err(Failed::answered(&address, error)),
-                    None => Ok(result),
-                }
-            })
-            .await;
-        self.cluster.forget_topic(&name);
-        result
+        self.create_topic_boxed(topic, validate_only).await
+    }
+
+    fn create_topic_boxed(
+        &self,
+        topic: v1::NewTopic,
+        validate_only: bool,
+    ) -> BoxFuture<'_, Result<v1::create_topics_response::Result, Error>> {
+        Box::pin(async move {
+            let name = topic.name.clone();
+            let request = v1::CreateTopicsRequest { topics: vec![topic], validate_only };
+            let (cluster, request) = (&self.cluster, &request);
+            let safety = if validate_only { Safety::Read } else { Safety::Once };
+            let result = cluster
+                .retry(&format!("create topic {name}"), safety, || async move {
+                    let address = cluster.any();
+                    let mut client = cluster.admin_client(&address)?;
+                    let response = cluster.settle(&address, client.create_topics(request.clone())).await?;
+                    let result = only(&address, response.results)?;
+                    match result.error.clone() {
+                        Some(error) => Err(Failed::answered(&address, error)),
+                        None => Ok(result),
+                    }
+                })
+                .await;
+            self.cluster.forget_topic(&name);
+            result
+        })
     }
 
     /// Deletes a topic with all its records. Errors: as Kafka's `DeleteTopics`, and see [`Error::is_uncertain`].
@@ -154,21 +165,27 @@ impl Admin {
     /// # Ok(()) }
     /// ```
     pub async fn delete_topic(&self, name: &str) -> Result<(), Error> {
-        let cluster = &self.cluster;
-        let result = cluster
-            .retry(&format!("delete topic {name}"), Safety::Once, || async move {
-                let address = cluster.any();
-                let mut client = cluster.admin_client(&address)?;
-                let request = v1::DeleteTopicsRequest { names: vec![name.to_owned()] };
-                let response = cluster.settle(&address, client.delete_topics(request)).await?;
-                match only(&address, response.results)?.error {
-                    Some(error) => Err(Failed::answered(&address, error)),
-                    None => Ok(()),
-                }
-            })
-            .await;
-        self.cluster.forget_topic(name);
-        result
+        self.delete_topic_boxed(name).await
+    }
+
+    fn delete_topic_boxed<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let cluster = &self.cluster;
+            let result = cluster
+                .retry(&format!("delete topic {name}"), Safety::Once, || async move {
+                    let address = cluster.any();
+                    let mut client = cluster.admin_client(&address)?;
+                    let request = v1::DeleteTopicsRequest { names: vec![name.to_owned()] };
+                    let response = cluster.settle(&address, client.delete_topics(request)).await?;
+                    match only(&address, response.results)?.error {
+                        Some(error) => Err(Failed::answered(&address, error)),
+                        None => Ok(()),
+                    }
+                })
+                .await;
+            self.cluster.forget_topic(name);
+            result
+        })
     }
 
     /// The deleted topics that can still be restored, the last one to be deleted first.
@@ -270,15 +287,21 @@ impl Admin {
     /// # Ok(()) }
     /// ```
     pub async fn describe_topics(&self, names: Vec<String>) -> Result<Vec<v1::Topic>, Error> {
-        if names.is_empty() {
-            return Ok(Vec::new());
-        }
-        let request = &v1::DescribeTopicsRequest { names };
-        self.ask_any("describe topics", Safety::Read, |mut client| async move {
-            client.describe_topics(request.clone()).await
+        self.describe_topics_boxed(names).await
+    }
+
+    fn describe_topics_boxed(&self, names: Vec<String>) -> BoxFuture<'_, Result<Vec<v1::Topic>, Error>> {
+        Box::pin(async move {
+            if names.is_empty() {
+                return Ok(Vec::new());
+            }
+            let request = &v1::DescribeTopicsRequest { names };
+            self.ask_any("describe topics", Safety::Read, |mut client| async move {
+                client.describe_topics(request.clone()).await
+            })
+            .await
+            .map(|response| response.topics)
         })
-        .await
-        .map(|response| response.topics)
     }
 
     /// One topic. Errors: [`ErrorCode::UnknownTopicOrPartition`].
@@ -324,26 +347,35 @@ impl Admin {
         &self,
         resource: &Resource,
     ) -> Result<Vec<v1::describe_configs_response::Entry>, Error> {
-        let (cluster, doing) = (&self.cluster, format!("describe the configuration of {resource}"));
-        // Only a broker itself knows all of its file.
-        let own = match resource {
-            Resource::Broker(id) => Some(self.address_of(*id, &doing)?),
-            _ => None,
-        };
-        let own = &own;
-        let mut entries = cluster
-            .retry(&doing, Safety::Read, || async move {
-                let address = own.clone().unwrap_or_else(|| cluster.any());
-                let request =
-                    v1::DescribeConfigsRequest { r#type: resource.kind().into(), name: resource.name() };
-                Ok(cluster
-                    .settle(&address, cluster.admin_client(&address)?.describe_configs(request))
-                    .await?
-                    .entries)
-            })
-            .await?;
-        entries.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(entries)
+        self.describe_configs_boxed(resource).await
+    }
+
+    fn describe_configs_boxed<'a>(
+        &'a self,
+        resource: &'a Resource,
+    ) -> BoxFuture<'a, Result<Vec<v1::describe_configs_response::Entry>, Error>> {
+        Box::pin(async move {
+            let (cluster, doing) = (&self.cluster, format!("describe the configuration of {resource}"));
+            // Only a broker itself knows all of its file.
+            let own = match resource {
+                Resource::Broker(id) => Some(self.address_of(*id, &doing)?),
+                _ => None,
+            };
+            let own = &own;
+            let mut entries = cluster
+                .retry(&doing, Safety::Read, || async move {
+                    let address = own.clone().unwrap_or_else(|| cluster.any());
+                    let request =
+                        v1::DescribeConfigsRequest { r#type: resource.kind().into(), name: resource.name() };
+                    Ok(cluster
+                        .settle(&address, cluster.admin_client(&address)?.describe_configs(request))
+                        .await?
+                        .entries)
+                })
+                .await?;
+            entries.sort_by(|a, b| a.name.cmp(&b.name));
+            Ok(entries)
+        })
     }
 
     /// Changes entries of a resource, all or none.
@@ -361,21 +393,32 @@ impl Admin {
         changes: &[ConfigChange],
         validate_only: bool,
     ) -> Result<(), Error> {
-        let request = v1::AlterConfigsRequest {
-            r#type: resource.kind().into(),
-            name: resource.name(),
-            changes: changes.iter().map(ConfigChange::to_proto).collect(),
-            validate_only,
-        };
-        let request = &request;
-        // To set, delete, append or subtract a value twice leaves what once leaves.
-        self.ask_any(
-            &format!("change the configuration of {resource}"),
-            Safety::Repeatable,
-            |mut client| async move { client.alter_configs(request.clone()).await },
-        )
-        .await
-        .map(|_| ())
+        self.alter_configs_boxed(resource, changes, validate_only).await
+    }
+
+    fn alter_configs_boxed<'a>(
+        &'a self,
+        resource: &'a Resource,
+        changes: &'a [ConfigChange],
+        validate_only: bool,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let request = v1::AlterConfigsRequest {
+                r#type: resource.kind().into(),
+                name: resource.name(),
+                changes: changes.iter().map(ConfigChange::to_proto).collect(),
+                validate_only,
+            };
+            let request = &request;
+            // To set, delete, append or subtract a value twice leaves what once leaves.
+            self.ask_any(
+                &format!("change the configuration of {resource}"),
+                Safety::Repeatable,
+                |mut client| async move { client.alter_configs(request.clone()).await },
+            )
+            .await
+            .map(|_| ())
+        })
     }
 
     /// Who may connect as a Kafka client where brokers ask for SASL, by name.
@@ -438,12 +481,18 @@ impl Admin {
     /// # Ok(()) }
     /// ```
     pub async fn describe_cluster(&self) -> Result<v1::DescribeClusterResponse, Error> {
-        let cluster = &self.cluster;
-        cluster
-            .retry("describe the cluster", Safety::Read, || async move {
-                cluster.describe_at(&cluster.any()).await
-            })
-            .await
+        self.describe_cluster_boxed().await
+    }
+
+    fn describe_cluster_boxed(&self) -> BoxFuture<'_, Result<v1::DescribeClusterResponse, Error>> {
+        Box::pin(async move {
+            let cluster = &self.cluster;
+            cluster
+                .retry("describe the cluster", Safety::Read, || async move {
+                    cluster.describe_at(&cluster.any()).await
+                })
+                .await
+        })
     }
 
     /// The log directories of one broker. Errors: [`ErrorCode::BrokerIdNotRegistered`] if there is no such broker.

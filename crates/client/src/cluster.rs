@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use semel_env::{Clock, Entropy, RealClock, RealEntropy};
 use semel_model::{Backoff, BrokerId, LeaderEpoch, PartitionIndex, Timestamp};
 use semel_proto::v1::{
@@ -205,21 +206,23 @@ impl Cluster {
     }
 
     /// Learns of the brokers from the first server that answers.
-    pub(crate) async fn bootstrap(self) -> Result<Self, Error> {
-        let mut tried = Vec::new();
-        for (at, address) in self.inner.bootstrap.iter().enumerate() {
-            match self.look_at(address).await {
-                Ok(_) => {
-                    self.state().cursor = at;
-                    return Ok(self);
-                }
-                Err(failed) if failed.is_denial() => return Err(failed.into_error("log in", 1, false)),
-                Err(failed) => {
-                    tried.push(Tried { address: address.clone(), reason: reason(&failed) });
+    pub(crate) fn bootstrap(self) -> BoxFuture<'static, Result<Self, Error>> {
+        Box::pin(async move {
+            let mut tried = Vec::new();
+            for (at, address) in self.inner.bootstrap.iter().enumerate() {
+                match self.look_at(address).await {
+                    Ok(_) => {
+                        self.state().cursor = at;
+                        return Ok(self);
+                    }
+                    Err(failed) if failed.is_denial() => return Err(failed.into_error("log in", 1, false)),
+                    Err(failed) => {
+                        tried.push(Tried { address: address.clone(), reason: reason(&failed) });
+                    }
                 }
             }
-        }
-        Err(Error::Unreachable { tried })
+            Err(Error::Unreachable { tried })
+        })
     }
 
     /// Checks the addresses, and asks nobody.
@@ -597,56 +600,64 @@ impl Cluster {
         Failed::answered(&self.any(), error)
     }
 
-    async fn refresh_topic(&self, name: &str, stale: u64) -> Result<Arc<TopicView>, Failed> {
-        let _one = self.inner.refresh.lock().await;
-        if let Some(view) = self.topic_cached(name)
-            && view.version > stale
-        {
-            return Ok(view);
-        }
-        // Who gave the view that is no good has nothing better, if it is cut off from the others.
-        let from = self.state().topics.get(name).map(|known| known.from.clone());
-        if let Some(from) = from {
-            self.look_elsewhere(&from);
-        }
-        let address = self.any();
-        // Brokers first: a leader that is newer than the list of brokers could not be reached.
-        let lags = self.look_at(&address).await?;
-        let mut client = self.admin_client(&address)?;
-        let request = v1::DescribeTopicsRequest { names: vec![name.to_owned()] };
-        let response = self.settle(&address, client.describe_topics(request)).await?;
-        let Some(topic) = response.topics.into_iter().find(|topic| topic.name == name) else {
-            let error =
-                v1::Error::new(ErrorCode::UnknownTopicOrPartition, format!("topic {name} does not exist"));
-            return Err(Failed::answered(&address, error));
-        };
-        if let Some(error) = topic.error {
-            return Err(Failed::answered(&address, error));
-        }
-        let mut partitions =
-            vec![PartitionView { leader: None, leader_epoch: LeaderEpoch::NONE }; topic.partitions.len()];
-        for one in &topic.partitions {
-            let at = usize::try_from(one.partition).ok();
-            if let Some(slot) = at.and_then(|at| partitions.get_mut(at)) {
-                slot.leader = (one.leader >= 0).then_some(BrokerId(one.leader));
-                slot.leader_epoch = LeaderEpoch(one.leader_epoch);
+    fn refresh_topic<'a>(
+        &'a self,
+        name: &'a str,
+        stale: u64,
+    ) -> BoxFuture<'a, Result<Arc<TopicView>, Failed>> {
+        Box::pin(async move {
+            let _one = self.inner.refresh.lock().await;
+            if let Some(view) = self.topic_cached(name)
+                && view.version > stale
+            {
+                return Ok(view);
             }
-        }
-        let mut state = self.state();
-        let known = state.topics.get(name).filter(|known| lags && known.view.topic_id == topic.topic_id);
-        if let Some(known) = known {
-            known.view.keep_newer(&mut partitions);
-        }
-        let led = partitions.iter().enumerate().filter(|(_, one)| one.leader.is_some());
-        let led = led.filter_map(|(at, _)| i32::try_from(at).ok()).collect();
-        state.version += 1;
-        let version = state.version;
-        let view =
-            Arc::new(TopicView { name: name.into(), topic_id: topic.topic_id, partitions, led, version });
-        let at = self.inner.clock.monotonic();
-        let known = Known { view: Arc::clone(&view), from: address, at, is_wrong: false };
-        state.topics.insert(name.to_owned(), known);
-        Ok(view)
+            // Who gave the view that is no good has nothing better, if it is cut off from the others.
+            let from = self.state().topics.get(name).map(|known| known.from.clone());
+            if let Some(from) = from {
+                self.look_elsewhere(&from);
+            }
+            let address = self.any();
+            // Brokers first: a leader that is newer than the list of brokers could not be reached.
+            let lags = self.look_at(&address).await?;
+            let mut client = self.admin_client(&address)?;
+            let request = v1::DescribeTopicsRequest { names: vec![name.to_owned()] };
+            let response = self.settle(&address, client.describe_topics(request)).await?;
+            let Some(topic) = response.topics.into_iter().find(|topic| topic.name == name) else {
+                let error = v1::Error::new(
+                    ErrorCode::UnknownTopicOrPartition,
+                    format!("topic {name} does not exist"),
+                );
+                return Err(Failed::answered(&address, error));
+            };
+            if let Some(error) = topic.error {
+                return Err(Failed::answered(&address, error));
+            }
+            let mut partitions =
+                vec![PartitionView { leader: None, leader_epoch: LeaderEpoch::NONE }; topic.partitions.len()];
+            for one in &topic.partitions {
+                let at = usize::try_from(one.partition).ok();
+                if let Some(slot) = at.and_then(|at| partitions.get_mut(at)) {
+                    slot.leader = (one.leader >= 0).then_some(BrokerId(one.leader));
+                    slot.leader_epoch = LeaderEpoch(one.leader_epoch);
+                }
+            }
+            let mut state = self.state();
+            let known = state.topics.get(name).filter(|known| lags && known.view.topic_id == topic.topic_id);
+            if let Some(known) = known {
+                known.view.keep_newer(&mut partitions);
+            }
+            let led = partitions.iter().enumerate().filter(|(_, one)| one.leader.is_some());
+            let led = led.filter_map(|(at, _)| i32::try_from(at).ok()).collect();
+            state.version += 1;
+            let version = state.version;
+            let view =
+                Arc::new(TopicView { name: name.into(), topic_id: topic.topic_id, partitions, led, version });
+            let at = self.inner.clock.monotonic();
+            let known = Known { view: Arc::clone(&view), from: address, at, is_wrong: false };
+            state.topics.insert(name.to_owned(), known);
+            Ok(view)
+        })
     }
 
     pub(crate) async fn describe_at(&self, address: &str) -> Result<v1::DescribeClusterResponse, Failed> {

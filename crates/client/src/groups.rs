@@ -1,5 +1,6 @@
 //! Consumer groups: their committed offsets, and what an operator asks of them.
 
+use futures::future::BoxFuture;
 use semel_model::{LeaderEpoch, Offset, PartitionIndex};
 use semel_proto::v1::{self, CoordinatorType};
 
@@ -87,14 +88,20 @@ impl Cluster {
     /// # Ok(()) }
     /// ```
     pub async fn list_groups(&self) -> Result<Vec<v1::list_groups_response::Group>, Error> {
-        let answers = self
-            .every_coordinator("list groups", CoordinatorType::Group, |channel| async move {
-                groups(channel).list_groups(v1::ListGroupsRequest::default()).await
-            })
-            .await?;
-        let mut all: Vec<_> = answers.into_iter().flat_map(|answer| answer.groups).collect();
-        all.sort_by(|a, b| a.group_id.cmp(&b.group_id));
-        Ok(all)
+        self.list_groups_boxed().await
+    }
+
+    fn list_groups_boxed(&self) -> BoxFuture<'_, Result<Vec<v1::list_groups_response::Group>, Error>> {
+        Box::pin(async move {
+            let answers = self
+                .every_coordinator("list groups", CoordinatorType::Group, |channel| async move {
+                    groups(channel).list_groups(v1::ListGroupsRequest::default()).await
+                })
+                .await?;
+            let mut all: Vec<_> = answers.into_iter().flat_map(|answer| answer.groups).collect();
+            all.sort_by(|a, b| a.group_id.cmp(&b.group_id));
+            Ok(all)
+        })
     }
 }
 
@@ -120,23 +127,29 @@ impl Group {
     /// # Ok(()) }
     /// ```
     pub async fn commit(&self, positions: &[GroupPosition]) -> Result<(), Error> {
-        let request = v1::CommitOffsetsRequest {
-            forward_only: false,
-            group_id: self.id().to_owned(),
-            member_id: String::new(),
-            member_epoch: -1,
-            instance_id: None,
-            offsets: positions.iter().map(GroupPosition::to_proto).collect(),
-            transaction: None,
-        };
-        let (request, doing) = (&request, format!("commit offsets of group {}", self.id()));
-        let answer = self
-            .coordinator
-            .call(&doing, Safety::Repeatable, |channel| async move {
-                groups(channel).commit_offsets(request.clone()).await
-            })
-            .await?;
-        first_failure(&doing, answer.failed)
+        self.commit_boxed(positions).await
+    }
+
+    fn commit_boxed<'a>(&'a self, positions: &'a [GroupPosition]) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let request = v1::CommitOffsetsRequest {
+                forward_only: false,
+                group_id: self.id().to_owned(),
+                member_id: String::new(),
+                member_epoch: -1,
+                instance_id: None,
+                offsets: positions.iter().map(GroupPosition::to_proto).collect(),
+                transaction: None,
+            };
+            let (request, doing) = (&request, format!("commit offsets of group {}", self.id()));
+            let answer = self
+                .coordinator
+                .call(&doing, Safety::Repeatable, |channel| async move {
+                    groups(channel).commit_offsets(request.clone()).await
+                })
+                .await?;
+            first_failure(&doing, answer.failed)
+        })
     }
 
     /// The committed positions of some partitions, or of all. Waits for transactions that may still change them.
@@ -147,29 +160,41 @@ impl Group {
     /// # Ok(()) }
     /// ```
     pub async fn positions(&self, of: Vec<v1::GroupPartitions>) -> Result<Vec<GroupPosition>, Error> {
-        let request =
-            v1::FetchOffsetsRequest { group_id: self.id().to_owned(), partitions: of, require_stable: true };
-        let (request, doing) = (&request, format!("read the offsets of group {}", self.id()));
-        let answer = self
-            .coordinator
-            .call(&doing, Safety::Read, |channel| async move {
-                let answer = groups(channel).fetch_offsets(request.clone()).await?;
-                // One that a transaction may still change makes the whole answer too early.
-                match answer.get_ref().offsets.iter().find_map(|offset| offset.error.clone()) {
-                    Some(error) => Err(error.into_status()),
-                    None => Ok(answer),
-                }
-            })
-            .await?;
-        let committed = answer.offsets.into_iter().filter(|offset| offset.offset >= 0);
-        Ok(committed
-            .map(|offset| GroupPosition {
-                topic: offset.topic,
-                partition: PartitionIndex(offset.partition),
-                offset: Offset(offset.offset),
-                metadata: offset.metadata,
-            })
-            .collect())
+        self.positions_boxed(of).await
+    }
+
+    fn positions_boxed(
+        &self,
+        of: Vec<v1::GroupPartitions>,
+    ) -> BoxFuture<'_, Result<Vec<GroupPosition>, Error>> {
+        Box::pin(async move {
+            let request = v1::FetchOffsetsRequest {
+                group_id: self.id().to_owned(),
+                partitions: of,
+                require_stable: true,
+            };
+            let (request, doing) = (&request, format!("read the offsets of group {}", self.id()));
+            let answer = self
+                .coordinator
+                .call(&doing, Safety::Read, |channel| async move {
+                    let answer = groups(channel).fetch_offsets(request.clone()).await?;
+                    // One that a transaction may still change makes the whole answer too early.
+                    match answer.get_ref().offsets.iter().find_map(|offset| offset.error.clone()) {
+                        Some(error) => Err(error.into_status()),
+                        None => Ok(answer),
+                    }
+                })
+                .await?;
+            let committed = answer.offsets.into_iter().filter(|offset| offset.offset >= 0);
+            Ok(committed
+                .map(|offset| GroupPosition {
+                    topic: offset.topic,
+                    partition: PartitionIndex(offset.partition),
+                    offset: Offset(offset.offset),
+                    metadata: offset.metadata,
+                })
+                .collect())
+        })
     }
 
     /// The committed position in one partition, if there is one.

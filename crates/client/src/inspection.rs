@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use semel_model::BrokerId;
 use semel_proto::diagnosis_v1::{self as diagnosis, diagnosis_service_client::DiagnosisServiceClient};
 use semel_proto::v1::{
@@ -106,45 +106,56 @@ impl Inspector {
         topics: &[v1::Topic],
         queries: &[v1::PartitionQuery],
     ) -> Vec<v1::PartitionInspection> {
-        if queries.is_empty() {
-            return Vec::new();
-        }
-        let topics: BTreeMap<&str, &v1::Topic> = topics.iter().map(|topic| (&*topic.name, topic)).collect();
-        let mut results = vec![v1::PartitionInspection::default(); queries.len()];
-        let mut by_leader = BTreeMap::<BrokerId, Vec<usize>>::new();
-        for (at, query) in queries.iter().enumerate() {
-            match leader(topics.get(&*query.topic).copied(), query) {
-                Ok(leader) => by_leader.entry(leader).or_default().push(at),
-                Err(error) => results[at] = failed(query, error),
+        self.partitions_of_boxed(topics, queries).await
+    }
+
+    fn partitions_of_boxed<'a>(
+        &'a self,
+        topics: &'a [v1::Topic],
+        queries: &'a [v1::PartitionQuery],
+    ) -> BoxFuture<'a, Vec<v1::PartitionInspection>> {
+        Box::pin(async move {
+            if queries.is_empty() {
+                return Vec::new();
             }
-        }
-        let brokers = &self.brokers().await;
-        let calls = by_leader.into_iter().map(|(leader, positions)| async move {
-            let mut inspected = Vec::new();
-            for chunk in chunks(&positions, queries) {
-                let partitions = chunk.iter().map(|at| queries[*at].clone()).collect();
-                let result = self.ask_leader(brokers.get(&leader), partitions).await;
-                let mut result = result.map(Vec::into_iter);
-                for at in chunk {
-                    let missing = || {
-                        v1::Error::new(
-                            ErrorCode::UnknownServerError,
-                            "a partition is missing from the broker's response",
-                        )
-                    };
-                    let one = result
-                        .as_mut()
-                        .map_err(|error| error.clone())
-                        .and_then(|rest| rest.next().ok_or_else(missing));
-                    inspected.push((*at, one.unwrap_or_else(|error| failed(&queries[*at], error))));
+            let topics: BTreeMap<&str, &v1::Topic> =
+                topics.iter().map(|topic| (&*topic.name, topic)).collect();
+            let mut results = vec![v1::PartitionInspection::default(); queries.len()];
+            let mut by_leader = BTreeMap::<BrokerId, Vec<usize>>::new();
+            for (at, query) in queries.iter().enumerate() {
+                match leader(topics.get(&*query.topic).copied(), query) {
+                    Ok(leader) => by_leader.entry(leader).or_default().push(at),
+                    Err(error) => results[at] = failed(query, error),
                 }
             }
-            inspected
-        });
-        for (at, inspected) in join_all(calls).await.into_iter().flatten() {
-            results[at] = inspected;
-        }
-        results
+            let brokers = &self.brokers().await;
+            let calls = by_leader.into_iter().map(|(leader, positions)| async move {
+                let mut inspected = Vec::new();
+                for chunk in chunks(&positions, queries) {
+                    let partitions = chunk.iter().map(|at| queries[*at].clone()).collect();
+                    let result = self.ask_leader(brokers.get(&leader), partitions).await;
+                    let mut result = result.map(Vec::into_iter);
+                    for at in chunk {
+                        let missing = || {
+                            v1::Error::new(
+                                ErrorCode::UnknownServerError,
+                                "a partition is missing from the broker's response",
+                            )
+                        };
+                        let one = result
+                            .as_mut()
+                            .map_err(|error| error.clone())
+                            .and_then(|rest| rest.next().ok_or_else(missing));
+                        inspected.push((*at, one.unwrap_or_else(|error| failed(&queries[*at], error))));
+                    }
+                }
+                inspected
+            });
+            for (at, inspected) in join_all(calls).await.into_iter().flatten() {
+                results[at] = inspected;
+            }
+            results
+        })
     }
 
     /// Groups of all kinds with their offsets, by id. It does not wait for transactions.
@@ -156,21 +167,30 @@ impl Inspector {
     /// # Ok(()) }
     /// ```
     pub async fn groups(&self, filter: v1::InspectGroupsRequest) -> Result<v1::InspectGroupsResponse, Error> {
-        let (filter, kind) = (&filter, CoordinatorType::Group);
-        let call = |channel| async move { groups(channel).inspect_groups(filter.clone()).await };
-        if let Some(id) = &filter.group_id {
-            let doing = format!("inspect group {id}");
-            return Coordinator::new(&self.cluster, kind, id).call(&doing, Safety::Read, call).await;
-        }
-        let mut all = v1::InspectGroupsResponse::default();
-        for response in self.cluster.every_coordinator("inspect groups", kind, call).await? {
-            all.groups.extend(response.groups);
-            all.truncated |= response.truncated;
-        }
-        all.groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
-        // A shard that moves between two calls is listed by both of its owners.
-        all.groups.dedup_by(|a, b| a.group_id == b.group_id);
-        Ok(all)
+        self.groups_boxed(filter).await
+    }
+
+    fn groups_boxed(
+        &self,
+        filter: v1::InspectGroupsRequest,
+    ) -> BoxFuture<'_, Result<v1::InspectGroupsResponse, Error>> {
+        Box::pin(async move {
+            let (filter, kind) = (&filter, CoordinatorType::Group);
+            let call = |channel| async move { groups(channel).inspect_groups(filter.clone()).await };
+            if let Some(id) = &filter.group_id {
+                let doing = format!("inspect group {id}");
+                return Coordinator::new(&self.cluster, kind, id).call(&doing, Safety::Read, call).await;
+            }
+            let mut all = v1::InspectGroupsResponse::default();
+            for response in self.cluster.every_coordinator("inspect groups", kind, call).await? {
+                all.groups.extend(response.groups);
+                all.truncated |= response.truncated;
+            }
+            all.groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
+            // A shard that moves between two calls is listed by both of its owners.
+            all.groups.dedup_by(|a, b| a.group_id == b.group_id);
+            Ok(all)
+        })
     }
 
     /// One group, with its last rebalances and the members that it waits for; `None` if it does not exist.
@@ -181,8 +201,18 @@ impl Inspector {
     /// # Ok(()) }
     /// ```
     pub async fn group(&self, group_id: &str) -> Result<Option<v1::GroupInspection>, Error> {
-        let filter = v1::InspectGroupsRequest { group_id: Some(group_id.to_owned()), ..Default::default() };
-        Ok(self.groups(filter).await?.groups.pop())
+        self.group_boxed(group_id).await
+    }
+
+    fn group_boxed<'a>(
+        &'a self,
+        group_id: &'a str,
+    ) -> BoxFuture<'a, Result<Option<v1::GroupInspection>, Error>> {
+        Box::pin(async move {
+            let filter =
+                v1::InspectGroupsRequest { group_id: Some(group_id.to_owned()), ..Default::default() };
+            Ok(self.groups(filter).await?.groups.pop())
+        })
     }
 
     /// Every transaction that is open or still owes markers, the oldest first.
@@ -193,18 +223,25 @@ impl Inspector {
     /// # Ok(()) }
     /// ```
     pub async fn open_transactions(&self) -> Result<Vec<v1::TransactionInspection>, Error> {
-        let call = |channel| inspect_transactions(channel, None);
-        let responses = self
-            .cluster
-            .every_coordinator("inspect transactions", CoordinatorType::Transaction, call)
-            .await?;
-        let id =
-            |one: &v1::TransactionInspection| one.transaction.as_ref().map(|it| it.transactional_id.clone());
-        let all = responses.into_iter().flat_map(|response| response.transactions);
-        let by_id: BTreeMap<_, _> = all.map(|one| (id(&one), one)).collect();
-        let mut all: Vec<_> = by_id.into_values().collect();
-        all.sort_by_key(|one| std::cmp::Reverse(one.open_for_ms));
-        Ok(all)
+        self.open_transactions_boxed().await
+    }
+
+    fn open_transactions_boxed(&self) -> BoxFuture<'_, Result<Vec<v1::TransactionInspection>, Error>> {
+        Box::pin(async move {
+            let call = |channel| inspect_transactions(channel, None);
+            let responses = self
+                .cluster
+                .every_coordinator("inspect transactions", CoordinatorType::Transaction, call)
+                .await?;
+            let id = |one: &v1::TransactionInspection| {
+                one.transaction.as_ref().map(|it| it.transactional_id.clone())
+            };
+            let all = responses.into_iter().flat_map(|response| response.transactions);
+            let by_id: BTreeMap<_, _> = all.map(|one| (id(&one), one)).collect();
+            let mut all: Vec<_> = by_id.into_values().collect();
+            all.sort_by_key(|one| std::cmp::Reverse(one.open_for_ms));
+            Ok(all)
+        })
     }
 
     /// One transactional id, with its client and its last fencing; `None` if it does not exist.
@@ -218,10 +255,19 @@ impl Inspector {
         &self,
         transactional_id: &str,
     ) -> Result<Option<v1::TransactionInspection>, Error> {
-        let doing = format!("inspect transactional id {transactional_id}");
-        let coordinator = Coordinator::new(&self.cluster, CoordinatorType::Transaction, transactional_id);
-        let call = |channel| inspect_transactions(channel, Some(transactional_id.to_owned()));
-        Ok(coordinator.call(&doing, Safety::Read, call).await?.transactions.pop())
+        self.transaction_boxed(transactional_id).await
+    }
+
+    fn transaction_boxed<'a>(
+        &'a self,
+        transactional_id: &'a str,
+    ) -> BoxFuture<'a, Result<Option<v1::TransactionInspection>, Error>> {
+        Box::pin(async move {
+            let doing = format!("inspect transactional id {transactional_id}");
+            let coordinator = Coordinator::new(&self.cluster, CoordinatorType::Transaction, transactional_id);
+            let call = |channel| inspect_transactions(channel, Some(transactional_id.to_owned()));
+            Ok(coordinator.call(&doing, Safety::Read, call).await?.transactions.pop())
+        })
     }
 
     /// The coordinators, and the owner of each shard. Needs DESCRIBE on the cluster.

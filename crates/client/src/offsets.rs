@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use futures::future::BoxFuture;
 use semel_model::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 use semel_proto::v1::{self, ErrorCode, list_offsets_request as proto};
 
@@ -79,13 +80,24 @@ impl Cluster {
         topic: &str,
         partition: PartitionIndex,
     ) -> Result<v1::DescribeProducersResponse, Error> {
-        let request = &v1::DescribeProducersRequest { topic: topic.to_owned(), partition: partition.get() };
-        let doing = format!("describe the producers of {topic}-{partition}");
-        self.at_leader(&doing, Safety::Read, topic, partition, |address| async move {
-            let mut client = self.admin_client(&address)?;
-            self.settle(&address, client.describe_producers(request.clone())).await
+        self.describe_producers_boxed(topic, partition).await
+    }
+
+    fn describe_producers_boxed<'a>(
+        &'a self,
+        topic: &'a str,
+        partition: PartitionIndex,
+    ) -> BoxFuture<'a, Result<v1::DescribeProducersResponse, Error>> {
+        Box::pin(async move {
+            let request =
+                &v1::DescribeProducersRequest { topic: topic.to_owned(), partition: partition.get() };
+            let doing = format!("describe the producers of {topic}-{partition}");
+            self.at_leader(&doing, Safety::Read, topic, partition, |address| async move {
+                let mut client = self.admin_client(&address)?;
+                self.settle(&address, client.describe_producers(request.clone())).await
+            })
+            .await
         })
-        .await
     }
 
     /// Ends a transaction in one partition that no coordinator knows of. `open_from` is where it began: if another one is
@@ -130,36 +142,48 @@ impl Cluster {
     /// # Ok(()) }
     /// ```
     pub async fn find_offset(&self, query: &OffsetQuery, isolation: Isolation) -> Result<FoundOffset, Error> {
-        let (topic, partition) = (query.topic.as_str(), query.partition);
-        let request = v1::ListOffsetsRequest {
-            queries: vec![proto::Query {
-                topic: topic.to_owned(),
-                partition: partition.get(),
-                at: Some(query.at.to_proto()),
-            }],
-            isolation: isolation.to_proto().into(),
-        };
-        let request = &request;
-        let doing = format!("look up an offset of {topic}-{partition}");
-        let answer = self
-            .at_leader(&doing, Safety::Read, topic, partition, |address| async move {
-                let mut client = self.log_client(&address)?;
-                let response = self.settle(&address, client.list_offsets(request.clone())).await?;
-                let Some(answer) = response.answers.into_iter().next() else {
-                    let error =
-                        v1::Error::new(ErrorCode::UnknownServerError, "the broker's response has no result");
-                    return Err(Failed::answered(&address, error));
-                };
-                match answer.error.clone() {
-                    Some(error) => Err(Failed::answered(&address, error)),
-                    None => Ok(answer),
-                }
+        self.find_offset_boxed(query, isolation).await
+    }
+
+    fn find_offset_boxed<'a>(
+        &'a self,
+        query: &'a OffsetQuery,
+        isolation: Isolation,
+    ) -> BoxFuture<'a, Result<FoundOffset, Error>> {
+        Box::pin(async move {
+            let (topic, partition) = (query.topic.as_str(), query.partition);
+            let request = v1::ListOffsetsRequest {
+                queries: vec![proto::Query {
+                    topic: topic.to_owned(),
+                    partition: partition.get(),
+                    at: Some(query.at.to_proto()),
+                }],
+                isolation: isolation.to_proto().into(),
+            };
+            let request = &request;
+            let doing = format!("look up an offset of {topic}-{partition}");
+            let answer = self
+                .at_leader(&doing, Safety::Read, topic, partition, |address| async move {
+                    let mut client = self.log_client(&address)?;
+                    let response = self.settle(&address, client.list_offsets(request.clone())).await?;
+                    let Some(answer) = response.answers.into_iter().next() else {
+                        let error = v1::Error::new(
+                            ErrorCode::UnknownServerError,
+                            "the broker's response has no result",
+                        );
+                        return Err(Failed::answered(&address, error));
+                    };
+                    match answer.error.clone() {
+                        Some(error) => Err(Failed::answered(&address, error)),
+                        None => Ok(answer),
+                    }
+                })
+                .await?;
+            Ok(FoundOffset {
+                offset: (answer.offset >= 0).then_some(Offset(answer.offset)),
+                timestamp: (answer.timestamp_ms >= 0).then_some(Timestamp(answer.timestamp_ms)),
+                leader_epoch: LeaderEpoch(answer.leader_epoch),
             })
-            .await?;
-        Ok(FoundOffset {
-            offset: (answer.offset >= 0).then_some(Offset(answer.offset)),
-            timestamp: (answer.timestamp_ms >= 0).then_some(Timestamp(answer.timestamp_ms)),
-            leader_epoch: LeaderEpoch(answer.leader_epoch),
         })
     }
 

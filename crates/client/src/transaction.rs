@@ -16,6 +16,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use semel_client_core::{
     producer::{Identity, Reason},
     transaction::{self as core, Step, Verdict},
@@ -319,28 +320,39 @@ impl Cluster {
         transactional_id: &str,
         config: TransactionalConfig,
     ) -> Result<Transactional, TransactionError> {
-        let coordinator = Coordinator::new(self, CoordinatorType::Transaction, transactional_id);
-        let TransactionalConfig { timeout, producer } = config;
-        let identity = init(&coordinator, timeout, None).await.map_err(|error| told(Step::Begin, error))?;
-        let delivery_timeout = producer.delivery_timeout.min(timeout);
-        // What fails is sent again with its whole transaction, so nobody else keeps it.
-        let producer = ProducerConfig {
-            acks: Acks::All,
-            delivery_timeout,
-            dead_letter_topic: None,
-            failure_log: None,
-            ..producer
-        };
-        let producer = Producer::start(self.clone(), producer, identity, transactional_id.to_owned());
-        Ok(Transactional {
-            runtime: Handle::current(),
-            coordinator,
-            timeout,
-            producer,
-            identity,
-            open: AtomicBool::new(false),
-            ending: None,
-            is_undecided: false,
+        self.transactional_boxed(transactional_id, config).await
+    }
+
+    fn transactional_boxed<'a>(
+        &'a self,
+        transactional_id: &'a str,
+        config: TransactionalConfig,
+    ) -> BoxFuture<'a, Result<Transactional, TransactionError>> {
+        Box::pin(async move {
+            let coordinator = Coordinator::new(self, CoordinatorType::Transaction, transactional_id);
+            let TransactionalConfig { timeout, producer } = config;
+            let identity =
+                init(&coordinator, timeout, None).await.map_err(|error| told(Step::Begin, error))?;
+            let delivery_timeout = producer.delivery_timeout.min(timeout);
+            // What fails is sent again with its whole transaction, so nobody else keeps it.
+            let producer = ProducerConfig {
+                acks: Acks::All,
+                delivery_timeout,
+                dead_letter_topic: None,
+                failure_log: None,
+                ..producer
+            };
+            let producer = Producer::start(self.clone(), producer, identity, transactional_id.to_owned());
+            Ok(Transactional {
+                runtime: Handle::current(),
+                coordinator,
+                timeout,
+                producer,
+                identity,
+                open: AtomicBool::new(false),
+                ending: None,
+                is_undecided: false,
+            })
         })
     }
 
@@ -355,16 +367,25 @@ impl Cluster {
         &self,
         open_for: Duration,
     ) -> Result<Vec<v1::list_transactions_response::Transaction>, Error> {
-        let open_for_ms = i64::try_from(open_for.as_millis()).unwrap_or(i64::MAX);
-        let answers = self
-            .every_coordinator("list transactions", CoordinatorType::Transaction, |channel| async move {
-                let request = v1::ListTransactionsRequest { states: Vec::new(), open_for_ms };
-                transactions(channel).list_transactions(request).await
-            })
-            .await?;
-        let mut all: Vec<_> = answers.into_iter().flat_map(|answer| answer.transactions).collect();
-        all.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
-        Ok(all)
+        self.list_transactions_boxed(open_for).await
+    }
+
+    fn list_transactions_boxed(
+        &self,
+        open_for: Duration,
+    ) -> BoxFuture<'_, Result<Vec<v1::list_transactions_response::Transaction>, Error>> {
+        Box::pin(async move {
+            let open_for_ms = i64::try_from(open_for.as_millis()).unwrap_or(i64::MAX);
+            let answers = self
+                .every_coordinator("list transactions", CoordinatorType::Transaction, |channel| async move {
+                    let request = v1::ListTransactionsRequest { states: Vec::new(), open_for_ms };
+                    transactions(channel).list_transactions(request).await
+                })
+                .await?;
+            let mut all: Vec<_> = answers.into_iter().flat_map(|answer| answer.transactions).collect();
+            all.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
+            Ok(all)
+        })
     }
 
     /// What a transactional id is doing. Errors: `TRANSACTIONAL_ID_NOT_FOUND`.
@@ -394,21 +415,30 @@ impl Cluster {
     /// # Ok(()) }
     /// ```
     pub async fn abort_transaction(&self, transactional_id: &str) -> Result<bool, Error> {
-        let request = &v1::AbortRequest { transactional_id: transactional_id.to_owned() };
-        let answer = Coordinator::new(self, CoordinatorType::Transaction, transactional_id)
-            .call(
-                &format!("abort transaction {transactional_id}"),
-                Safety::Repeatable,
-                |channel| async move {
-                    let answer = transactions(channel).abort(request.clone()).await?;
-                    match answer.get_ref().error.clone() {
-                        Some(error) => Err(error.into_status()),
-                        None => Ok(answer),
-                    }
-                },
-            )
-            .await?;
-        Ok(answer.aborted)
+        self.abort_transaction_boxed(transactional_id).await
+    }
+
+    fn abort_transaction_boxed<'a>(
+        &'a self,
+        transactional_id: &'a str,
+    ) -> BoxFuture<'a, Result<bool, Error>> {
+        Box::pin(async move {
+            let request = &v1::AbortRequest { transactional_id: transactional_id.to_owned() };
+            let answer = Coordinator::new(self, CoordinatorType::Transaction, transactional_id)
+                .call(
+                    &format!("abort transaction {transactional_id}"),
+                    Safety::Repeatable,
+                    |channel| async move {
+                        let answer = transactions(channel).abort(request.clone()).await?;
+                        match answer.get_ref().error.clone() {
+                            Some(error) => Err(error.into_status()),
+                            None => Ok(answer),
+                        }
+                    },
+                )
+                .await?;
+            Ok(answer.aborted)
+        })
     }
 }
 

@@ -1,5 +1,6 @@
 //! What this node has seen of the metadata, and the check that a controller has not lost it: see [`semel_metadata::history`].
 
+use futures::future::BoxFuture;
 use semel_metadata::{
     Change, ClusterImage,
     history::{Checkpoints, Seen},
@@ -79,22 +80,24 @@ impl ControllerClient {
         Err(Error::new(ErrorCode::StaleControllerEpoch, format!("controller {address} {why}")))
     }
 
-    async fn lineage_at(&self, address: &str) -> Result<Lineage, Error> {
-        let request = {
-            let witness = self.witness().lock();
-            CheckHistoryRequest { cluster_id: witness.cluster_id.clone(), ..(&witness.seen).into() }
-        };
-        if MetadataIndex(request.metadata_index) == MetadataIndex::ZERO || request.cluster_id.is_empty() {
-            return Ok(Lineage::Continued);
-        }
-        let mut client = HistoryServiceClient::new(self.channel(address)?);
-        // A controller of an earlier release has no such service, and keeps no history.
-        let answer = self.once(address, client.check_history(request)).await?;
-        let lineage = answer.map_or(Lineage::Continued, |answer| answer.lineage());
-        if lineage != Lineage::Continued {
-            self.forget(address);
-        }
-        Ok(lineage)
+    fn lineage_at<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Lineage, Error>> {
+        Box::pin(async move {
+            let request = {
+                let witness = self.witness().lock();
+                CheckHistoryRequest { cluster_id: witness.cluster_id.clone(), ..(&witness.seen).into() }
+            };
+            if MetadataIndex(request.metadata_index) == MetadataIndex::ZERO || request.cluster_id.is_empty() {
+                return Ok(Lineage::Continued);
+            }
+            let mut client = HistoryServiceClient::new(self.channel(address)?);
+            // A controller of an earlier release has no such service, and keeps no history.
+            let answer = self.once(address, client.check_history(request)).await?;
+            let lineage = answer.map_or(Lineage::Continued, |answer| answer.lineage());
+            if lineage != Lineage::Continued {
+                self.forget(address);
+            }
+            Ok(lineage)
+        })
     }
 
     /// Sends a broker's inventory to the next controller.

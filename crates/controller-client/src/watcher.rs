@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use semel_metadata::{ClusterImage, Session, SessionError};
 use semel_model::MetadataIndex;
 use semel_proto::{
@@ -63,70 +64,72 @@ impl MetadataWatcher {
     }
 
     /// Waits for one message and applies it.
-    async fn receive(&mut self) -> Result<(), Error> {
-        if self.stream.is_none() {
-            self.stream = Some(self.open().await?);
-        }
-        let Some(Stream { address, messages, lead }) = &mut self.stream else {
-            return Err(ended("the stream is not open"));
-        };
-        let message = tokio::select! {
-            message = messages.message() => message,
-            // Any controller serves this, but one that was cut off from the others sends nothing, and does not know
-            // that it should: we are where the leader is, once one is known.
-            _ = lead.wait_for(|lead| lead.address.as_ref().is_some_and(|leader| leader != address)) => {
-                return Err(ended("another controller is the leader"));
+    fn receive(&mut self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            if self.stream.is_none() {
+                self.stream = Some(self.open().await?);
             }
-            committed = committed_past(&self.controllers, self.session.subscribe_from(), self.silence) => {
-                self.silence = (self.silence * 2).min(SILENCE_MAX);
-                self.controllers.forget(address);
-                return Err(ended(&format!("{address} sends nothing although index {committed} is committed")));
+            let Some(Stream { address, messages, lead }) = &mut self.stream else {
+                return Err(ended("the stream is not open"));
+            };
+            let message = tokio::select! {
+                message = messages.message() => message,
+                // Any controller serves this, but one that was cut off from the others sends nothing, and does not know
+                // that it should: we are where the leader is, once one is known.
+                _ = lead.wait_for(|lead| lead.address.as_ref().is_some_and(|leader| leader != address)) => {
+                    return Err(ended("another controller is the leader"));
+                }
+                committed = committed_past(&self.controllers, self.session.subscribe_from(), self.silence) => {
+                    self.silence = (self.silence * 2).min(SILENCE_MAX);
+                    self.controllers.forget(address);
+                    return Err(ended(&format!("{address} sends nothing although index {committed} is committed")));
+                }
+            };
+            let message = match message {
+                Ok(Some(message)) => watch_message(message).map_err(|error| error.to_string()),
+                Err(status) if is_undecodable(&status) => Err(status.message().to_owned()),
+                Ok(None) => return Err(ended("the controller closed it")),
+                Err(status) => {
+                    self.controllers.learn(address, &status);
+                    return Err(Error::from_status(&status));
+                }
+            };
+            let message = message.map_err(|error| {
+                let why = format!(
+                    "cannot decode the metadata after index {} ({error}): a later release wrote it; upgrade this node",
+                    self.session.subscribe_from()
+                );
+                if self.controllers.set_unreadable(Some(why.clone())) {
+                    tracing::error!(target: LOG_TARGET, controller = address, "{why}");
+                }
+                Error::new(ErrorCode::InvalidRequest, why)
+            })?;
+            self.controllers.set_unreadable(None);
+            self.silence = SILENCE;
+            match self.session.receive(message) {
+                Ok(changes) => {
+                    self.controllers.saw(self.session.image(), &changes);
+                    self.controllers.observe(self.session.controller_epoch());
+                    let controllers = self.session.image().controllers();
+                    self.controllers.learned_controllers(controllers.map(|known| &*known.grpc_address));
+                    Ok(())
+                }
+                // The controller we asked lags behind or was deposed: another one, or the same a little later, has it.
+                Err(
+                    error @ (SessionError::StaleControllerEpoch { .. }
+                    | SessionError::Gap { .. }
+                    | SessionError::BehindUs { .. }),
+                ) => {
+                    self.controllers.forget(address);
+                    Err(ended(&error.to_string()))
+                }
+                Err(error @ SessionError::InconsistentClusterId { .. }) => {
+                    warn!(target: LOG_TARGET, %error, controller = address, "metadata refused");
+                    self.controllers.forget(address);
+                    Err(Error::new(ErrorCode::InconsistentClusterId, error.to_string()))
+                }
             }
-        };
-        let message = match message {
-            Ok(Some(message)) => watch_message(message).map_err(|error| error.to_string()),
-            Err(status) if is_undecodable(&status) => Err(status.message().to_owned()),
-            Ok(None) => return Err(ended("the controller closed it")),
-            Err(status) => {
-                self.controllers.learn(address, &status);
-                return Err(Error::from_status(&status));
-            }
-        };
-        let message = message.map_err(|error| {
-            let why = format!(
-                "cannot decode the metadata after index {} ({error}): a later release wrote it; upgrade this node",
-                self.session.subscribe_from()
-            );
-            if self.controllers.set_unreadable(Some(why.clone())) {
-                tracing::error!(target: LOG_TARGET, controller = address, "{why}");
-            }
-            Error::new(ErrorCode::InvalidRequest, why)
-        })?;
-        self.controllers.set_unreadable(None);
-        self.silence = SILENCE;
-        match self.session.receive(message) {
-            Ok(changes) => {
-                self.controllers.saw(self.session.image(), &changes);
-                self.controllers.observe(self.session.controller_epoch());
-                let controllers = self.session.image().controllers();
-                self.controllers.learned_controllers(controllers.map(|known| &*known.grpc_address));
-                Ok(())
-            }
-            // The controller we asked lags behind or was deposed: another one, or the same a little later, has it.
-            Err(
-                error @ (SessionError::StaleControllerEpoch { .. }
-                | SessionError::Gap { .. }
-                | SessionError::BehindUs { .. }),
-            ) => {
-                self.controllers.forget(address);
-                Err(ended(&error.to_string()))
-            }
-            Err(error @ SessionError::InconsistentClusterId { .. }) => {
-                warn!(target: LOG_TARGET, %error, controller = address, "metadata refused");
-                self.controllers.forget(address);
-                Err(Error::new(ErrorCode::InconsistentClusterId, error.to_string()))
-            }
-        }
+        })
     }
 
     async fn open(&self) -> Result<Stream, Error> {

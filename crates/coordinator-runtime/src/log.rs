@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use semel_env::Clock;
 use semel_kafka_wire::ErrorCode as KafkaCode;
 use semel_metadata::{ClusterImage, Shard};
@@ -53,87 +54,97 @@ impl ShardLog {
     /// Appends at the leader.
     ///
     /// Errors: the leader's own; any other means that nobody knows whether it was appended.
-    pub(crate) async fn append(mut self, append: Append) -> Result<Appended, AppendError> {
-        let Append { pause, lease, place, batches } = append;
-        self.pause(pause).await;
-        let leader = self.leader();
-        let broker = leader.ok_or_else(|| AppendError::no_leader(self.shard))?;
-        let appends = {
-            let image = self.image.borrow();
-            self.nodes.appends(&image, broker).map_err(append_error)?
-        };
-        let request = ShardAppendRequest {
-            kind: CoordinatorKind::from(self.shard.kind).into(),
-            shard: self.shard.index.get(),
-            producer_id: lease.producer_id.get(),
-            producer_epoch: i32::from(lease.producer_epoch.get()),
-            expected_offset: place.map(Offset::get),
-            batches,
-        };
-        tokio::select! {
-            answer = tokio::time::timeout(AppendError::TIMEOUT, appends.call(&request)) => match answer {
-                Ok(Ok(ShardAppendResponse { end_offset, begun_at })) => {
-                    Ok(Appended { end: Offset(end_offset), begun_at: Offset(begun_at.unwrap_or(end_offset)) })
-                }
-                Ok(Err(error)) => Err(append_error(error.into())),
-                Err(_) => Err(AppendError::timed_out(broker)),
-            },
-            () = self.not_led_by(leader) => Err(AppendError::leader_changed()),
-        }
+    pub(crate) fn append(mut self, append: Append) -> BoxFuture<'static, Result<Appended, AppendError>> {
+        Box::pin(async move {
+            let Append { pause, lease, place, batches } = append;
+            self.pause(pause).await;
+            let leader = self.leader();
+            let broker = leader.ok_or_else(|| AppendError::no_leader(self.shard))?;
+            let appends = {
+                let image = self.image.borrow();
+                self.nodes.appends(&image, broker).map_err(append_error)?
+            };
+            let request = ShardAppendRequest {
+                kind: CoordinatorKind::from(self.shard.kind).into(),
+                shard: self.shard.index.get(),
+                producer_id: lease.producer_id.get(),
+                producer_epoch: i32::from(lease.producer_epoch.get()),
+                expected_offset: place.map(Offset::get),
+                batches,
+            };
+            tokio::select! {
+                answer = tokio::time::timeout(AppendError::TIMEOUT, appends.call(&request)) => match answer {
+                    Ok(Ok(ShardAppendResponse { end_offset, begun_at })) => {
+                        Ok(Appended { end: Offset(end_offset), begun_at: Offset(begun_at.unwrap_or(end_offset)) })
+                    }
+                    Ok(Err(error)) => Err(append_error(error.into())),
+                    Err(_) => Err(AppendError::timed_out(broker)),
+                },
+                () = self.not_led_by(leader) => Err(AppendError::leader_changed()),
+            }
+        })
     }
 
     /// After `pause`, reads from the last checkpoint or the start on, without end; looks for another leader where one fails.
-    pub(crate) async fn read(mut self, pause: Duration, trusts_checkpoint: bool, to: mpsc::Sender<Read>) {
-        self.pause(pause).await;
-        let origin = self.origin();
-        let recalled =
-            tokio::time::timeout(RECALL_TIMEOUT, self.recall(origin.filter(|_| trusts_checkpoint)));
-        let (mut position, checkpoint) = recalled
-            .await
-            .ok()
-            .flatten()
-            .map_or((Offset::ZERO, Vec::new()), |one| (one.position, one.batches));
-        if to.send(Read::From { position, checkpoint, origin }).await.is_err() {
-            return;
-        }
-        loop {
-            let mut pause = PAUSE;
-            match self.read_on(&mut position, &to).await {
-                Ok(()) => {}
-                Err(error) if error.error_code() == ErrorCode::OffsetOutOfRange => {
-                    tracing::info!(%error, shard = %self.shard.index, "reading the log from its start");
-                    match self.log_start().await {
-                        Ok(start) => {
-                            position = start;
-                            let from = Read::From { position, checkpoint: Vec::new(), origin: self.origin() };
-                            if to.send(from).await.is_err() {
-                                return;
-                            }
-                        }
-                        Err(error) => {
-                            tracing::debug!(%error, shard = %self.shard.index, "cannot find the log's start")
-                        }
-                    }
-                }
-                Err(error) => {
-                    tracing::debug!(%error, shard = %self.shard.index, "reading ended");
-                    self.status.load_failed(format!("cannot read its log at offset {position}: {error}"));
-                    if error.error_code() == ErrorCode::CorruptMessage {
-                        match end_of_skipped(&self.image.borrow(), self.shard, position) {
-                            Some(end) => {
-                                tracing::error!(topic = self.shard.kind.topic(), shard = %self.shard.index, from = %position, to = %end, "skipping damaged offsets, whose changes are lost");
-                                position = end;
-                            }
-                            None => pause = DAMAGE_PAUSE,
-                        }
-                    }
-                }
-            }
-            if to.is_closed() {
+    pub(crate) fn read(
+        mut self,
+        pause: Duration,
+        trusts_checkpoint: bool,
+        to: mpsc::Sender<Read>,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            self.pause(pause).await;
+            let origin = self.origin();
+            let recalled =
+                tokio::time::timeout(RECALL_TIMEOUT, self.recall(origin.filter(|_| trusts_checkpoint)));
+            let (mut position, checkpoint) = recalled
+                .await
+                .ok()
+                .flatten()
+                .map_or((Offset::ZERO, Vec::new()), |one| (one.position, one.batches));
+            if to.send(Read::From { position, checkpoint, origin }).await.is_err() {
                 return;
             }
-            self.pause(pause).await;
-        }
+            loop {
+                let mut pause = PAUSE;
+                match self.read_on(&mut position, &to).await {
+                    Ok(()) => {}
+                    Err(error) if error.error_code() == ErrorCode::OffsetOutOfRange => {
+                        tracing::info!(%error, shard = %self.shard.index, "reading the log from its start");
+                        match self.log_start().await {
+                            Ok(start) => {
+                                position = start;
+                                let from =
+                                    Read::From { position, checkpoint: Vec::new(), origin: self.origin() };
+                                if to.send(from).await.is_err() {
+                                    return;
+                                }
+                            }
+                            Err(error) => {
+                                tracing::debug!(%error, shard = %self.shard.index, "cannot find the log's start")
+                            }
+                        }
+                    }
+                    Err(error) => {
+                        tracing::debug!(%error, shard = %self.shard.index, "reading ended");
+                        self.status.load_failed(format!("cannot read its log at offset {position}: {error}"));
+                        if error.error_code() == ErrorCode::CorruptMessage {
+                            match end_of_skipped(&self.image.borrow(), self.shard, position) {
+                                Some(end) => {
+                                    tracing::error!(topic = self.shard.kind.topic(), shard = %self.shard.index, from = %position, to = %end, "skipping damaged offsets, whose changes are lost");
+                                    position = end;
+                                }
+                                None => pause = DAMAGE_PAUSE,
+                            }
+                        }
+                    }
+                }
+                if to.is_closed() {
+                    return;
+                }
+                self.pause(pause).await;
+            }
+        })
     }
 
     /// Waits so long, or until the partition has another leader.

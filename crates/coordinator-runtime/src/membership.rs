@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use semel_controller_client::{Client, ControllerClient, Life, Proofs, Prover, RECONNECT_PAUSE, live};
 use semel_metadata::{ClusterImage, CoordinatorId, CoordinatorKind};
 use semel_model::{ControllerEpoch, MetadataIndex, PartitionIndex};
@@ -125,16 +126,18 @@ impl Life for Membership {
 }
 
 /// Keeps up the membership until it is dropped, at whichever controller leads.
-pub(crate) async fn keep_up(mut membership: Membership) {
-    let controllers = membership.controllers.clone();
-    while let Err(error) = live(&controllers, INTERVAL, &mut membership).await {
-        tracing::debug!(%error, "session with the controller ended");
-        membership.prover.lost();
-        if error.error_code() == ErrorCode::InvalidRegistration {
-            membership.ready.not_ready(error.message);
-        } else if membership.heard.is_some_and(|heard| heard.elapsed() >= SILENCE) {
-            membership.ready.not_ready("no controller answers");
+pub(crate) fn keep_up(mut membership: Membership) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let controllers = membership.controllers.clone();
+        while let Err(error) = live(&controllers, INTERVAL, &mut membership).await {
+            tracing::debug!(%error, "session with the controller ended");
+            membership.prover.lost();
+            if error.error_code() == ErrorCode::InvalidRegistration {
+                membership.ready.not_ready(error.message);
+            } else if membership.heard.is_some_and(|heard| heard.elapsed() >= SILENCE) {
+                membership.ready.not_ready("no controller answers");
+            }
+            tokio::time::sleep(RECONNECT_PAUSE).await;
         }
-        tokio::time::sleep(RECONNECT_PAUSE).await;
-    }
+    })
 }

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use semel_client::{
     Aborted, Cluster, Error, Fatal, Forwarder, ProducerRecord, Reason, Transaction, TransactionError,
     Transactional, TransactionalConfig, v1,
@@ -144,30 +145,32 @@ impl Replay {
 
     /// As [`run`](Self::run), but returns the letters that were left out. They need [`Replay::to`].
     #[doc(hidden)]
-    pub async fn run_verified(
-        &self,
-        cluster: &Cluster,
-        spans: &[Span],
-        is_cancelled: &(dyn Fn() -> bool + Sync),
-        tally: &mut Tally,
-    ) -> Result<Option<Unverified>, ReplayError> {
-        let groups = Box::pin(progress_groups(cluster, &self.topic)).await?;
-        let mut heard = Instant::now();
-        loop {
-            let before = tally.count();
-            let error = match Box::pin(self.attempt(cluster, &groups, spans, is_cancelled, tally)).await {
-                Ok(unverified) => return Ok(unverified),
-                Err(Stopped::Failed(cause)) => return Err(cause),
-                Err(Stopped::Again(error)) => error,
-            };
-            if tally.count() > before {
-                heard = Instant::now();
+    pub fn run_verified<'a>(
+        &'a self,
+        cluster: &'a Cluster,
+        spans: &'a [Span],
+        is_cancelled: &'a (dyn Fn() -> bool + Sync),
+        tally: &'a mut Tally,
+    ) -> BoxFuture<'a, Result<Option<Unverified>, ReplayError>> {
+        Box::pin(async move {
+            let groups = Box::pin(progress_groups(cluster, &self.topic)).await?;
+            let mut heard = Instant::now();
+            loop {
+                let before = tally.count();
+                let error = match Box::pin(self.attempt(cluster, &groups, spans, is_cancelled, tally)).await {
+                    Ok(unverified) => return Ok(unverified),
+                    Err(Stopped::Failed(cause)) => return Err(cause),
+                    Err(Stopped::Again(error)) => error,
+                };
+                if tally.count() > before {
+                    heard = Instant::now();
+                }
+                if heard.elapsed() >= self.timeout {
+                    return Err(ReplayError::Transaction(error));
+                }
+                tokio::time::sleep(PAUSE).await;
             }
-            if heard.elapsed() >= self.timeout {
-                return Err(ReplayError::Transaction(error));
-            }
-            tokio::time::sleep(PAUSE).await;
-        }
+        })
     }
 
     async fn attempt(

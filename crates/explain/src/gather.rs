@@ -4,6 +4,7 @@ mod brokers;
 
 use std::{collections::BTreeSet, pin::Pin, time::Duration};
 
+use futures::future::BoxFuture;
 use semel_client::{
     Cluster, Error, NodeResult,
     diagnosis_v1::DescribeActivityRequest,
@@ -23,59 +24,69 @@ const TIMEOUT: Duration = Duration::from_secs(8);
 const READ_TOPICS_MAX: usize = 8;
 const NEEDS_CLUSTER: &str = "you need DESCRIBE on the cluster";
 
-pub(crate) async fn group(cluster: &Cluster, name: &str) -> Result<(Subject<Group>, Evidence), Error> {
-    let mut gathering = Gathering::new(cluster);
-    let subject = match subject(Box::pin(cluster.inspector().group(name))).await? {
-        Subject::Found(inspection) => Subject::Found(gathering.around_group(inspection).await),
-        Subject::Missing => Subject::Missing,
-        Subject::Unavailable(why) => Subject::Unavailable(why),
-    };
-    let mut request = DescribeActivityRequest::default();
-    if let Subject::Found(group) = &subject {
-        request.share_group = (group.inspection.r#type == "share").then(|| name.to_owned());
-        let held = gathering.evidence.partitions.iter().filter(|one| one.is_held());
-        request.uncommitted = held
-            .map(|one| one.query(vec![group.position(&one.topic, one.index()).map_or(0, |at| at.offset)]))
-            .collect();
-    }
-    gathering.state_partition(CoordinatorKind::Group, name).await;
-    if let Subject::Found(group) = &subject {
-        Box::pin(gathering.other_partitions(&group.inspection.pending_offsets)).await;
-    }
-    Ok((subject, gathering.finish(request).await))
+pub(crate) fn group<'a>(
+    cluster: &'a Cluster,
+    name: &'a str,
+) -> BoxFuture<'a, Result<(Subject<Group>, Evidence), Error>> {
+    Box::pin(async move {
+        let mut gathering = Gathering::new(cluster);
+        let subject = match subject(Box::pin(cluster.inspector().group(name))).await? {
+            Subject::Found(inspection) => Subject::Found(gathering.around_group(inspection).await),
+            Subject::Missing => Subject::Missing,
+            Subject::Unavailable(why) => Subject::Unavailable(why),
+        };
+        let mut request = DescribeActivityRequest::default();
+        if let Subject::Found(group) = &subject {
+            request.share_group = (group.inspection.r#type == "share").then(|| name.to_owned());
+            let held = gathering.evidence.partitions.iter().filter(|one| one.is_held());
+            request.uncommitted = held
+                .map(|one| one.query(vec![group.position(&one.topic, one.index()).map_or(0, |at| at.offset)]))
+                .collect();
+        }
+        gathering.state_partition(CoordinatorKind::Group, name).await;
+        if let Subject::Found(group) = &subject {
+            Box::pin(gathering.other_partitions(&group.inspection.pending_offsets)).await;
+        }
+        Ok((subject, gathering.finish(request).await))
+    })
 }
 
-pub(crate) async fn topic(cluster: &Cluster, name: &str) -> Result<Evidence, Error> {
-    let mut gathering = Gathering::new(cluster);
-    match Box::pin(cluster.admin().describe_topic(name)).await {
-        Ok(topic) => gathering.partitions(&[topic], |_, _| Some(Vec::new())).await,
-        Err(error) if is_unknown_topic(error.code()) => {}
-        Err(error) => return Err(error),
-    }
-    if gathering.evidence.partitions.iter().any(Partition::is_held) {
-        gathering.open_transactions().await;
-        Box::pin(gathering.other_partitions(&[])).await;
-        gathering
-            .groups(v1::InspectGroupsRequest { topic: Some(name.to_owned()), ..Default::default() })
-            .await;
-    }
-    Ok(gathering.finish(DescribeActivityRequest::default()).await)
+pub(crate) fn topic<'a>(cluster: &'a Cluster, name: &'a str) -> BoxFuture<'a, Result<Evidence, Error>> {
+    Box::pin(async move {
+        let mut gathering = Gathering::new(cluster);
+        match Box::pin(cluster.admin().describe_topic(name)).await {
+            Ok(topic) => gathering.partitions(&[topic], |_, _| Some(Vec::new())).await,
+            Err(error) if is_unknown_topic(error.code()) => {}
+            Err(error) => return Err(error),
+        }
+        if gathering.evidence.partitions.iter().any(Partition::is_held) {
+            gathering.open_transactions().await;
+            Box::pin(gathering.other_partitions(&[])).await;
+            gathering
+                .groups(v1::InspectGroupsRequest { topic: Some(name.to_owned()), ..Default::default() })
+                .await;
+        }
+        Ok(gathering.finish(DescribeActivityRequest::default()).await)
+    })
 }
 
-pub(crate) async fn transaction(
-    cluster: &Cluster,
-    name: &str,
-) -> Result<(Subject<v1::TransactionInspection>, Evidence), Error> {
-    let mut gathering = Gathering::new(cluster);
-    let subject = subject(Box::pin(cluster.inspector().transaction(name))).await?;
-    if let Subject::Found(transaction) = &subject
-        && transaction.open_for_ms.is_some()
-    {
-        gathering.around_transaction(transaction).await;
-    }
-    gathering.state_partition(CoordinatorKind::Transaction, name).await;
-    let request = DescribeActivityRequest { transactional_id: Some(name.to_owned()), ..Default::default() };
-    Ok((subject, gathering.finish(request).await))
+pub(crate) fn transaction<'a>(
+    cluster: &'a Cluster,
+    name: &'a str,
+) -> BoxFuture<'a, Result<(Subject<v1::TransactionInspection>, Evidence), Error>> {
+    Box::pin(async move {
+        let mut gathering = Gathering::new(cluster);
+        let subject = subject(Box::pin(cluster.inspector().transaction(name))).await?;
+        if let Subject::Found(transaction) = &subject
+            && transaction.open_for_ms.is_some()
+        {
+            gathering.around_transaction(transaction).await;
+        }
+        gathering.state_partition(CoordinatorKind::Transaction, name).await;
+        let request =
+            DescribeActivityRequest { transactional_id: Some(name.to_owned()), ..Default::default() };
+        Ok((subject, gathering.finish(request).await))
+    })
 }
 
 /// A coordinator that does not respond is a cause, not an error.

@@ -66,19 +66,19 @@ pub enum Error {
 
 /// Explains a group of any kind. Needs DESCRIBE on it; what the caller may not see beyond that is left out.
 pub async fn group(cluster: &Cluster, name: &str, options: &Options) -> Result<Explanation, Error> {
-    let (group, evidence) = Box::pin(gather::group(cluster, name)).await?;
+    let (group, evidence) = gather::group(cluster, name).await?;
     causes::of_group(name, &group, &evidence, options).ok_or_else(|| not_found(Kind::Group, name))
 }
 
 /// Explains a topic. Needs DESCRIBE on it.
 pub async fn topic(cluster: &Cluster, name: &str, options: &Options) -> Result<Explanation, Error> {
-    let evidence = Box::pin(gather::topic(cluster, name)).await?;
+    let evidence = gather::topic(cluster, name).await?;
     causes::of_topic(name, &evidence, options).ok_or_else(|| not_found(Kind::Topic, name))
 }
 
 /// Explains a transactional id. Needs DESCRIBE on it.
 pub async fn transaction(cluster: &Cluster, name: &str, options: &Options) -> Result<Explanation, Error> {
-    let (transaction, evidence) = Box::pin(gather::transaction(cluster, name)).await?;
+    let (transaction, evidence) = gather::transaction(cluster, name).await?;
     causes::of_transaction(name, &transaction, &evidence, options).ok_or_else(|| not_found(Kind::Txn, name))
 }
 

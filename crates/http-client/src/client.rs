@@ -3,6 +3,7 @@
 use std::{error::Error as StdError, io, path::PathBuf, sync::Arc};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http_body_util::{BodyExt as _, Collected, LengthLimitError, Limited};
 use hyper::{HeaderMap, Request, Response, Uri, header::CONTENT_ENCODING};
 use reqwest::{Body, Proxy, Url, redirect::Policy};
@@ -50,60 +51,67 @@ impl Client {
         Self::for_url(parse(uri)?, options).await
     }
 
-    async fn for_url(url: Url, options: ClientOptions) -> io::Result<Self> {
-        let is_encrypted = |url: &Url| url.scheme() == "https";
-        // reqwest opens a tunnel only for TLS, and a proxy cannot forward plaintext HTTP/2 without one.
-        let is_direct = options.socket.is_some() || (options.is_http2 && !is_encrypted(&url));
-        let environment = |name: &str| Some(std::env::var_os(name)?.to_string_lossy().into_owned());
-        let proxy = if is_direct { None } else { proxy::select(&url, environment)? };
-        let mut tls = if is_encrypted(&url) || proxy.as_ref().is_some_and(is_encrypted) {
-            let load_tls = options.load_tls.clone();
-            spawn_blocking(move || load_tls()).await??
-        } else {
-            // Plain HTTP must work on a system without CA certificates.
-            trusting(RootCertStore::empty())?
-        };
-        tls.alpn_protocols = vec![if options.is_http2 { "h2" } else { "http/1.1" }.into()];
-        let mut builder = reqwest::Client::builder()
-            .tls_backend_preconfigured(tls)
-            .user_agent(concat!("semel/", env!("CARGO_PKG_VERSION")))
-            .gzip(options.accepts_gzip)
-            .redirect(Policy::none())
-            .no_proxy();
-        if options.is_http2 {
-            builder = builder.http2_prior_knowledge();
-        }
-        if let Some(path) = &options.socket {
-            builder = builder.unix_socket(path.clone());
-        }
-        if let Some(proxy) = &proxy {
-            builder = builder.proxy(Proxy::all(proxy.clone()).map_err(describe)?);
-        }
-        let proxy = proxy.map(|proxy| proxy.origin().ascii_serialization());
-        Ok(Self { pool: builder.build().map_err(describe)?, options, url, proxy })
+    fn for_url(url: Url, options: ClientOptions) -> BoxFuture<'static, io::Result<Self>> {
+        Box::pin(async move {
+            let is_encrypted = |url: &Url| url.scheme() == "https";
+            // reqwest opens a tunnel only for TLS, and a proxy cannot forward plaintext HTTP/2 without one.
+            let is_direct = options.socket.is_some() || (options.is_http2 && !is_encrypted(&url));
+            let environment = |name: &str| Some(std::env::var_os(name)?.to_string_lossy().into_owned());
+            let proxy = if is_direct { None } else { proxy::select(&url, environment)? };
+            let mut tls = if is_encrypted(&url) || proxy.as_ref().is_some_and(is_encrypted) {
+                let load_tls = options.load_tls.clone();
+                spawn_blocking(move || load_tls()).await??
+            } else {
+                // Plain HTTP must work on a system without CA certificates.
+                trusting(RootCertStore::empty())?
+            };
+            tls.alpn_protocols = vec![if options.is_http2 { "h2" } else { "http/1.1" }.into()];
+            let mut builder = reqwest::Client::builder()
+                .tls_backend_preconfigured(tls)
+                .user_agent(concat!("semel/", env!("CARGO_PKG_VERSION")))
+                .gzip(options.accepts_gzip)
+                .redirect(Policy::none())
+                .no_proxy();
+            if options.is_http2 {
+                builder = builder.http2_prior_knowledge();
+            }
+            if let Some(path) = &options.socket {
+                builder = builder.unix_socket(path.clone());
+            }
+            if let Some(proxy) = &proxy {
+                builder = builder.proxy(Proxy::all(proxy.clone()).map_err(describe)?);
+            }
+            let proxy = proxy.map(|proxy| proxy.origin().ascii_serialization());
+            Ok(Self { pool: builder.build().map_err(describe)?, options, url, proxy })
+        })
     }
 
     /// Sends a request and follows redirects. The caller sets the timeout, and reads the body with [`read_body`].
     ///
     /// The error's kind is `InvalidData` for a failed TLS handshake, and `Unsupported` for a redirect that is not followed.
-    pub async fn send(&self, request: Request<Bytes>) -> io::Result<Response<Body>> {
-        let mut url = parse(request.uri())?;
-        for _ in 0..=REDIRECTS_MAX {
-            let response = if url.origin() == self.url.origin() {
-                self.send_once(&url, &request).await?
-            } else {
-                let sent = async {
-                    Self::for_url(url.clone(), self.options.clone()).await?.send_once(&url, &request).await
+    pub fn send(&self, request: Request<Bytes>) -> BoxFuture<'_, io::Result<Response<Body>>> {
+        Box::pin(async move {
+            let mut url = parse(request.uri())?;
+            for _ in 0..=REDIRECTS_MAX {
+                let response = if url.origin() == self.url.origin() {
+                    self.send_once(&url, &request).await?
+                } else {
+                    let sent = async {
+                        Self::for_url(url.clone(), self.options.clone())
+                            .await?
+                            .send_once(&url, &request)
+                            .await
+                    };
+                    let origin = url.origin().ascii_serialization();
+                    sent.await.map_err(|error| with_note(&error, &format!("redirected to {origin}")))?
                 };
-                let origin = url.origin().ascii_serialization();
-                sent.await.map_err(|error| with_note(&error, &format!("redirected to {origin}")))?
-            };
-            match redirect::target(&request, &url, &response)? {
-                Some(next) => url = next,
-                None => return Ok(response),
+                match redirect::target(&request, &url, &response)? {
+                    Some(next) => url = next,
+                    None => return Ok(response),
+                }
             }
-        }
-        Err(redirect::refused(format!("more than {REDIRECTS_MAX} redirects")))
+            Err(redirect::refused(format!("more than {REDIRECTS_MAX} redirects")))
+        })
     }
 
     async fn send_once(&self, url: &Url, request: &Request<Bytes>) -> io::Result<Response<Body>> {

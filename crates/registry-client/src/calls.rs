@@ -2,6 +2,7 @@
 
 use std::{fmt, str::FromStr};
 
+use futures::future::BoxFuture;
 use hyper::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use semel_schema::{Reference, SchemaType, frame::SchemaId};
@@ -109,43 +110,58 @@ impl Registry {
     }
 
     /// One version of a subject.
-    pub async fn version(
-        &self,
-        subject: &str,
+    pub fn version<'a>(
+        &'a self,
+        subject: &'a str,
         version: Version,
         deleted: Deleted,
-    ) -> Result<SchemaVersion, Error> {
-        self.get(&format!("/subjects/{}/versions/{version}{}", segment(subject)?, deleted.query())).await
+    ) -> BoxFuture<'a, Result<SchemaVersion, Error>> {
+        Box::pin(async move {
+            self.get(&format!("/subjects/{}/versions/{version}{}", segment(subject)?, deleted.query())).await
+        })
     }
 
     /// The schema with this id or GUID.
-    pub async fn definition(&self, id: SchemaId) -> Result<Definition, Error> {
-        match id {
-            SchemaId::Id(id) => self.get(&format!("/schemas/ids/{id}")).await,
-            SchemaId::Guid(guid) => self.get_by_guid(&format!("/schemas/guids/{guid}")).await,
-        }
+    pub fn definition(&self, id: SchemaId) -> BoxFuture<'_, Result<Definition, Error>> {
+        Box::pin(async move {
+            match id {
+                SchemaId::Id(id) => self.get(&format!("/schemas/ids/{id}")).await,
+                SchemaId::Guid(guid) => self.get_by_guid(&format!("/schemas/guids/{guid}")).await,
+            }
+        })
     }
 
     /// The versions that have this schema.
-    pub async fn versions_of(&self, id: SchemaId, deleted: Deleted) -> Result<Vec<SubjectVersion>, Error> {
-        let mut versions = Vec::new();
-        for id in self.ids_of(id).await? {
-            versions.extend(
-                self.get::<Vec<SubjectVersion>>(&format!("/schemas/ids/{id}/versions{}", deleted.query()))
+    pub fn versions_of(
+        &self,
+        id: SchemaId,
+        deleted: Deleted,
+    ) -> BoxFuture<'_, Result<Vec<SubjectVersion>, Error>> {
+        Box::pin(async move {
+            let mut versions = Vec::new();
+            for id in self.ids_of(id).await? {
+                versions.extend(
+                    self.get::<Vec<SubjectVersion>>(&format!(
+                        "/schemas/ids/{id}/versions{}",
+                        deleted.query()
+                    ))
                     .await?,
-            );
-        }
-        Ok(versions)
+                );
+            }
+            Ok(versions)
+        })
     }
 
-    pub(crate) async fn ids_of(&self, id: SchemaId) -> Result<Vec<i32>, Error> {
-        match id {
-            SchemaId::Id(id) => Ok(vec![id]),
-            SchemaId::Guid(guid) => {
-                let ids: Vec<IdBody> = self.get_by_guid(&format!("/schemas/guids/{guid}/ids")).await?;
-                Ok(ids.iter().take(GUID_IDS_MAX).map(|body| body.id).collect())
+    pub(crate) fn ids_of(&self, id: SchemaId) -> BoxFuture<'_, Result<Vec<i32>, Error>> {
+        Box::pin(async move {
+            match id {
+                SchemaId::Id(id) => Ok(vec![id]),
+                SchemaId::Guid(guid) => {
+                    let ids: Vec<IdBody> = self.get_by_guid(&format!("/schemas/guids/{guid}/ids")).await?;
+                    Ok(ids.iter().take(GUID_IDS_MAX).map(|body| body.id).collect())
+                }
             }
-        }
+        })
     }
 
     /// Any bytes that begin with 1 look like a GUID, so a working registry without GUIDs must not count as unavailable.
@@ -168,42 +184,49 @@ impl Registry {
     }
 
     /// The subject's version that has this schema.
-    pub async fn lookup(
-        &self,
-        subject: &str,
-        definition: &Definition,
+    pub fn lookup<'a>(
+        &'a self,
+        subject: &'a str,
+        definition: &'a Definition,
         normalize: bool,
-    ) -> Result<SchemaVersion, Error> {
-        let path = format!("/subjects/{}{}", segment(subject)?, flag(normalize, "?normalize=true"));
-        self.send(Method::POST, &path, definition).await
+    ) -> BoxFuture<'a, Result<SchemaVersion, Error>> {
+        Box::pin(async move {
+            let path = format!("/subjects/{}{}", segment(subject)?, flag(normalize, "?normalize=true"));
+            self.send(Method::POST, &path, definition).await
+        })
     }
 
     /// Adds a version unless the subject has this schema, and returns the schema's id.
-    pub async fn register(
-        &self,
-        subject: &str,
-        definition: &Definition,
+    pub fn register<'a>(
+        &'a self,
+        subject: &'a str,
+        definition: &'a Definition,
         normalize: bool,
-    ) -> Result<i32, Error> {
-        let path = format!("/subjects/{}/versions{}", segment(subject)?, flag(normalize, "?normalize=true"));
-        self.send(Method::POST, &path, definition).await.map(|body: IdBody| body.id)
+    ) -> BoxFuture<'a, Result<i32, Error>> {
+        Box::pin(async move {
+            let path =
+                format!("/subjects/{}/versions{}", segment(subject)?, flag(normalize, "?normalize=true"));
+            self.send(Method::POST, &path, definition).await.map(|body: IdBody| body.id)
+        })
     }
 
     /// Checks a schema against one version, or against those that the subject's level requires.
-    pub async fn check(
-        &self,
-        subject: &str,
+    pub fn check<'a>(
+        &'a self,
+        subject: &'a str,
         version: Option<Version>,
-        definition: &Definition,
+        definition: &'a Definition,
         normalize: bool,
-    ) -> Result<Verdict, Error> {
-        let version = version.map(|version| format!("/{version}")).unwrap_or_default();
-        let normalize = flag(normalize, "&normalize=true");
-        let path = format!(
-            "/compatibility/subjects/{}/versions{version}?verbose=true{normalize}",
-            segment(subject)?
-        );
-        self.send(Method::POST, &path, definition).await
+    ) -> BoxFuture<'a, Result<Verdict, Error>> {
+        Box::pin(async move {
+            let version = version.map(|version| format!("/{version}")).unwrap_or_default();
+            let normalize = flag(normalize, "&normalize=true");
+            let path = format!(
+                "/compatibility/subjects/{}/versions{version}?verbose=true{normalize}",
+                segment(subject)?
+            );
+            self.send(Method::POST, &path, definition).await
+        })
     }
 
     /// Deletes a subject, and returns its versions. A permanent deletion must follow a soft one.
@@ -212,56 +235,65 @@ impl Registry {
     }
 
     /// Deletes a version, and returns its number. A permanent deletion must follow a soft one.
-    pub async fn delete_version(
-        &self,
-        subject: &str,
+    pub fn delete_version<'a>(
+        &'a self,
+        subject: &'a str,
         version: Version,
         permanent: bool,
-    ) -> Result<i32, Error> {
-        // Repeated at a second instance, "latest" could delete two versions.
-        let number = match version {
-            Version::Number(number) => number,
-            Version::Latest => {
-                let deleted = if permanent { Deleted::Include } else { Deleted::Exclude };
-                self.version(subject, version, deleted).await?.version
-            }
-        };
-        self.delete(&format!(
-            "/subjects/{}/versions/{number}{}",
-            segment(subject)?,
-            flag(permanent, "?permanent=true")
-        ))
-        .await
+    ) -> BoxFuture<'a, Result<i32, Error>> {
+        Box::pin(async move {
+            // Repeated at a second instance, "latest" could delete two versions.
+            let number = match version {
+                Version::Number(number) => number,
+                Version::Latest => {
+                    let deleted = if permanent { Deleted::Include } else { Deleted::Exclude };
+                    self.version(subject, version, deleted).await?.version
+                }
+            };
+            self.delete(&format!(
+                "/subjects/{}/versions/{number}{}",
+                segment(subject)?,
+                flag(permanent, "?permanent=true")
+            ))
+            .await
+        })
     }
 
     /// The compatibility level in effect for a subject, or the global level.
-    pub async fn compatibility(&self, subject: Option<&str>) -> Result<String, Error> {
-        for scope in [subject, None] {
-            let config = optional::<Value>(
-                self.get(&format!("{}?defaultToGlobal=true", scoped("/config", scope)?)).await,
-            )?;
-            if let Some(level) = config.unwrap_or_default()["compatibilityLevel"].as_str() {
-                return Ok(level.to_owned());
+    pub fn compatibility<'a>(&'a self, subject: Option<&'a str>) -> BoxFuture<'a, Result<String, Error>> {
+        Box::pin(async move {
+            for scope in [subject, None] {
+                let config = optional::<Value>(
+                    self.get(&format!("{}?defaultToGlobal=true", scoped("/config", scope)?)).await,
+                )?;
+                if let Some(level) = config.unwrap_or_default()["compatibilityLevel"].as_str() {
+                    return Ok(level.to_owned());
+                }
             }
-        }
-        Err(Error::unavailable(self, "it reports no compatibility level"))
+            Err(Error::unavailable(self, "it reports no compatibility level"))
+        })
     }
 
     /// A subject's own configuration, or the global one.
-    pub async fn config(&self, subject: Option<&str>) -> Result<Option<Map<String, Value>>, Error> {
-        optional(self.get(&scoped("/config", subject)?).await)
+    pub fn config<'a>(
+        &'a self,
+        subject: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<Option<Map<String, Value>>, Error>> {
+        Box::pin(async move { optional(self.get(&scoped("/config", subject)?).await) })
     }
 
     /// Updates a configuration. Its fields are named as [`config`](Self::config) returns them.
-    pub async fn set_config(
-        &self,
-        subject: Option<&str>,
+    pub fn set_config<'a>(
+        &'a self,
+        subject: Option<&'a str>,
         mut config: Map<String, Value>,
-    ) -> Result<(), Error> {
-        if let Some(level) = config.remove("compatibilityLevel") {
-            config.insert("compatibility".to_owned(), level);
-        }
-        self.send::<IgnoredAny>(Method::PUT, &scoped("/config", subject)?, &config).await.map(drop)
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            if let Some(level) = config.remove("compatibilityLevel") {
+                config.insert("compatibility".to_owned(), level);
+            }
+            self.send::<IgnoredAny>(Method::PUT, &scoped("/config", subject)?, &config).await.map(drop)
+        })
     }
 
     /// Sets a subject's compatibility level, or the global one.
@@ -270,8 +302,10 @@ impl Registry {
     }
 
     /// Removes a configuration, if there is one.
-    pub async fn reset_config(&self, subject: Option<&str>) -> Result<(), Error> {
-        optional::<IgnoredAny>(self.delete(&scoped("/config", subject)?).await).map(drop)
+    pub fn reset_config<'a>(&'a self, subject: Option<&'a str>) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(
+            async move { optional::<IgnoredAny>(self.delete(&scoped("/config", subject)?).await).map(drop) },
+        )
     }
 
     /// The mode in effect for a subject, or the global mode.
@@ -283,19 +317,30 @@ impl Registry {
     }
 
     /// A subject's own mode, or the global one.
-    pub async fn own_mode(&self, subject: Option<&str>) -> Result<Option<String>, Error> {
-        optional(self.get(&scoped("/mode", subject)?).await.map(|body: ModeBody| body.mode))
+    pub fn own_mode<'a>(&'a self, subject: Option<&'a str>) -> BoxFuture<'a, Result<Option<String>, Error>> {
+        Box::pin(async move {
+            optional(self.get(&scoped("/mode", subject)?).await.map(|body: ModeBody| body.mode))
+        })
     }
 
     /// Sets a mode. `force` allows `IMPORT` where schemas exist.
-    pub async fn set_mode(&self, subject: Option<&str>, mode: &str, force: bool) -> Result<(), Error> {
-        let path = scoped("/mode", subject)? + flag(force, "?force=true");
-        self.send::<IgnoredAny>(Method::PUT, &path, &json!({ "mode": mode })).await.map(drop)
+    pub fn set_mode<'a>(
+        &'a self,
+        subject: Option<&'a str>,
+        mode: &'a str,
+        force: bool,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let path = scoped("/mode", subject)? + flag(force, "?force=true");
+            self.send::<IgnoredAny>(Method::PUT, &path, &json!({ "mode": mode })).await.map(drop)
+        })
     }
 
     /// Removes a mode, if there is one.
-    pub async fn reset_mode(&self, subject: Option<&str>) -> Result<(), Error> {
-        optional::<IgnoredAny>(self.delete(&scoped("/mode", subject)?).await).map(drop)
+    pub fn reset_mode<'a>(&'a self, subject: Option<&'a str>) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(
+            async move { optional::<IgnoredAny>(self.delete(&scoped("/mode", subject)?).await).map(drop) },
+        )
     }
 }
 

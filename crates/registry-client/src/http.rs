@@ -12,6 +12,7 @@ use std::{
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use hyper::{
     Method, Request, Response,
     header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue, SERVER},
@@ -281,28 +282,30 @@ impl Registry {
 }
 
 impl Instance {
-    async fn exchange(&self, request: Request<Bytes>) -> io::Result<Response<Bytes>> {
-        let existing = self.pool.lock().clone();
-        let pool = match existing {
-            Some(pool) => pool,
-            None => {
-                let pool = Arc::new(match &self.options {
-                    Some(options) => Client::new(self.endpoint.uri(), options.clone()).await?,
-                    None => self.endpoint.client().await?,
-                });
-                self.pool.lock().get_or_insert(pool).clone()
+    fn exchange(&self, request: Request<Bytes>) -> BoxFuture<'_, io::Result<Response<Bytes>>> {
+        Box::pin(async move {
+            let existing = self.pool.lock().clone();
+            let pool = match existing {
+                Some(pool) => pool,
+                None => {
+                    let pool = Arc::new(match &self.options {
+                        Some(options) => Client::new(self.endpoint.uri(), options.clone()).await?,
+                        None => self.endpoint.client().await?,
+                    });
+                    self.pool.lock().get_or_insert(pool).clone()
+                }
+            };
+            // After a failure the certificates are read again: they may have been renewed.
+            let response = pool.send(request).await.inspect_err(|_| drop(self.pool.lock().take()))?;
+            let (head, body) = response.into_parts();
+            match read_body(body, RESPONSE_BYTES_MAX).await {
+                Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
+                Err(semel_http_client::Error::TooLarge) => {
+                    Err(io::Error::other(format!("its response is larger than {RESPONSE_BYTES_MAX} bytes")))
+                }
+                Err(cause) => Err(io::Error::other(cause)),
             }
-        };
-        // After a failure the certificates are read again: they may have been renewed.
-        let response = pool.send(request).await.inspect_err(|_| drop(self.pool.lock().take()))?;
-        let (head, body) = response.into_parts();
-        match read_body(body, RESPONSE_BYTES_MAX).await {
-            Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
-            Err(semel_http_client::Error::TooLarge) => {
-                Err(io::Error::other(format!("its response is larger than {RESPONSE_BYTES_MAX} bytes")))
-            }
-            Err(cause) => Err(io::Error::other(cause)),
-        }
+        })
     }
 }
 

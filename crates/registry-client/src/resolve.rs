@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use futures::future::BoxFuture;
 use semel_schema::{Reference, Schema, Source, check_references, frame::SchemaId};
 use tokio::task::spawn_blocking;
 
@@ -23,18 +24,20 @@ impl Registry {
     }
 
     /// Fetches a schema's direct and indirect references, and parses it on a blocking thread.
-    pub async fn resolve(&self, definition: Definition) -> Result<Resolved, Error> {
-        let mut walk = ReferenceWalk::new(definition);
-        while let Some(reference) = walk.next_missing()? {
-            // Old records stay readable after their schemas are soft-deleted.
-            let (version, deleted) = match reference.version {
-                -1 => (Version::Latest, Deleted::Exclude),
-                number => (Version::Number(number), Deleted::Include),
-            };
-            let found = optional(self.version(&reference.subject, version, deleted).await)?;
-            walk.supply(reference, found.map(|found| found.definition))?;
-        }
-        spawn_blocking(move || walk.parse()).await.map_err(Error::invalid)?
+    pub fn resolve(&self, definition: Definition) -> BoxFuture<'_, Result<Resolved, Error>> {
+        Box::pin(async move {
+            let mut walk = ReferenceWalk::new(definition);
+            while let Some(reference) = walk.next_missing()? {
+                // Old records stay readable after their schemas are soft-deleted.
+                let (version, deleted) = match reference.version {
+                    -1 => (Version::Latest, Deleted::Exclude),
+                    number => (Version::Number(number), Deleted::Include),
+                };
+                let found = optional(self.version(&reference.subject, version, deleted).await)?;
+                walk.supply(reference, found.map(|found| found.definition))?;
+            }
+            spawn_blocking(move || walk.parse()).await.map_err(Error::invalid)?
+        })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use semel_acl::{Acl, CLUSTER, Operation};
 use semel_broker_replicas::Failure;
 use semel_controller_client::Repeat;
@@ -24,21 +25,36 @@ impl Admin {
         change: v1::AlterAclsRequest,
         within: Duration,
     ) -> Result<v1::AlterAclsResponse, Failure> {
-        self.check_may_alter_acls(context)?;
-        let (is_real, request) = (!change.validate_only, internal::AlterAclsRequest { change: Some(change) });
-        // A second attempt would not tell what the first has deleted.
-        let response = self
-            .forward(context, within, Repeat::OnlyIfNotSent, &request, |mut client, request| async move {
-                client.alter_acls(request).await
-            })
-            .await?;
-        let change = response.change.unwrap_or_default();
-        for (action, acls) in
-            [("delete_acl", &change.deleted), ("create_acl", &change.created)].into_iter().filter(|_| is_real)
-        {
-            acls.iter().flat_map(Acl::try_from).for_each(|acl| context.audit(action, format_args!("{acl}")));
-        }
-        self.applied(response.metadata_index).await;
-        Ok(change)
+        self.alter_acls_boxed(context, change, within).await
+    }
+
+    fn alter_acls_boxed<'a>(
+        &'a self,
+        context: &'a RequestContext,
+        change: v1::AlterAclsRequest,
+        within: Duration,
+    ) -> BoxFuture<'a, Result<v1::AlterAclsResponse, Failure>> {
+        Box::pin(async move {
+            self.check_may_alter_acls(context)?;
+            let (is_real, request) =
+                (!change.validate_only, internal::AlterAclsRequest { change: Some(change) });
+            // A second attempt would not tell what the first has deleted.
+            let response = self
+                .forward(context, within, Repeat::OnlyIfNotSent, &request, |mut client, request| async move {
+                    client.alter_acls(request).await
+                })
+                .await?;
+            let change = response.change.unwrap_or_default();
+            for (action, acls) in [("delete_acl", &change.deleted), ("create_acl", &change.created)]
+                .into_iter()
+                .filter(|_| is_real)
+            {
+                acls.iter()
+                    .flat_map(Acl::try_from)
+                    .for_each(|acl| context.audit(action, format_args!("{acl}")));
+            }
+            self.applied(response.metadata_index).await;
+            Ok(change)
+        })
     }
 }

@@ -1,5 +1,6 @@
 //! The settings of topics, brokers and groups, and of users and quotas, which are kept as settings.
 
+use futures::future::BoxFuture;
 use semel_acl::{CLUSTER, Operation as Right, Resource as Guarded};
 use std::time::Duration;
 
@@ -126,70 +127,82 @@ impl Admin {
     pub async fn alter_configs(
         &self,
         context: &RequestContext,
-        mut resources: Vec<Resource>,
+        resources: Vec<Resource>,
         validate_only: bool,
         within: Duration,
     ) -> Vec<Result<(), Failure>> {
-        let rights = self.access.of(context);
-        let is_mode_set =
-            self.membership.metadata.image().cluster_configs().contains_key(SEMEL_ACL_MODE.name());
-        let check = |one: &mut Resource| {
-            match one.r#type() {
-                ResourceType::User => rights.require_always(Right::Alter, CLUSTER),
-                // Whoever turns enforcement off has every right.
-                ResourceType::Broker
-                    if one.changes.iter().any(|change| change.name == SEMEL_ACL_MODE.name())
-                        || (one.replace && is_mode_set) =>
-                {
-                    rights
-                        .require_always(Right::AlterConfigs, CLUSTER)
-                        .and_then(|()| rights.require_always(Right::Alter, CLUSTER))
-                }
-                ResourceType::Broker => rights.require_always(Right::AlterConfigs, CLUSTER),
-                kind => rights.require(Right::AlterConfigs, guarded(kind, &one.name)),
-            }?;
-            self.check_changes(one.r#type(), &one.changes)?;
-            self.own_dead_letters(context, &rights, one)
-        };
-        let mut results: Vec<_> = resources.iter_mut().map(check).collect();
-        let mut checked = results.iter();
-        resources.retain(|_| checked.next().is_some_and(Result::is_ok));
-        if resources.is_empty() {
-            return results;
-        }
-        let request = AlterConfigsRequest { resources, validate_only };
-        // Setting the same values again changes nothing, and APPEND doesn't add what is there.
-        let response =
-            self.forward(context, within, Repeat::Safe, &request, |mut client, request| async move {
-                client.alter_configs(request).await
-            });
-        let forwarded = results.iter_mut().filter(|result| result.is_ok());
-        match response.await {
-            Ok(response) => {
-                self.applied(response.metadata_index).await;
-                let done = request
-                    .resources
-                    .iter()
-                    .zip(&response.results)
-                    .filter(|(_, result)| result.error.is_none() && !validate_only);
-                for (resource, _) in done {
-                    audit(context, resource);
-                    self.warn_if_unserved(resource);
-                }
-                let mut answers = response.results.into_iter();
-                for result in forwarded {
-                    *result = match answers.next() {
-                        Some(answer) => answer.error.map_or(Ok(()), |error| Err(error.into())),
-                        None => Err(Failure::new(
-                            ErrorCode::UnknownServerError,
-                            "the controller's response does not include this resource",
-                        )),
-                    };
-                }
+        self.alter_configs_boxed(context, resources, validate_only, within).await
+    }
+
+    fn alter_configs_boxed<'a>(
+        &'a self,
+        context: &'a RequestContext,
+        mut resources: Vec<Resource>,
+        validate_only: bool,
+        within: Duration,
+    ) -> BoxFuture<'a, Vec<Result<(), Failure>>> {
+        Box::pin(async move {
+            let rights = self.access.of(context);
+            let is_mode_set =
+                self.membership.metadata.image().cluster_configs().contains_key(SEMEL_ACL_MODE.name());
+            let check = |one: &mut Resource| {
+                match one.r#type() {
+                    ResourceType::User => rights.require_always(Right::Alter, CLUSTER),
+                    // Whoever turns enforcement off has every right.
+                    ResourceType::Broker
+                        if one.changes.iter().any(|change| change.name == SEMEL_ACL_MODE.name())
+                            || (one.replace && is_mode_set) =>
+                    {
+                        rights
+                            .require_always(Right::AlterConfigs, CLUSTER)
+                            .and_then(|()| rights.require_always(Right::Alter, CLUSTER))
+                    }
+                    ResourceType::Broker => rights.require_always(Right::AlterConfigs, CLUSTER),
+                    kind => rights.require(Right::AlterConfigs, guarded(kind, &one.name)),
+                }?;
+                self.check_changes(one.r#type(), &one.changes)?;
+                self.own_dead_letters(context, &rights, one)
+            };
+            let mut results: Vec<_> = resources.iter_mut().map(check).collect();
+            let mut checked = results.iter();
+            resources.retain(|_| checked.next().is_some_and(Result::is_ok));
+            if resources.is_empty() {
+                return results;
             }
-            Err(failure) => forwarded.for_each(|result| *result = Err(failure.clone())),
-        }
-        results
+            let request = AlterConfigsRequest { resources, validate_only };
+            // Setting the same values again changes nothing, and APPEND doesn't add what is there.
+            let response =
+                self.forward(context, within, Repeat::Safe, &request, |mut client, request| async move {
+                    client.alter_configs(request).await
+                });
+            let forwarded = results.iter_mut().filter(|result| result.is_ok());
+            match response.await {
+                Ok(response) => {
+                    self.applied(response.metadata_index).await;
+                    let done = request
+                        .resources
+                        .iter()
+                        .zip(&response.results)
+                        .filter(|(_, result)| result.error.is_none() && !validate_only);
+                    for (resource, _) in done {
+                        audit(context, resource);
+                        self.warn_if_unserved(resource);
+                    }
+                    let mut answers = response.results.into_iter();
+                    for result in forwarded {
+                        *result = match answers.next() {
+                            Some(answer) => answer.error.map_or(Ok(()), |error| Err(error.into())),
+                            None => Err(Failure::new(
+                                ErrorCode::UnknownServerError,
+                                "the controller's response does not include this resource",
+                            )),
+                        };
+                    }
+                }
+                Err(failure) => forwarded.for_each(|result| *result = Err(failure.clone())),
+            }
+            results
+        })
     }
 
     /// It is not refused: other brokers may have a collector, and this one may get one.

@@ -1,5 +1,6 @@
 //! Who leads and who holds partitions, as operators change it: forwarded to the controller, with the topics' names as ids.
 
+use futures::future::BoxFuture;
 use semel_acl::Operation;
 use std::{collections::BTreeMap, time::Duration};
 
@@ -126,37 +127,50 @@ impl Admin {
         unclean: bool,
         within: Duration,
     ) -> Result<Vec<Outcome>, Failure> {
-        self.access.require_on_cluster(context, Operation::Alter)?;
-        let (known, mut outcomes) = match partitions {
-            None => (BTreeMap::new(), Vec::new()),
-            Some(named) => {
-                let (known, unknown) = self.resolve(named.into_iter().map(|one| (one, ())).collect()).await;
-                // An empty list would mean all.
-                if known.is_empty() {
-                    return Ok(unknown);
+        self.elect_leaders_boxed(context, partitions, unclean, within).await
+    }
+
+    fn elect_leaders_boxed<'a>(
+        &'a self,
+        context: &'a RequestContext,
+        partitions: Option<Vec<Named>>,
+        unclean: bool,
+        within: Duration,
+    ) -> BoxFuture<'a, Result<Vec<Outcome>, Failure>> {
+        Box::pin(async move {
+            self.access.require_on_cluster(context, Operation::Alter)?;
+            let (known, mut outcomes) = match partitions {
+                None => (BTreeMap::new(), Vec::new()),
+                Some(named) => {
+                    let (known, unknown) =
+                        self.resolve(named.into_iter().map(|one| (one, ())).collect()).await;
+                    // An empty list would mean all.
+                    if known.is_empty() {
+                        return Ok(unknown);
+                    }
+                    (known, unknown)
                 }
-                (known, unknown)
-            }
-        };
-        let partition = |id: &TopicPartition| internal::elect_leaders_request::Partition {
-            topic_id: topic_id_bytes(id.topic),
-            partition: id.partition.get(),
-        };
-        let request =
-            internal::ElectLeadersRequest { partitions: known.keys().map(partition).collect(), unclean };
-        let response = self
-            .forward(context, within, Repeat::Safe, &request, |mut client, request| async move {
-                client.elect_leaders(request).await
-            })
-            .await?;
-        self.applied(response.metadata_index).await;
-        let image = self.membership.metadata.image();
-        outcomes.extend(response.results.into_iter().filter_map(|result| {
-            let named = name(&image, partition_of(&result.topic_id, result.partition)?)?;
-            Some((named, outcome(result.error)))
-        }));
-        audit(context, if unclean { "elect_unclean_leaders" } else { "elect_leaders" }, &outcomes);
-        Ok(outcomes)
+            };
+            let partition = |id: &TopicPartition| internal::elect_leaders_request::Partition {
+                topic_id: topic_id_bytes(id.topic),
+                partition: id.partition.get(),
+            };
+            let request =
+                internal::ElectLeadersRequest { partitions: known.keys().map(partition).collect(), unclean };
+            let response = self
+                .forward(context, within, Repeat::Safe, &request, |mut client, request| async move {
+                    client.elect_leaders(request).await
+                })
+                .await?;
+            self.applied(response.metadata_index).await;
+            let image = self.membership.metadata.image();
+            outcomes.extend(response.results.into_iter().filter_map(|result| {
+                let named = name(&image, partition_of(&result.topic_id, result.partition)?)?;
+                Some((named, outcome(result.error)))
+            }));
+            audit(context, if unclean { "elect_unclean_leaders" } else { "elect_leaders" }, &outcomes);
+            Ok(outcomes)
+        })
     }
 
     /// Begins, changes or cancels the move of partitions to other brokers (KIP-455). `allow_factor_change`: whether one
@@ -171,36 +185,48 @@ impl Admin {
         allow_factor_change: bool,
         within: Duration,
     ) -> Result<Vec<Outcome>, Failure> {
-        self.access.require_on_cluster(context, Operation::Alter)?;
-        let (known, mut outcomes) = self.resolve(targets).await;
-        if known.is_empty() {
-            return Ok(outcomes);
-        }
-        let request = internal::AlterPartitionReassignmentsRequest {
-            partitions: known
-                .iter()
-                .map(|(id, (_, target))| internal::alter_partition_reassignments_request::Partition {
-                    topic_id: topic_id_bytes(id.topic),
-                    partition: id.partition.get(),
-                    replicas: target.clone().unwrap_or_default(),
+        self.reassign_boxed(context, targets, allow_factor_change, within).await
+    }
+
+    fn reassign_boxed<'a>(
+        &'a self,
+        context: &'a RequestContext,
+        targets: Vec<(Named, Target)>,
+        allow_factor_change: bool,
+        within: Duration,
+    ) -> BoxFuture<'a, Result<Vec<Outcome>, Failure>> {
+        Box::pin(async move {
+            self.access.require_on_cluster(context, Operation::Alter)?;
+            let (known, mut outcomes) = self.resolve(targets).await;
+            if known.is_empty() {
+                return Ok(outcomes);
+            }
+            let request = internal::AlterPartitionReassignmentsRequest {
+                partitions: known
+                    .iter()
+                    .map(|(id, (_, target))| internal::alter_partition_reassignments_request::Partition {
+                        topic_id: topic_id_bytes(id.topic),
+                        partition: id.partition.get(),
+                        replicas: target.clone().unwrap_or_default(),
+                    })
+                    .collect(),
+                allow_replication_factor_change: allow_factor_change,
+            };
+            // To move a partition where it goes already changes nothing; to cancel twice is an error.
+            let cancels = known.values().any(|(_, target)| target.is_none());
+            let repeat = if cancels { Repeat::OnlyIfNotSent } else { Repeat::Safe };
+            let response = self
+                .forward(context, within, repeat, &request, |mut client, request| async move {
+                    client.alter_partition_reassignments(request).await
                 })
-                .collect(),
-            allow_replication_factor_change: allow_factor_change,
-        };
-        // To move a partition where it goes already changes nothing; to cancel twice is an error.
-        let cancels = known.values().any(|(_, target)| target.is_none());
-        let repeat = if cancels { Repeat::OnlyIfNotSent } else { Repeat::Safe };
-        let response = self
-            .forward(context, within, repeat, &request, |mut client, request| async move {
-                client.alter_partition_reassignments(request).await
-            })
-            .await?;
-        self.applied(response.metadata_index).await;
-        outcomes.extend(response.results.into_iter().filter_map(|result| {
-            let (named, _) = known.get(&partition_of(&result.topic_id, result.partition)?)?;
-            Some((named.clone(), outcome(result.error)))
-        }));
-        audit(context, "reassign_partitions", &outcomes);
-        Ok(outcomes)
+                .await?;
+            self.applied(response.metadata_index).await;
+            outcomes.extend(response.results.into_iter().filter_map(|result| {
+                let (named, _) = known.get(&partition_of(&result.topic_id, result.partition)?)?;
+                Some((named.clone(), outcome(result.error)))
+            }));
+            audit(context, "reassign_partitions", &outcomes);
+            Ok(outcomes)
+        })
     }
 }

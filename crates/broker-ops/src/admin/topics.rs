@@ -1,5 +1,6 @@
 //! Creating, growing and deleting topics.
 
+use futures::future::BoxFuture;
 use semel_acl::{CLUSTER, Operation, Resource};
 use std::{collections::BTreeSet, time::Duration};
 
@@ -88,53 +89,64 @@ impl Admin {
     pub async fn create_topics(
         &self,
         context: &RequestContext,
-        mut request: internal::CreateTopicsRequest,
+        request: internal::CreateTopicsRequest,
         within: Duration,
     ) -> Result<internal::CreateTopicsResponse, Failure> {
-        let (image, rights, is_real) =
-            (self.membership.metadata.image(), self.access.of(context), !request.validate_only);
-        let admit = |topic: &v1::NewTopic| {
-            rights.require_unless(Operation::Create, Operation::Create, Resource::topic(&topic.name))?;
-            if topic.name == KAFKA_METADATA_TOPIC {
-                let why =
-                    format!("{KAFKA_METADATA_TOPIC} is the name of Kafka's metadata log: choose another");
-                return Err(Failure::new(ErrorCode::InvalidRequest, why));
-            }
-            topic.configs.iter().try_for_each(|(name, value)| self.require_registry_for(name, value))?;
-            if !is_real || image.topic_by_name(&topic.name).is_some() {
-                return Ok(());
-            }
-            let partitions = match (topic.partitions, topic.assignments.len()) {
-                (0, 0) => self.membership.settings.value(NUM_PARTITIONS),
-                (0, assigned) => i32::try_from(assigned).unwrap_or(i32::MAX),
-                (partitions, _) => partitions,
+        self.create_topics_boxed(context, request, within).await
+    }
+
+    fn create_topics_boxed<'a>(
+        &'a self,
+        context: &'a RequestContext,
+        mut request: internal::CreateTopicsRequest,
+        within: Duration,
+    ) -> BoxFuture<'a, Result<internal::CreateTopicsResponse, Failure>> {
+        Box::pin(async move {
+            let (image, rights, is_real) =
+                (self.membership.metadata.image(), self.access.of(context), !request.validate_only);
+            let admit = |topic: &v1::NewTopic| {
+                rights.require_unless(Operation::Create, Operation::Create, Resource::topic(&topic.name))?;
+                if topic.name == KAFKA_METADATA_TOPIC {
+                    let why =
+                        format!("{KAFKA_METADATA_TOPIC} is the name of Kafka's metadata log: choose another");
+                    return Err(Failure::new(ErrorCode::InvalidRequest, why));
+                }
+                topic.configs.iter().try_for_each(|(name, value)| self.require_registry_for(name, value))?;
+                if !is_real || image.topic_by_name(&topic.name).is_some() {
+                    return Ok(());
+                }
+                let partitions = match (topic.partitions, topic.assignments.len()) {
+                    (0, 0) => self.membership.settings.value(NUM_PARTITIONS),
+                    (0, assigned) => i32::try_from(assigned).unwrap_or(i32::MAX),
+                    (partitions, _) => partitions,
+                };
+                self.quotas.admit_mutations(context, partitions)
             };
-            self.quotas.admit_mutations(context, partitions)
-        };
-        let mut refused = Vec::new();
-        request.topics.retain(|topic| {
-            let Err(failure) = admit(topic) else { return true };
-            let (name, error) = (topic.name.clone(), Some(Failure::to_grpc(&failure)));
-            refused.push(v1::create_topics_response::Result { name, error, ..Default::default() });
-            false
-        });
-        if request.topics.is_empty() && !refused.is_empty() {
-            return Ok(internal::CreateTopicsResponse { results: refused, metadata_index: 0 });
-        }
-        let mut response = self
-            .forward(context, within, Repeat::OnlyIfNotSent, &request, |mut client, request| async move {
-                client.create_topics(request).await
-            })
-            .await?;
-        for created in response.results.iter().filter(|result| is_real && result.error.is_none()) {
-            context.audit(
-                "create_topic",
-                format_args!("{:?} with {} partitions", created.name, created.partitions),
-            );
-        }
-        self.applied(response.metadata_index).await;
-        response.results.extend(refused);
-        Ok(response)
+            let mut refused = Vec::new();
+            request.topics.retain(|topic| {
+                let Err(failure) = admit(topic) else { return true };
+                let (name, error) = (topic.name.clone(), Some(Failure::to_grpc(&failure)));
+                refused.push(v1::create_topics_response::Result { name, error, ..Default::default() });
+                false
+            });
+            if request.topics.is_empty() && !refused.is_empty() {
+                return Ok(internal::CreateTopicsResponse { results: refused, metadata_index: 0 });
+            }
+            let mut response = self
+                .forward(context, within, Repeat::OnlyIfNotSent, &request, |mut client, request| async move {
+                    client.create_topics(request).await
+                })
+                .await?;
+            for created in response.results.iter().filter(|result| is_real && result.error.is_none()) {
+                context.audit(
+                    "create_topic",
+                    format_args!("{:?} with {} partitions", created.name, created.partitions),
+                );
+            }
+            self.applied(response.metadata_index).await;
+            response.results.extend(refused);
+            Ok(response)
+        })
     }
 
     /// Each topic has its own result. Errors: TOPIC_DELETION_DISABLED.
@@ -144,54 +156,65 @@ impl Admin {
         topics: Vec<internal::delete_topics_request::Topic>,
         within: Duration,
     ) -> Result<internal::DeleteTopicsResponse, Failure> {
-        self.check_may_delete()?;
-        let mut request =
-            internal::DeleteTopicsRequest { topics, restore_window_ms: self.restore_window_ms() };
-        let mut refused = Vec::new();
-        let (image, rights) = (self.membership.metadata.image(), self.access.of(context));
-        request.topics.retain(|topic| {
-            let (by, known) = (topic.by.as_ref(), named(&image, topic.by.as_ref()));
-            let admitted = check_deletion(&rights, by, known).and_then(|()| match known {
-                Some(known) if CoordinatorKind::of_topic(known.name.as_str()).is_some() => {
-                    Err(not_by_clients(known.name.as_str()).into())
-                }
-                Some(known) => self.quotas.admit_mutations(context, known.partition_count()),
-                None => Ok(()),
+        self.delete_topics_boxed(context, topics, within).await
+    }
+
+    fn delete_topics_boxed<'a>(
+        &'a self,
+        context: &'a RequestContext,
+        topics: Vec<internal::delete_topics_request::Topic>,
+        within: Duration,
+    ) -> BoxFuture<'a, Result<internal::DeleteTopicsResponse, Failure>> {
+        Box::pin(async move {
+            self.check_may_delete()?;
+            let mut request =
+                internal::DeleteTopicsRequest { topics, restore_window_ms: self.restore_window_ms() };
+            let mut refused = Vec::new();
+            let (image, rights) = (self.membership.metadata.image(), self.access.of(context));
+            request.topics.retain(|topic| {
+                let (by, known) = (topic.by.as_ref(), named(&image, topic.by.as_ref()));
+                let admitted = check_deletion(&rights, by, known).and_then(|()| match known {
+                    Some(known) if CoordinatorKind::of_topic(known.name.as_str()).is_some() => {
+                        Err(not_by_clients(known.name.as_str()).into())
+                    }
+                    Some(known) => self.quotas.admit_mutations(context, known.partition_count()),
+                    None => Ok(()),
+                });
+                let Err(failure) = admitted else { return true };
+                let (name, topic_id) = match (known.filter(|known| rights.sees(known.name.as_str())), by) {
+                    (_, Some(By::Name(name))) => (name.clone(), Default::default()),
+                    (Some(known), _) => (known.name.to_string(), known.id.to_bytes().to_vec().into()),
+                    (None, Some(By::TopicId(id))) => (String::new(), id.clone()),
+                    (None, None) => Default::default(),
+                };
+                refused.push(internal::delete_topics_response::Result {
+                    name,
+                    topic_id,
+                    error: Some(failure.to_grpc()),
+                });
+                false
             });
-            let Err(failure) = admitted else { return true };
-            let (name, topic_id) = match (known.filter(|known| rights.sees(known.name.as_str())), by) {
-                (_, Some(By::Name(name))) => (name.clone(), Default::default()),
-                (Some(known), _) => (known.name.to_string(), known.id.to_bytes().to_vec().into()),
-                (None, Some(By::TopicId(id))) => (String::new(), id.clone()),
-                (None, None) => Default::default(),
-            };
-            refused.push(internal::delete_topics_response::Result {
-                name,
-                topic_id,
-                error: Some(failure.to_grpc()),
-            });
-            false
-        });
-        if request.topics.is_empty() {
-            return Ok(internal::DeleteTopicsResponse { results: refused, metadata_index: 0 });
-        }
-        let answer = self.forward(
-            context,
-            within,
-            Repeat::OnlyIfNotSent,
-            &request,
-            |mut client, request| async move { client.delete_topics(request).await },
-        );
-        let mut response = answer.await.inspect_err(|error| {
-            tracing::info!(topics = ?request.topics, asked_by = %context, %error, "topics may have been deleted");
-        })?;
-        for deleted in response.results.iter().filter(|result| result.error.is_none()) {
-            tracing::info!(topic = deleted.name, asked_by = %context, "topic deleted");
-            context.audit("delete_topic", format_args!("{:?}", deleted.name));
-        }
-        self.applied(response.metadata_index).await;
-        response.results.extend(refused);
-        Ok(response)
+            if request.topics.is_empty() {
+                return Ok(internal::DeleteTopicsResponse { results: refused, metadata_index: 0 });
+            }
+            let answer = self.forward(
+                context,
+                within,
+                Repeat::OnlyIfNotSent,
+                &request,
+                |mut client, request| async move { client.delete_topics(request).await },
+            );
+            let mut response = answer.await.inspect_err(|error| {
+                tracing::info!(topics = ?request.topics, asked_by = %context, %error, "topics may have been deleted");
+            })?;
+            for deleted in response.results.iter().filter(|result| result.error.is_none()) {
+                tracing::info!(topic = deleted.name, asked_by = %context, "topic deleted");
+                context.audit("delete_topic", format_args!("{:?}", deleted.name));
+            }
+            self.applied(response.metadata_index).await;
+            response.results.extend(refused);
+            Ok(response)
+        })
     }
 
     /// Kafka's protocol has no warnings, so the first attempt is refused.
@@ -207,63 +230,74 @@ impl Admin {
     pub async fn create_partitions(
         &self,
         context: &RequestContext,
-        mut request: internal::CreatePartitionsRequest,
+        request: internal::CreatePartitionsRequest,
         within: Duration,
     ) -> Result<internal::CreatePartitionsResponse, Failure> {
-        let (image, rights, is_real) =
-            (self.membership.metadata.image(), self.access.of(context), !request.validate_only);
-        let mut warned = Vec::new();
-        for asked in &request.topics {
-            if let Some(topic) = image.topic_by_name(&asked.name)
-                && asked.count > topic.partition_count()
-                && rights.permits(Operation::Alter, Resource::topic(&asked.name))
-                && crate::Cluster::new(self.membership.clone()).checks_idempotency_keys(&image, topic)
-                && self.take_key_warning(topic.id).await
-            {
-                warned.push(topic.name.as_str());
+        self.create_partitions_boxed(context, request, within).await
+    }
+
+    fn create_partitions_boxed<'a>(
+        &'a self,
+        context: &'a RequestContext,
+        mut request: internal::CreatePartitionsRequest,
+        within: Duration,
+    ) -> BoxFuture<'a, Result<internal::CreatePartitionsResponse, Failure>> {
+        Box::pin(async move {
+            let (image, rights, is_real) =
+                (self.membership.metadata.image(), self.access.of(context), !request.validate_only);
+            let mut warned = Vec::new();
+            for asked in &request.topics {
+                if let Some(topic) = image.topic_by_name(&asked.name)
+                    && asked.count > topic.partition_count()
+                    && rights.permits(Operation::Alter, Resource::topic(&asked.name))
+                    && crate::Cluster::new(self.membership.clone()).checks_idempotency_keys(&image, topic)
+                    && self.take_key_warning(topic.id).await
+                {
+                    warned.push(topic.name.as_str());
+                }
             }
-        }
-        let admit = |topic: &internal::create_partitions_request::Topic| {
-            rights.require(Operation::Alter, Resource::topic(&topic.name))?;
-            if warned.contains(&topic.name.as_str()) {
-                let why = format!(
-                    "Kafka clients send idempotency keys to {:?}. With more partitions, an earlier record that they send again may be \
-                     stored twice. To add partitions anyway, repeat this request within 10 minutes",
-                    topic.name
-                );
-                return Err(Failure::new(ErrorCode::PolicyViolation, why));
-            }
-            // Which shard holds a key follows from their number.
-            if CoordinatorKind::of_topic(&topic.name).is_some() {
-                return Err(not_by_clients(&topic.name).into());
-            }
-            let added = image
-                .topic_by_name(&topic.name)
-                .map(|known| topic.count.saturating_sub(known.partition_count()));
-            added.filter(|_| is_real).map_or(Ok(()), |added| self.quotas.admit_mutations(context, added))
-        };
-        let mut refused = Vec::new();
-        request.topics.retain(|topic| {
-            let Err(failure) = admit(topic) else { return true };
-            refused.push(internal::create_partitions_response::Result {
-                name: topic.name.clone(),
-                error: Some(Failure::to_grpc(&failure)),
+            let admit = |topic: &internal::create_partitions_request::Topic| {
+                rights.require(Operation::Alter, Resource::topic(&topic.name))?;
+                if warned.contains(&topic.name.as_str()) {
+                    let why = format!(
+                        "Kafka clients send idempotency keys to {:?}. With more partitions, an earlier record that they send again may be \
+                         stored twice. To add partitions anyway, repeat this request within 10 minutes",
+                        topic.name
+                    );
+                    return Err(Failure::new(ErrorCode::PolicyViolation, why));
+                }
+                // Which shard holds a key follows from their number.
+                if CoordinatorKind::of_topic(&topic.name).is_some() {
+                    return Err(not_by_clients(&topic.name).into());
+                }
+                let added = image
+                    .topic_by_name(&topic.name)
+                    .map(|known| topic.count.saturating_sub(known.partition_count()));
+                added.filter(|_| is_real).map_or(Ok(()), |added| self.quotas.admit_mutations(context, added))
+            };
+            let mut refused = Vec::new();
+            request.topics.retain(|topic| {
+                let Err(failure) = admit(topic) else { return true };
+                refused.push(internal::create_partitions_response::Result {
+                    name: topic.name.clone(),
+                    error: Some(Failure::to_grpc(&failure)),
+                });
+                false
             });
-            false
-        });
-        if request.topics.is_empty() {
-            return Ok(internal::CreatePartitionsResponse { results: refused, metadata_index: 0 });
-        }
-        let mut response = self
-            .forward(context, within, Repeat::OnlyIfNotSent, &request, |mut client, request| async move {
-                client.create_partitions(request).await
-            })
-            .await?;
-        for grown in response.results.iter().filter(|result| is_real && result.error.is_none()) {
-            context.audit("create_partitions", format_args!("topic {:?}", grown.name));
-        }
-        self.applied(response.metadata_index).await;
-        response.results.extend(refused);
-        Ok(response)
+            if request.topics.is_empty() {
+                return Ok(internal::CreatePartitionsResponse { results: refused, metadata_index: 0 });
+            }
+            let mut response = self
+                .forward(context, within, Repeat::OnlyIfNotSent, &request, |mut client, request| async move {
+                    client.create_partitions(request).await
+                })
+                .await?;
+            for grown in response.results.iter().filter(|result| is_real && result.error.is_none()) {
+                context.audit("create_partitions", format_args!("topic {:?}", grown.name));
+            }
+            self.applied(response.metadata_index).await;
+            response.results.extend(refused);
+            Ok(response)
+        })
     }
 }

@@ -96,7 +96,7 @@ impl Settings {
     }
 
     pub(super) fn get_even_empty(&self, name: &str) -> Option<&str> {
-        debug_assert!(SUPPORTED.contains(&name), "{name} is not in the list of settings");
+        assert!(SUPPORTED.contains(&name), "{name} is not in the list of settings");
         self.values.get(name).map(String::as_str)
     }
 

@@ -23,6 +23,7 @@ mod verifier;
 
 use std::{env, fmt, io, time::Duration};
 
+use futures::future::BoxFuture;
 use sqlx::{
     PgPool,
     postgres::{PgConnectOptions, PgPoolOptions},
@@ -149,32 +150,38 @@ impl Reading {
         Ok(Self { parameters, connector, options })
     }
 
-    async fn open(self) -> sqlx::Result<PgPool> {
-        let Self { parameters, connector, options } = self;
-        let overrides = StartupOverrides::read(&parameters, &variable);
-        let timeout = connector.timeout;
-        let tunnel = Tunnel::open(options.get_port(), connector, overrides)?;
-        // The hook owns the tunnel, which therefore lives as long as the pool.
-        let owned = tunnel.clone();
-        let pool = PgPoolOptions::new().acquire_timeout(timeout).after_connect(move |_, _| {
-            let _owned = &owned;
-            Box::pin(std::future::ready(Ok(())))
-        });
-        let pool = pool.connect_with(options.socket(tunnel.directory())).await.map_err(|error| {
-            match (error, tunnel.last_error()) {
-                (sqlx::Error::PoolTimedOut, None) => session::no_answer(timeout),
-                (sqlx::Error::PoolTimedOut, Some(last)) => {
-                    io::Error::new(io::ErrorKind::TimedOut, format!("no response within {timeout:?}: {last}"))
-                        .into()
-                }
-                (sqlx::Error::Database(said), _) if said.code().as_deref() == Some(CANNOT_CONNECT) => {
-                    io::Error::other(said.message()).into()
-                }
-                (error, _) => error,
-            }
-        })?;
-        tunnel.retain();
-        Ok(pool)
+    fn open(self) -> BoxFuture<'static, sqlx::Result<PgPool>> {
+        Box::pin(async move {
+            let Self { parameters, connector, options } = self;
+            let overrides = StartupOverrides::read(&parameters, &variable);
+            let timeout = connector.timeout;
+            let tunnel = Tunnel::open(options.get_port(), connector, overrides)?;
+            // The hook owns the tunnel, which therefore lives as long as the pool.
+            let owned = tunnel.clone();
+            let pool = PgPoolOptions::new().acquire_timeout(timeout).after_connect(move |_, _| {
+                let _owned = &owned;
+                Box::pin(std::future::ready(Ok(())))
+            });
+            let pool =
+                pool.connect_with(options.socket(tunnel.directory())).await.map_err(|error| {
+                    match (error, tunnel.last_error()) {
+                        (sqlx::Error::PoolTimedOut, None) => session::no_answer(timeout),
+                        (sqlx::Error::PoolTimedOut, Some(last)) => io::Error::new(
+                            io::ErrorKind::TimedOut,
+                            format!("no response within {timeout:?}: {last}"),
+                        )
+                        .into(),
+                        (sqlx::Error::Database(said), _)
+                            if said.code().as_deref() == Some(CANNOT_CONNECT) =>
+                        {
+                            io::Error::other(said.message()).into()
+                        }
+                        (error, _) => error,
+                    }
+                })?;
+            tunnel.retain();
+            Ok(pool)
+        })
     }
 }
 
