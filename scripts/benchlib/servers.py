@@ -1,4 +1,5 @@
 """The two brokers as processes: start, ready, what they cost, stop. Only what was started here is ever signalled."""
+import collections
 import functools
 import itertools
 import os
@@ -20,13 +21,17 @@ TICKS = os.sysconf("SC_CLK_TCK")
 PORTS = itertools.cycle(range(16_000, 32_000))
 for _ in range(random.randrange(16_000)):
     next(PORTS)
+# A port is claimed by a UDP socket with its number, as tests/lib does: a test that runs beside this one must not take it while its server is down.
+CLAIMS = collections.deque(maxlen=256)
 
 
 def free_port():
     for port in itertools.islice(PORTS, 16_000):
-        with socket.socket() as s:
+        with socket.socket() as s, socket.socket(type=socket.SOCK_DGRAM) as claim:
             try:
+                claim.bind(("127.0.0.1", port))
                 s.bind(("127.0.0.1", port))
+                CLAIMS.append(claim.dup())
                 return port
             except OSError:
                 continue
