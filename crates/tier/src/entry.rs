@@ -5,6 +5,8 @@ use std::fmt;
 use semel_metadata::tier::TierPointer;
 use semel_model::{LeaderEpoch, Offset, Timestamp, TopicPartition};
 
+use crate::list::PAGE_ENTRIES;
+
 /// The directory of all tiered objects, under the cluster's prefix.
 pub const ROOT: &str = "tiered";
 
@@ -93,7 +95,13 @@ impl Entry {
             size: fields.next()?.parse().ok()?,
             checksum: u32::from_str_radix(fields.next()?, 16).ok()?,
         };
-        (entry.to_string() == name).then_some(entry)
+        // No checksum covers a name, and lists add these numbers up.
+        let bytes_max = match entry.kind {
+            Kind::Batches => u64::from(u32::MAX),
+            Kind::Page => u64::from(u32::MAX) * PAGE_ENTRIES as u64,
+            Kind::Manifest => u64::MAX,
+        };
+        (entry.bytes <= bytes_max && entry.to_string() == name).then_some(entry)
     }
 
     /// The manifest that a pointer names.

@@ -9,7 +9,7 @@ use semel_model::{LeaderEpoch, Millis, Offset, Timestamp, TopicPartition};
 use crate::{Entry, Kind, Stamp};
 
 const HEADING: &str = "semel-tiered-list 1\n";
-const PAGE_ENTRIES: usize = 512;
+pub(crate) const PAGE_ENTRIES: usize = 512;
 
 /// Objects in the order of their offsets. Each begins where the one before it ends.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

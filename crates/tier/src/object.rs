@@ -112,7 +112,8 @@ impl Index {
             position += header.size_in_bytes();
             ends.push((u32::try_from(header.next_offset().since(base)).ok()?, u32::try_from(position).ok()?));
         }
-        (base.plus(ends.last()?.0.into()) == entry.end).then(|| Self {
+        // `locate` is a binary search.
+        (ends.is_sorted() && base.plus(ends.last()?.0.into()) == entry.end).then(|| Self {
             base,
             ends,
             aborted: aborted.collect(),

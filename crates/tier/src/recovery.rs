@@ -200,8 +200,10 @@ pub fn adopt(
              back, or give the records up by deleting them"
         ));
     }
+    // No upload has a number in the upper half, and a stray name there must not leave too few.
+    let used = found.iter().map(|entry| entry.stamp.sequence).filter(|used| *used < u64::MAX / 2);
     let pointer = TierPointer {
-        sequence: found.iter().map(|entry| entry.stamp.sequence).fold(sequence, u64::max),
+        sequence: used.fold(sequence, u64::max),
         // This may be the wrong store.
         first_epoch: found.iter().map(|entry| entry.stamp.leader_epoch).fold(leader_epoch, LeaderEpoch::min),
         ..TierPointer::empty(start, incarnation)

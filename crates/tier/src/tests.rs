@@ -345,3 +345,33 @@ fn an_unknown_topic_is_not_a_deleted_one() {
         assert_eq!(is_deleted(&image, ID.topic), expected, "{record:?}");
     }
 }
+
+#[test]
+fn a_name_cannot_claim_more_bytes_than_its_object_can_have() {
+    for (kind, bytes, is_valid) in [
+        (Kind::Batches, u64::from(u32::MAX), true),
+        (Kind::Batches, u64::MAX, false),
+        (Kind::Page, 512 * u64::from(u32::MAX), true),
+        (Kind::Page, u64::MAX, false),
+    ] {
+        let name = Entry { kind, bytes, ..entry(0, 4, stamp(1, 1)) }.to_string();
+        assert_eq!(Entry::parse(&name).is_some(), is_valid, "{name}");
+    }
+}
+
+#[test]
+fn a_stray_name_does_not_use_up_the_sequence_numbers() {
+    let found = [entry(0, 4, stamp(1, 1)), entry(4, 8, stamp(1, u64::MAX))];
+    let adopted =
+        adopt(&found, None, (LeaderEpoch(2), MetadataIndex(1)), local_log(Offset(4), 1), false, |_, _| true);
+    assert_eq!(adopted.unwrap().pointer.sequence, 1);
+}
+
+#[test]
+fn an_object_whose_batches_are_out_of_order_is_refused() {
+    let [sorted, swapped] =
+        [[0, 1, 2, 3], [0, 2, 1, 3]].map(|order| joined(&order.map(|at| batch(at, 1, 1))));
+    let (entry, bytes) = encoded(range(0, 4), &sorted, &[]).unwrap();
+    let bytes = [&swapped[..], &bytes[swapped.len()..]].concat();
+    assert!(Index::decode(&Entry { checksum: crc32c::crc32c(&bytes), ..entry }, &bytes).is_err());
+}
