@@ -538,7 +538,7 @@ impl<D: Disk> LogDir<D> {
             (state.manifest.is_closed, state.is_stored) = (true, false);
             state.manifest.meta.clone_from(&self.meta);
             // Above that of every note, also after a write that failed before it was counted.
-            state.manifest.sequence += 1;
+            state.manifest.sequence = state.manifest.sequence.saturating_add(1);
             state.manifest.release_journal(&self.disk, &self.path)?;
             self.journal.ends.close(&self.disk);
         }

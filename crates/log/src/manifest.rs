@@ -107,7 +107,7 @@ impl Manifest {
 
     /// Writes both copies, each in one step.
     pub(crate) fn write<D: Disk>(&mut self, disk: &D, dir: &Path) -> Result<(), StorageError> {
-        self.sequence += 1;
+        self.sequence = self.sequence.saturating_add(1);
         let bytes = self.encode();
         FILES
             .map(|name| dir.join(name))

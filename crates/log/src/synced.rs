@@ -113,7 +113,7 @@ impl<D: Disk> SyncedEnds<D> {
     /// Puts the logs' ends into a manifest that is about to be written.
     pub(crate) fn hand_to(&self, manifest: &mut Manifest) {
         let mut table = self.table();
-        table.sequence = manifest.sequence + 1;
+        table.sequence = manifest.sequence.saturating_add(1);
         raise_recovery_points(manifest, |id| table.logs.get(&id).map(|(_, end)| *end));
     }
 

@@ -86,7 +86,7 @@ pub(crate) fn replay<D: Disk>(
     }
     if expected != JournalPosition::default() {
         let last = reached.last().copied().unwrap_or_default();
-        let lacks_older = last.generation > 1 && reached[0].generation + 1 != last.generation;
+        let lacks_older = last.generation > 1 && reached[0].generation != last.generation - 1;
         let is_older = |one: &JournalPosition| {
             one.generation == expected.generation && (one.salt != expected.salt || one.bytes < expected.bytes)
         };

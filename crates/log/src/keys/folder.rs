@@ -27,6 +27,8 @@ use crate::{
 const MANIFEST_BYTES_MAX: u64 = 256 << 20;
 /// A large run is synced in steps of so many pages, so that the logs' syncs never queue behind all of it.
 const PAGES_PER_SYNC: usize = 2048;
+/// No clock gives an id from here on. Counting on from a stray one could overflow.
+const IDS_END: u64 = 1 << 63;
 
 /// Whether a file in a partition's directory is of its key index.
 pub(crate) fn is_key_file(name: &str) -> bool {
@@ -56,7 +58,7 @@ impl<D: Disk> Folder<D> {
         let runs: BTreeSet<u64> = listed.iter().filter_map(|entry| run_id(&entry.name)).collect();
         // A name is not used twice, also not after keys were off: a move between directories knows files by their names.
         let by_clock = now.0.max(0).cast_unsigned().saturating_mul(1000);
-        let next_id = runs.last().map_or(0, |last| last.saturating_add(1)).max(by_clock);
+        let next_id = runs.range(..IDS_END).next_back().map_or(0, |last| last + 1).max(by_clock);
         let has_manifest = listed.iter().any(|entry| entry.name == KEY_MANIFEST);
         Ok(Self { disk, dir, is_closed: false, has_manifest, next_id, runs })
     }
@@ -143,7 +145,9 @@ impl<D: Disk> Folder<D> {
         listed: Listed,
         budget: &Arc<KeyBudget>,
     ) -> Result<Arc<RunFile<D>>, StorageError> {
-        self.next_id = self.next_id.max(listed.id.saturating_add(1));
+        if listed.id < IDS_END {
+            self.next_id = self.next_id.max(listed.id + 1);
+        }
         let file = RunFile::open(&self.disk, self.run_path(listed.id), listed.id, listed.layout, budget)?;
         if listed.is_damaged {
             file.mark_damaged();

@@ -2,6 +2,7 @@
 
 mod append;
 mod cleaning;
+mod counters;
 mod damage;
 mod digests;
 mod every_file;
