@@ -160,7 +160,8 @@ impl Cut {
         Err(Error::Damaged { key: self.name.key(), reason: "a partition's entry is inconsistent" })
     }
 
-    pub(crate) fn to_bytes(&self) -> Result<Bytes, Error> {
+    #[doc(hidden)]
+    pub fn to_bytes(&self) -> Result<Bytes, Error> {
         self.check()?;
         let mut out = CUT_HEADER.to_vec();
         self.write(&mut out);
@@ -168,7 +169,8 @@ impl Cut {
         Ok(out.into())
     }
 
-    pub(crate) fn parse(name: CutName, bytes: &[u8]) -> Result<Self, Error> {
+    #[doc(hidden)]
+    pub fn parse(name: CutName, bytes: &[u8]) -> Result<Self, Error> {
         let damaged = |reason| Error::Damaged { key: name.key(), reason };
         let (content, _) = bytes
             .split_last_chunk()

@@ -38,7 +38,9 @@ impl CutName {
         format!("{CUTS}{number:012}_{time}_{id:016x}_{parent:016x}.{kind}")
     }
 
-    pub(crate) fn parse(key: &str) -> Option<Self> {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn parse(key: &str) -> Option<Self> {
         let mut fields = key.strip_prefix(CUTS)?.split(['_', '.']);
         let name = Self {
             number: fields.next()?.parse().ok()?,
@@ -58,7 +60,9 @@ impl ObjectId {
         format!("{DATA}{:012}_{:016x}", self.cut, self.id)
     }
 
-    pub(crate) fn parse(key: &str) -> Option<Self> {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn parse(key: &str) -> Option<Self> {
         let (cut, id) = key.strip_prefix(DATA)?.split_once('_')?;
         let object = Self { cut: cut.parse().ok()?, id: u64::from_str_radix(id, 16).ok()? };
         (object.key() == key).then_some(object)

@@ -126,7 +126,7 @@ impl MetadataLog {
         Ok(log)
     }
 
-    fn apply_batch(&mut self, batch: &Batch, skipped: usize) -> Result<()> {
+    pub(crate) fn apply_batch(&mut self, batch: &Batch, skipped: usize) -> Result<()> {
         if batch.header.attributes.is_control() {
             return Ok(());
         }

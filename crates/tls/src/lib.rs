@@ -21,3 +21,5 @@ pub use expiry::Expiry;
 pub use files::PemFile;
 pub use inspect::{Flaw, inspect};
 pub use socket::{Socket, channel};
+#[doc(hidden)]
+pub use subject::of as certificate_subject;

@@ -26,7 +26,8 @@ const IA5_STRING: u8 = 0x16;
 const BMP_STRING: u8 = 0x1e;
 
 /// `None` if the certificate is malformed.
-pub(crate) fn of(certificate: &[u8]) -> Option<String> {
+#[must_use]
+pub fn of(certificate: &[u8]) -> Option<String> {
     let mut names = Vec::new();
     for name in elements(&Validity::parse(certificate).ok()?.subject)?.iter().rev() {
         let attributes: Option<Vec<_>> = elements(name)?.into_iter().map(attribute).collect();

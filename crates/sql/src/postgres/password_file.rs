@@ -13,23 +13,25 @@ pub(super) fn find(path: &Path, key: &[Vec<String>; 4], rules: Rules) -> io::Res
     if metadata.permissions().mode() & 0o077 != 0 {
         return Err(io::Error::other("other users have access to it; set its permissions to 0600"));
     }
-    let text = fs::read(path)?;
-    let password =
-        text.split(|&byte| byte == b'\n').filter(|line| !line.starts_with(b"#")).find_map(|line| {
-            let line = line.strip_suffix(b"\r").unwrap_or(line);
-            let mut rest = key
-                .iter()
-                .try_fold(line, |rest, values| values.iter().find_map(|value| strip_field(rest, value)))?;
-            // Earlier releases took the rest of the line literally.
-            if rules == Rules::Earlier {
-                return Some(rest.to_vec());
-            }
-            Some(
-                std::iter::from_fn(|| if rest.starts_with(b":") { None } else { next_byte(&mut rest) })
-                    .collect(),
-            )
-        });
-    password.ok_or_else(|| io::Error::other("no line matches the host, port, database and user"))
+    search(&fs::read(path)?, key, rules)
+        .ok_or_else(|| io::Error::other("no line matches the host, port, database and user"))
+}
+
+/// The password of the first matching line in the text of a password file.
+pub(super) fn search(text: &[u8], key: &[Vec<String>; 4], rules: Rules) -> Option<Vec<u8>> {
+    text.split(|&byte| byte == b'\n').filter(|line| !line.starts_with(b"#")).find_map(|line| {
+        let line = line.strip_suffix(b"\r").unwrap_or(line);
+        let mut rest = key
+            .iter()
+            .try_fold(line, |rest, values| values.iter().find_map(|value| strip_field(rest, value)))?;
+        // Earlier releases took the rest of the line literally.
+        if rules == Rules::Earlier {
+            return Some(rest.to_vec());
+        }
+        Some(
+            std::iter::from_fn(|| if rest.starts_with(b":") { None } else { next_byte(&mut rest) }).collect(),
+        )
+    })
 }
 
 /// Compares before it looks for the separator, because libpq matches an IPv6 address even if its colons are not escaped.

@@ -35,7 +35,12 @@ pub(super) fn find(
 fn read(path: &Path, service: &str) -> sqlx::Result<Option<Pairs>> {
     let bytes = fs::read(path)
         .map_err(|error| invalid(format!("cannot read the service file {}: {error}", path.display())))?;
-    let (text, header) = (String::from_utf8_lossy(&bytes), format!("[{service}]"));
+    parse(&bytes, path, service)
+}
+
+/// The parameters of `service` in the contents of a service file. `path` is for error messages.
+pub(super) fn parse(bytes: &[u8], path: &Path, service: &str) -> sqlx::Result<Option<Pairs>> {
+    let (text, header) = (String::from_utf8_lossy(bytes), format!("[{service}]"));
     let mut lines = text
         .lines()
         .map(str::trim_ascii)
