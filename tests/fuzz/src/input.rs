@@ -8,6 +8,11 @@
 //! ```
 //!
 //! The highest bit of `kind` asks for the checksums of the file to be put right.
+//!
+//! Inputs that are mostly text are a row of fields, with the byte 0x1e (the record separator) between them.
+
+// The CLI's `lines.rs` imports this from `crate::input`.
+pub(crate) use crate::user_input::splitter::Splitter;
 
 /// A file of an input.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,4 +91,25 @@ impl<'a> Input<'a> {
         let length = usize::from(self.u16());
         Some(Section { kind: kind & 0x7f, repair: kind & 0x80 != 0, base, bytes: self.take(length).to_vec() })
     }
+}
+
+/// The first `N` fields. The last one takes the rest, and missing ones are empty.
+pub(crate) fn fields<const N: usize>(data: &[u8]) -> [&[u8]; N] {
+    let mut fields = data.splitn(N, |byte| *byte == 0x1e);
+    std::array::from_fn(|_| fields.next().unwrap_or_default())
+}
+
+/// The [`fields`] of an input that is UTF-8.
+pub(crate) fn texts<const N: usize>(data: &[u8]) -> Option<[&str; N]> {
+    let mut fields = text(data)?.splitn(N, '\x1e');
+    Some(std::array::from_fn(|_| fields.next().unwrap_or_default()))
+}
+
+pub(crate) fn text(data: &[u8]) -> Option<&str> {
+    str::from_utf8(data).ok()
+}
+
+/// The bytes, followed by their CRC-32C.
+pub(crate) fn with_crc(data: &[u8]) -> Vec<u8> {
+    [data, &crc32c::crc32c(data).to_be_bytes()].concat()
 }

@@ -22,10 +22,10 @@ use crate::{
     record::{marker, reseal_all},
 };
 
-type Log = PartitionLog<SimDisk>;
+pub(crate) type Log = PartitionLog<SimDisk>;
 
-const DIR: &str = "/data/t-0";
-const NOW: Timestamp = Timestamp(1_000_000);
+pub(crate) const DIR: &str = "/data/t-0";
+pub(crate) const NOW: Timestamp = Timestamp(1_000_000);
 /// Steps after which a walk through a log of at most a few hundred KiB counts as endless.
 const STEPS_MAX: usize = 20_000;
 
@@ -168,7 +168,7 @@ impl Options {
     }
 }
 
-fn new_disk() -> SimDisk {
+pub(crate) fn new_disk() -> SimDisk {
     let disk = SimDisk::new(1);
     disk.set_now(NOW);
     disk.create_dir_all(Path::new(DIR)).expect("the disk has no faults");
@@ -203,7 +203,7 @@ fn store(disk: &SimDisk, section: Section, segments: &mut BTreeMap<i64, i64>) {
     write(disk, &Path::new(DIR).join(name), &bytes);
 }
 
-fn write(disk: &SimDisk, path: &Path, bytes: &[u8]) {
+pub(crate) fn write(disk: &SimDisk, path: &Path, bytes: &[u8]) {
     let file = disk.open(path, Open::Truncate).expect("the disk has no faults");
     file.write_all_at(bytes, 0).expect("the disk has no faults");
     file.sync_all().expect("the disk has no faults");
@@ -225,7 +225,7 @@ fn open(disk: &SimDisk, options: Options, known: Known) -> Option<Log> {
 
 /// All batches from `offset` on, passing over damage. Those read from `check_from` on must be whole and right; with
 /// `None` nothing is promised of the bytes.
-fn read_all(log: &Log, offset: Offset, max_bytes: u32, check_from: Option<Offset>) -> Vec<Bytes> {
+pub(crate) fn read_all(log: &Log, offset: Offset, max_bytes: u32, check_from: Option<Offset>) -> Vec<Bytes> {
     let mut found = Vec::new();
     let mut at = offset;
     for _ in 0..STEPS_MAX {
@@ -473,7 +473,7 @@ fn fill(log: &mut Log) {
 }
 
 /// The offset of the batch's last record.
-fn add(log: &mut Log, batch: &Batch, leader_epoch: i32) -> Offset {
+pub(crate) fn add(log: &mut Log, batch: &Batch, leader_epoch: i32) -> Offset {
     let end = log.log_end_offset();
     let appended = log.append(batch, end, LeaderEpoch(leader_epoch), NOW, &producers);
     appended.expect("the disk has no faults").log_end_offset.plus(-1)

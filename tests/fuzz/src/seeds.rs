@@ -5,7 +5,7 @@ use semel_kafka_wire::SUPPORTED;
 use semel_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use semel_record::{Batch, BatchBuilder, Codec, Compression, Outcome, RecordHeader};
 
-use crate::{log, record, wire};
+use crate::{log, log_directory, objects, record, wire};
 
 /// A seed.
 #[derive(Clone, Debug)]
@@ -73,6 +73,12 @@ pub fn all(golden: &str) -> Vec<Seed> {
     for (name, bytes) in log::checkpoint_seeds() {
         add("checkpoints", name, bytes);
     }
+    for (name, bytes) in log_directory::seeds() {
+        add("log_directory", name.into(), bytes);
+    }
+    for (name, bytes) in objects::seeds() {
+        add("objects", name.into(), bytes);
+    }
     let guess = format!("n,,n=user,r=mine\nc=biws,r=mineours,p={}=", "A".repeat(43));
     add("scram", "guess".into(), guess.into_bytes());
     for (target, name, text) in crate::sasl::SEEDS {
@@ -82,7 +88,7 @@ pub fn all(golden: &str) -> Vec<Seed> {
 }
 
 /// A batch with everything in it that a record may have.
-fn sample(codec: Codec) -> Batch {
+pub(crate) fn sample(codec: Codec) -> Batch {
     let header = |key: &'static str, value: Option<&'static str>| RecordHeader {
         key: Bytes::from_static(key.as_bytes()),
         value: value.map(|value| Bytes::from_static(value.as_bytes())),

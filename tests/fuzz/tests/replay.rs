@@ -5,14 +5,16 @@
 
 use std::{fs, panic, path::Path};
 
-use semel_fuzz::{TARGETS, Target};
+use semel_fuzz::{CHECKS, TARGETS, Target, run_check};
 
 const MUTATIONS: u64 = 3000;
+/// Targets whose inputs take milliseconds without optimisation, and get a fifth of the mutations.
+const SLOW: [&str; 4] = ["protobuf", "patterns", "registry", "log_directory"];
 /// A changed input is not let grow beyond this.
 const INPUT_BYTES_MAX: usize = 64 << 10;
 
-fn corpus(target: &Target) -> Vec<(String, Vec<u8>)> {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target.name);
+fn corpus(target: &str) -> Vec<(String, Vec<u8>)> {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target);
     let mut inputs: Vec<(String, Vec<u8>)> = fs::read_dir(&dir)
         .unwrap_or_else(|cause| panic!("{}: {cause}", dir.display()))
         .map(|entry| {
@@ -46,13 +48,14 @@ fn replay(name: &str) {
         }
         return;
     }
-    let inputs = corpus(target);
+    let inputs = corpus(name);
     assert!(!inputs.is_empty(), "{name} has no seeds");
     run(target, "nothing", &[]);
     for (file, input) in &inputs {
         run(target, file, input);
     }
-    let mutations = std::env::var("SEMEL_FUZZ_MUTATIONS").map_or(MUTATIONS, |text| text.parse().unwrap());
+    let usual = if SLOW.contains(&name) { MUTATIONS / 5 } else { MUTATIONS };
+    let mutations = std::env::var("SEMEL_FUZZ_MUTATIONS").map_or(usual, |text| text.parse().unwrap());
     let mut random = Xorshift(0x5eed_5eed_5eed_5eed);
     for at in 0..mutations {
         let (file, seed) = &inputs[random.below(inputs.len())];
@@ -163,8 +166,39 @@ replays!(
     scram,
     sasl_messages,
     jwt,
-    principal_rules
+    principal_rules,
+    avro,
+    json_schema,
+    protobuf,
+    patterns,
+    registry,
+    postgres,
+    objects,
+    state,
+    log_directory,
+    requests,
+    user_input
 );
+
+/// A seed that its parser refuses would leave the code behind the first error untested.
+#[test]
+fn every_check_has_seeds_that_its_parser_accepts() {
+    let mut refused = Vec::new();
+    for (name, checks) in CHECKS {
+        let mut seeds = corpus(name);
+        seeds.retain(|(file, _)| !file.starts_with("found-"));
+        for letter in (b'a'..).take(checks.len()) {
+            assert!(
+                seeds.iter().any(|(_, seed)| seed[0] == letter),
+                "{name} has no seed for check {}",
+                char::from(letter)
+            );
+        }
+        seeds.retain(|(_, seed)| run_check(checks, seed).is_none());
+        refused.extend(seeds.iter().map(|(file, _)| format!("{name}/{file}")));
+    }
+    assert!(refused.is_empty(), "refused seeds: {refused:?}");
+}
 
 #[test]
 fn the_seeds_in_the_corpus_are_those_of_the_formats_as_they_are() {

@@ -1,0 +1,1 @@
+fretention.ms7d
