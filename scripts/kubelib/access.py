@@ -7,7 +7,7 @@ from typing import Any
 
 from . import secrets
 from .cluster import Cluster
-from .tools import fail, run, tool
+from .tools import fail, run, skip, tool
 
 NODE_PORT = 31292
 LISTENERS = [
@@ -39,7 +39,7 @@ def as_user(found: Cluster, *words: str, password: str = secrets.PASSWORD) -> su
 def check_kafka(found: Cluster) -> None:
     """Each listener takes its mechanism, names the brokers by its own addresses, and hides a topic."""
     if not found.node_words or not (kcat := tool("kcat")):
-        print("kube: SKIPPED: the Kafka listeners are tried only on the local cluster, and with kcat")
+        skip("the Kafka listeners are tried only on the local cluster, and with kcat")
         return
     with tempfile.NamedTemporaryFile() as authority:
         authority.write(base64.b64decode(found.get("secret", "certificate")["data"]["ca.crt"]))

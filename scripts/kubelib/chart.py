@@ -5,7 +5,7 @@ import subprocess
 import sys
 
 from . import cluster
-from .tools import ROOT, fail, run, tool
+from .tools import ROOT, fail, run, skip, tool
 
 CHART = ROOT / "helm/semel"
 VALUES = CHART / "tests/values"
@@ -164,5 +164,5 @@ def lint():
         run(promtool, "check", "rules", CHART / "alerts.yaml")
         run(promtool, "test", "rules", CHART / "tests/alerts.yaml")
     else:
-        print("kube: SKIPPED: without promtool (see above) the alert rules are not checked")
+        skip("without promtool (see above) the alert rules are not checked")
     print(f"kube: chart: {len(list(VALUES.glob('*.yaml')))} renders as they should be, {len(REFUSED)} mistakes refused by name")

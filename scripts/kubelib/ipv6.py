@@ -12,7 +12,7 @@ import tempfile
 import time
 
 from . import chart, manifests
-from .tools import ROOT, fail, programs, run
+from .tools import ROOT, fail, programs, run, skip
 
 ADDRESS = "fd00:5e::10"
 NAMES = "semel", "semel-controller-1.semel-controller.log.svc.cluster.local", "semel-broker-0.semel-broker.log.svc.cluster.local"
@@ -86,10 +86,7 @@ def isolated(words: list[str]) -> None:
 def check() -> None:
     probe = *NAMESPACES, "ip", "-6", "address", "add", f"{ADDRESS}/128", "dev", "lo"
     if not shutil.which("unshare") or run(*probe, check=False).returncode or not (programs() / "semel").exists():
-        reason = "the test of IPv6 needs the built programs, a kernel with IPv6, and namespaces, which takes root"
-        if os.environ.get("CI") == "true":
-            fail(reason)
-        print(f"kube: SKIPPED: {reason}")
+        skip("the test of IPv6 needs the built programs, a kernel with IPv6, and namespaces, which takes root")
         return
     with concurrent.futures.ThreadPoolExecutor() as pool:
         list(pool.map(isolated, [["9092"], ["9094", f"--set-json=listeners={json.dumps(LISTENERS)}"]]))

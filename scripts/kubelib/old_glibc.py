@@ -9,7 +9,7 @@ import unittest.mock
 
 from packagelib import libraries
 
-from .tools import ROOT, fail, run
+from .tools import ROOT, fail, run, skip
 
 SYSROOT = ROOT / ".tools/old-glibc/x86_64-conda-linux-gnu/sysroot"
 # Rust resolves names by this call too.
@@ -46,7 +46,7 @@ def inside(tree: pathlib.Path) -> None:
 
 def check() -> None:
     if os.geteuid() != 0 or run(ROOT / "scripts/tools", "oldglibc", check=False).returncode:
-        print("kube: SKIPPED: an image on an old glibc is tried only as root, and with `scripts/tools oldglibc`")
+        skip("an image on an old glibc is tried only as root, and with `scripts/tools oldglibc`")
         return
     folder = SYSROOT.resolve() / "lib64"
     loader = folder / "ld-linux-x86-64.so.2"

@@ -4,14 +4,14 @@ import signal
 import subprocess
 
 from .cluster import Cluster
-from .tools import ROOT, fail, run
+from .tools import ROOT, fail, run, skip
 
 ORDERS = [f"order-{number}" for number in range(60)]
 
 
 def check(found: Cluster) -> None:
     if not found.node_words or run(ROOT / "scripts/tools", "gogrpc", check=False).returncode:
-        print("kube: SKIPPED: the example of Publish and Subscribe is tried only on the local cluster, and with Go")
+        skip("the example of Publish and Subscribe is tried only on the local cluster, and with Go")
         return
 
     def semel(*words: str) -> str:

@@ -1,6 +1,8 @@
 """What other platforms need of a render: their own ids, the user's variables and volumes, and Helm 4."""
+import os
+
 from . import chart, cluster, manifests
-from .tools import fail, run
+from .tools import fail, run, skip
 
 PLATFORM = f"--values={chart.VALUES}/platform.yaml"
 OPENSHIFT = "--api-versions=security.openshift.io/v1"
@@ -42,8 +44,8 @@ def check_extras() -> None:
 
 
 def check_helm4() -> None:
-    if not (helm := cluster.helm4_program(may_build=False)):
-        print("kube: SKIPPED: without Helm 4 (scripts/tools helm4) the chart is rendered by Helm 3 alone")
+    if not (helm := cluster.helm4_program(may_build=os.environ.get("CI") == "true")):
+        skip("without Helm 4 (scripts/tools helm4) the chart is rendered by Helm 3 alone")
         return
     for values in sorted(chart.VALUES.glob("*.yaml")):
         run(helm, "lint", chart.CHART, "--strict", chart.KUBERNETES, f"--values={values}")

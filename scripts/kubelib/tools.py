@@ -24,6 +24,13 @@ def fail(text) -> NoReturn:
     sys.exit(f"kube: {text}")
 
 
+def skip(reason: str) -> None:
+    """Reports a check that cannot run here. With CI=true that is a failure."""
+    if os.environ.get("CI") == "true":
+        fail(f"CI skips nothing: {reason}")
+    print(f"kube: SKIPPED: {reason}")
+
+
 def run(*words, check=True, **options):
     """A program's standard output. Ends this one with all that it said if it fails, unless told not to check."""
     words = [str(word) for word in words]
