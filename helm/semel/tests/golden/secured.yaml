@@ -8,9 +8,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: console
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   podSelector:
     matchLabels:
@@ -30,9 +30,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   podSelector:
     matchLabels:
@@ -58,9 +58,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   podSelector:
     matchLabels:
@@ -95,9 +95,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   podSelector:
     matchLabels:
@@ -123,9 +123,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   podSelector:
     matchLabels:
@@ -151,9 +151,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: registry
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   podSelector:
     matchLabels:
@@ -174,9 +174,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -196,9 +196,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -218,9 +218,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -240,9 +240,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -262,9 +262,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: registry
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -284,9 +284,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 data:
   principals.json: "[\"User:billing\",\"User:retired\"]"
   acls.json: |
@@ -351,9 +351,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 data:
   has-tls: "yes"
   has-nodes: "yes"
@@ -412,9 +412,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
   annotations:
     semel/founders: "3"
 data:
@@ -455,9 +455,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 data:
   has-tls: "yes"
   has-nodes: "yes"
@@ -482,9 +482,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 data:
   has-tls: "yes"
   has-nodes: "yes"
@@ -509,9 +509,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: lock
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
     kustomize.toolkit.fluxcd.io/prune: disabled
@@ -529,9 +529,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: lock
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
     kustomize.toolkit.fluxcd.io/prune: disabled
@@ -549,9 +549,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: lock
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
     kustomize.toolkit.fluxcd.io/prune: disabled
@@ -569,9 +569,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: lock
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
     kustomize.toolkit.fluxcd.io/prune: disabled
@@ -589,9 +589,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: lock
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 ---
 # Source: semel/templates/registry.yaml
 apiVersion: v1
@@ -602,9 +602,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: registry
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 data:
   has-tls: "yes"
   has-nodes: "yes"
@@ -736,9 +736,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   clusterIP: None
   # A broker that catches up may lead other partitions already.
@@ -764,9 +764,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: client
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   selector:
     app.kubernetes.io/name: "semel"
@@ -788,9 +788,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   type: NodePort
   selector:
@@ -809,9 +809,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   type: NodePort
   # Also while it catches up: it may lead other partitions already.
@@ -835,9 +835,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   type: NodePort
   # Also while it catches up: it may lead other partitions already.
@@ -861,9 +861,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   type: NodePort
   # Also while it catches up: it may lead other partitions already.
@@ -887,9 +887,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: console
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   selector:
     app.kubernetes.io/name: "semel"
@@ -907,9 +907,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   clusterIP: None
   # They find each other before they are ready.
@@ -931,9 +931,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   clusterIP: None
   selector:
@@ -953,9 +953,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   clusterIP: None
   selector:
@@ -975,9 +975,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: registry
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   selector:
     app.kubernetes.io/name: "semel"
@@ -996,9 +996,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: console
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   replicas: 1
   strategy: {type: Recreate}
@@ -1044,7 +1044,7 @@ spec:
       terminationGracePeriodSeconds: 5
       containers:
         - name: console
-          image: localhost/semel:0.1.2
+          image: localhost/semel:0.1.3
           imagePullPolicy: IfNotPresent
           args:
             - console
@@ -1110,9 +1110,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
   annotations:
     semel/replicas: "2"
 spec:
@@ -1165,7 +1165,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: coordinator
-          image: localhost/semel-transaction-coordinator:0.1.2
+          image: localhost/semel-transaction-coordinator:0.1.3
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/coordinator.toml]
           env:
@@ -1231,9 +1231,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
   annotations:
     semel/replicas: "2"
 spec:
@@ -1286,7 +1286,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: coordinator
-          image: localhost/semel-group-coordinator:0.1.2
+          image: localhost/semel-group-coordinator:0.1.3
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/coordinator.toml]
           env:
@@ -1352,9 +1352,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: registry
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
   annotations:
     semel/replicas: "2"
 spec:
@@ -1405,7 +1405,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: registry
-          image: localhost/semel-registry:0.1.2
+          image: localhost/semel-registry:0.1.3
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/registry.toml]
           env:
@@ -1467,9 +1467,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   replicas: 1
   selector:
@@ -1500,7 +1500,7 @@ spec:
         - name: semel
           args: [cluster, watch, --wait]
           
-          image: localhost/semel:0.1.2
+          image: localhost/semel:0.1.3
           imagePullPolicy: IfNotPresent
           resources:
             requests: {cpu: 50m, memory: 64Mi}
@@ -1537,9 +1537,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   serviceName: semel-broker
   replicas: 3
@@ -1592,7 +1592,7 @@ spec:
       terminationGracePeriodSeconds: 180
       containers:
         - name: broker
-          image: localhost/semel-broker:0.1.2
+          image: localhost/semel-broker:0.1.3
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/broker.toml]
           env:
@@ -1682,9 +1682,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
 spec:
   serviceName: semel-controller
   replicas: 3
@@ -1738,7 +1738,7 @@ spec:
       terminationGracePeriodSeconds: 60
       containers:
         - name: controller
-          image: localhost/semel-controller:0.1.2
+          image: localhost/semel-controller:0.1.3
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/controller.toml]
           env:
@@ -1811,9 +1811,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
   annotations:
     helm.sh/hook: post-install,post-upgrade
     # After the job, and only if that has succeeded.
@@ -1832,9 +1832,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation
@@ -1855,7 +1855,7 @@ spec:
     - name: bank
       args: [demo, bank, --cluster, "semel:9190", --seconds, "10"]
       
-      image: localhost/semel:0.1.2
+      image: localhost/semel:0.1.3
       imagePullPolicy: IfNotPresent
       resources:
         requests: {cpu: 50m, memory: 64Mi}
@@ -1891,9 +1891,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
   annotations:
     helm.sh/hook: pre-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -1907,9 +1907,9 @@ spec:
         app.kubernetes.io/name: "semel"
         app.kubernetes.io/instance: "semel"
         app.kubernetes.io/component: tool
-        app.kubernetes.io/version: "0.1.2"
+        app.kubernetes.io/version: "0.1.3"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: semel-0.1.2
+        helm.sh/chart: semel-0.1.3
     spec:
       
       restartPolicy: Never
@@ -1931,7 +1931,7 @@ spec:
             - --brokers=3
             - --controllers=3
           
-          image: localhost/semel:0.1.2
+          image: localhost/semel:0.1.3
           imagePullPolicy: IfNotPresent
           resources:
             requests: {cpu: 50m, memory: 64Mi}
@@ -1967,9 +1967,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.2"
+    app.kubernetes.io/version: "0.1.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.2
+    helm.sh/chart: semel-0.1.3
   annotations:
     helm.sh/hook: post-install,post-upgrade,post-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -1982,9 +1982,9 @@ spec:
         app.kubernetes.io/name: "semel"
         app.kubernetes.io/instance: "semel"
         app.kubernetes.io/component: tool
-        app.kubernetes.io/version: "0.1.2"
+        app.kubernetes.io/version: "0.1.3"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: semel-0.1.2
+        helm.sh/chart: semel-0.1.3
     spec:
       
       restartPolicy: Never
@@ -2008,7 +2008,7 @@ spec:
             - --controller-address=semel-controller-{id}.semel-controller.log.svc.cluster.local:9191
             - --upgrade
           
-          image: localhost/semel:0.1.2
+          image: localhost/semel:0.1.3
           imagePullPolicy: IfNotPresent
           resources:
             requests: {cpu: 50m, memory: 64Mi}
@@ -2033,7 +2033,7 @@ spec:
         - name: users
           args: [user, apply, /etc/semel]
           
-          image: localhost/semel:0.1.2
+          image: localhost/semel:0.1.3
           imagePullPolicy: IfNotPresent
           resources:
             requests: {cpu: 50m, memory: 64Mi}
@@ -2057,7 +2057,7 @@ spec:
         - name: acls
           args: [acl, apply, /etc/semel/acls.json]
           
-          image: localhost/semel:0.1.2
+          image: localhost/semel:0.1.3
           imagePullPolicy: IfNotPresent
           resources:
             requests: {cpu: 50m, memory: 64Mi}
