@@ -4,6 +4,9 @@ use std::{net::Ipv6Addr, path::Path, time::Duration};
 
 use figment::value::Value;
 
+/// The most opening brackets and braces in a value. figment's parser recurses for each, without a limit.
+const BRACKETS_MAX: usize = 128;
+
 /// One key of a role's file, outside `[settings]`.
 #[derive(Clone, Debug)]
 pub struct Key {
@@ -108,7 +111,7 @@ impl Raw {
             Self::List(all) => all.clone(),
             Self::Text(text) => {
                 // A variable may hold an array with quotes.
-                let Ok(value) = text.parse::<Value>();
+                let value = parse_value(text);
                 match Self::of(&value).filter(|_| text.contains('"')) {
                     Some(Self::List(all)) => all,
                     _ => semel_input::list(text).map(str::to_owned).collect(),
@@ -208,6 +211,15 @@ impl Kind {
     }
 }
 
+/// A value in TOML's syntax. Anything else is text, and so is a value with more than [`BRACKETS_MAX`] opening brackets.
+pub(super) fn parse_value(text: &str) -> Value {
+    if text.matches(['[', '{']).count() > BRACKETS_MAX {
+        return text.into();
+    }
+    let Ok(value) = text.parse();
+    value
+}
+
 /// A value that was read, for people.
 pub(super) fn shown(value: &Value) -> String {
     match value {
@@ -272,4 +284,18 @@ fn path(text: &str, context: &mut Context<'_>) -> Result<String, String> {
     let home =
         context.home.ok_or_else(|| format!("{text} begins with ~, and HOME is not set: write it in full"))?;
     Ok(format!("{home}{rest}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deep_nesting_does_not_overflow_the_stack() {
+        for text in ["[".repeat(100_000), "{a=".repeat(100_000)] {
+            assert_eq!(parse_value(&text).as_str(), Some(text.as_str()));
+        }
+        let deepest = "[".repeat(BRACKETS_MAX) + &"]".repeat(BRACKETS_MAX);
+        assert!(parse_value(&deepest).as_array().is_some());
+    }
 }

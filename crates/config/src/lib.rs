@@ -124,7 +124,7 @@ pub fn load_with<T: DeserializeOwned>(
         figment = figment.merge(Named { name: path.display().to_string(), inner: Toml::string(&text) });
     }
     for (name, key, value) in selected(prefix, variables) {
-        let Ok(value) = value.parse();
+        let value = key::parse_value(&value);
         figment = figment.merge(Single { source: Origin::Variable(name).to_string(), key, value });
     }
     extract(&figment)

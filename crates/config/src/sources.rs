@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 use super::{
     ConfigError, ENV_PREFIX, Problem, Single,
     file::{self, Contents},
-    key::{Context, Key, Kind, Raw, shown},
+    key::{Context, Key, Kind, Raw, parse_value, shown},
     report::Report,
 };
 
@@ -130,7 +130,7 @@ impl Sources {
         let has_tools_secret = variables.contains_key("SEMEL_NODE_SECRET_FILE");
         for (name, key, text) in super::selected(ENV_PREFIX, variables) {
             // Only what is in braces or quotes is TOML: `007` is a rack's name, not a number.
-            let Ok(parsed) = text.parse::<Value>();
+            let parsed = parse_value(&text);
             let is_toml = ["{", "\"", "[\""].iter().any(|start| text.trim_start().starts_with(start));
             let value = if is_toml { parsed } else { text.trim().into() };
             let key = if words(&key).starts_with("settings.") { words(&key) } else { key };
