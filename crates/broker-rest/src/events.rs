@@ -5,45 +5,23 @@ use std::{convert::Infallible, future::ready, io::Write as _, time::Duration};
 use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
-use hyper::{
-    HeaderMap,
-    header::{ACCEPT, HeaderValue},
-};
+use hyper::header::HeaderValue;
 
 use crate::{
     cursor::{Cursor, Page},
-    parameters::single_header,
+    headers::EVENT_STREAM,
     problem::Problem,
     response::response,
 };
 
-const CONTENT_TYPE: &str = "text/event-stream";
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-
-pub(crate) fn are_accepted(headers: &HeaderMap) -> bool {
-    let lists = headers.get_all(ACCEPT).into_iter().filter_map(|value| value.to_str().ok());
-    lists.flat_map(|list| list.split(',')).any(|range| {
-        let mut parts = range.split(';').map(str::trim);
-        parts.next().is_some_and(|name| name.eq_ignore_ascii_case(CONTENT_TYPE))
-            && !parts.any(|part| part.trim_end_matches(['0', '.']) == "q=")
-    })
-}
-
-/// The offset after `Last-Event-ID`.
-pub(crate) fn resumed_offset(headers: &HeaderMap) -> Result<Option<i64>, Problem> {
-    let Some(id) = single_header(headers, "Last-Event-ID")?.filter(|id| !id.is_empty()) else {
-        return Ok(None);
-    };
-    let next = id.parse::<i64>().ok().and_then(|id| id.checked_add(1)).filter(|next| *next >= 0);
-    next.map(Some).ok_or_else(|| Problem::invalid("Last-Event-ID must be the id of an event"))
-}
 
 pub(crate) async fn serve(mut cursor: Cursor) -> Result<Response, Problem> {
     // Before the response begins, so that an error has its status.
     let first = cursor.next_page(Duration::ZERO, as_events).await?;
     let chunks = stream::once(ready(first)).chain(stream::unfold(Some(cursor), next_chunk));
-    let mut response = response(CONTENT_TYPE, Body::from_stream(chunks.map(Ok::<_, Infallible>)));
+    let mut response = response(EVENT_STREAM, Body::from_stream(chunks.map(Ok::<_, Infallible>)));
     // Otherwise nginx holds events back until its buffer is full.
     response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
     Ok(response)

@@ -16,6 +16,7 @@ mod client;
 mod cursor;
 mod events;
 mod handler;
+mod headers;
 mod listener;
 mod login;
 mod metrics;

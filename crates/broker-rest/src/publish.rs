@@ -8,14 +8,14 @@ use hyper::{HeaderMap, StatusCode, header};
 use semel_broker_messaging::Conditions;
 use semel_broker_ops::QuotaKind;
 use semel_budget::Share;
-use semel_proto::{error::reason, v1};
-use semel_record::idempotency::KEY_BYTES_MAX;
+use semel_proto::v1;
 use serde::Serialize;
 use tokio::time::{Instant, timeout};
 
 use crate::{
     batch::{self, record_header},
     body::RequestBody,
+    headers::idempotency_key,
     parameters::{Parameters, single_header},
     problem::Problem,
     request::TopicRequest,
@@ -150,40 +150,4 @@ fn with_parameters(record: v1::PublishRecord, parameters: &Parameters) -> Result
         timestamp_ms: parameters.number("timestamp_ms", 0..=i64::MAX)?,
         ..record
     })
-}
-
-/// The IETF draft has a quoted string (RFC 9651), and most senders write a bare one. Both name the same key.
-fn idempotency_key(header: &str) -> Result<String, Problem> {
-    let key = header.strip_prefix('"').map_or_else(|| Some(header.to_owned()), unquote);
-    key.filter(|key| (1..=KEY_BYTES_MAX).contains(&key.len())).ok_or_else(|| {
-        let detail =
-            format!("Idempotency-Key must have 1 to {KEY_BYTES_MAX} bytes, bare or as one quoted string");
-        Problem::new(StatusCode::BAD_REQUEST, reason::IDEMPOTENCY_KEY_INVALID, detail)
-    })
-}
-
-fn unquote(after_quote: &str) -> Option<String> {
-    let (mut text, mut rest) = (String::new(), after_quote.chars());
-    loop {
-        match rest.next()? {
-            '"' => return rest.next().is_none().then_some(text),
-            '\\' => text.push(rest.next().filter(|escaped| matches!(escaped, '"' | '\\'))?),
-            other => text.push(other),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_key_is_bare_or_quoted() {
-        for (header, key) in [("a b", "a b"), (r#""a b""#, "a b"), (r#""a\"\\""#, r#"a"\"#)] {
-            assert_eq!(idempotency_key(header).unwrap(), key);
-        }
-        for header in ["", r#""""#, r#""a"#, r#""a", "b""#, r#""\n""#, &"k".repeat(257)] {
-            assert!(idempotency_key(header).is_err(), "{header}");
-        }
-    }
 }

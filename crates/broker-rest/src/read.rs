@@ -9,6 +9,7 @@ use semel_budget::Share;
 use crate::{
     cursor::{Cursor, Page},
     events,
+    headers::{accepts_events, resumed_offset},
     problem::Problem,
     request::TopicRequest,
     response::json_response,
@@ -25,8 +26,8 @@ pub(crate) async fn serve(
 ) -> Result<Response, Problem> {
     let limit = request.parameters.number("limit", 1..=LIMIT_MAX)?;
     let wait_ms = request.parameters.number("wait_ms", 0..=WAIT_MS_MAX)?;
-    let resumed = events::resumed_offset(headers)?;
-    match (events::are_accepted(headers), wait_ms, resumed) {
+    let resumed = resumed_offset(headers)?;
+    match (accepts_events(headers), wait_ms, resumed) {
         (true, None, _) => {
             events::serve(Cursor::open(request, memory, resumed, limit.unwrap_or(usize::MAX)).await?).await
         }

@@ -12,6 +12,8 @@ use semel_model::BrokerId;
 use semel_telemetry::TelemetryConfig;
 use serde::{Deserialize, Deserializer};
 
+use crate::advertised::addressed;
+
 /// Everything a broker needs to run. [`Config::validate`] names what is missing or wrong.
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -206,23 +208,6 @@ fn name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D:
         Name::Number(number) => number.to_string(),
     });
     Ok(name.filter(|name| !name.is_empty()))
-}
-
-/// Fills in what [`Listener::advertised`] allows; what it doesn't know stays as it is.
-fn addressed(template: &str, id: i32) -> String {
-    let (mut text, mut rest) = (String::new(), template);
-    while let Some((before, (inner, after))) =
-        rest.split_once('{').and_then(|(before, after)| Some((before, after.split_once('}')?)))
-    {
-        let sum = match inner.split_once('+') {
-            Some((number, "id")) => number.parse::<i32>().ok().and_then(|number| number.checked_add(id)),
-            _ => (inner == "id").then_some(id),
-        };
-        text.push_str(before);
-        text.push_str(&sum.map_or_else(|| format!("{{{inner}}}"), |sum| sum.to_string()));
-        rest = after;
-    }
-    text + rest
 }
 
 /// Kafka's name for what a listener with or without TLS asks of clients under these settings.

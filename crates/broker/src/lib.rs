@@ -5,6 +5,7 @@
 //!
 //! Start with [`Broker::start`].
 
+mod advertised;
 mod checkpoint_reports;
 mod config;
 mod config_file;

@@ -60,6 +60,16 @@ pub(crate) fn setting_number(name: &str, value: &str) -> Option<i64> {
     })
 }
 
+/// A partition and its brokers: `0=1,2`.
+pub(crate) fn assignment(text: &str) -> Result<(i32, Vec<i32>), String> {
+    let wrong = || "expected PARTITION=BROKER,BROKER, such as 0=1,2".to_owned();
+    let (partition, brokers) = text.split_once('=').ok_or_else(wrong)?;
+    let partition = integer(partition).ok().filter(|&partition: &i32| partition >= 0).ok_or_else(wrong)?;
+    let brokers: Option<Vec<i32>> = semel_input::list(brokers).map(|one| one.parse().ok()).collect();
+    let brokers = brokers.filter(|brokers| !brokers.is_empty()).ok_or_else(wrong)?;
+    Ok((partition, brokers))
+}
+
 fn whole_units(text: &str, unit: Duration, name: &str, range: &RangeInclusive<u64>) -> Result<u64, String> {
     let nanos = semel_input::duration(text, unit).map_err(|error| error.to_string())?.as_nanos();
     if !nanos.is_multiple_of(unit.as_nanos()) {

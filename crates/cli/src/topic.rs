@@ -228,12 +228,7 @@ pub(crate) fn pair(text: &str) -> Result<(String, String), String> {
 }
 
 fn assignment(text: &str) -> Result<Assignment, String> {
-    let wrong = || "expected PARTITION=BROKER,BROKER, such as 0=1,2".to_owned();
-    let (partition, brokers) = text.split_once('=').ok_or_else(wrong)?;
-    let partition =
-        flags::integer(partition).ok().filter(|&partition: &i32| partition >= 0).ok_or_else(wrong)?;
-    let brokers: Option<Vec<i32>> = semel_input::list(brokers).map(|one| one.parse().ok()).collect();
-    let brokers = brokers.filter(|brokers| !brokers.is_empty()).ok_or_else(wrong)?;
+    let (partition, brokers) = flags::assignment(text)?;
     Ok(Assignment(v1::ReplicaAssignment { partition, brokers }))
 }
 

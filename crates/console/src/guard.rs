@@ -17,7 +17,7 @@ use sha2::Sha256;
 use subtle::ConstantTimeEq as _;
 
 use crate::{
-    Config,
+    Config, cookies,
     error::{Failure, Result},
     memory,
     state::{Shared, random_token},
@@ -206,15 +206,7 @@ impl Site {
     }
 
     pub(crate) fn cookie<'a>(&self, cookie: Cookie, headers: &'a HeaderMap) -> Option<&'a str> {
-        let name = self.cookie_name(cookie);
-        // Other applications on this host or a parent domain may set cookies in any encoding.
-        headers
-            .get_all(header::COOKIE)
-            .into_iter()
-            .flat_map(|line| line.as_bytes().split(|byte| *byte == b';'))
-            .filter_map(|pair| str::from_utf8(pair).ok())
-            // Trimming Unicode spaces would let another cookie's name pass for one with the `__Host-` prefix.
-            .find_map(|pair| pair.trim_ascii().strip_prefix(&name)?.strip_prefix('='))
+        cookies::find(headers, &self.cookie_name(cookie))
     }
 
     /// The value of a `Set-Cookie` header; `None` removes the cookie.

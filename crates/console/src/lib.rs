@@ -15,6 +15,7 @@ mod arguments;
 mod assets;
 mod auth;
 mod config;
+mod cookies;
 mod error;
 mod extract;
 mod guard;

@@ -19,8 +19,10 @@ use std::{
 
 use bytes::Bytes;
 use semel_env::{Disk as _, RealDisk, RealLock};
-use semel_model::{LeaderEpoch, Millis, Offset, PartitionIndex, Timestamp, TopicId};
+use semel_model::{Millis, Offset, PartitionIndex, Timestamp};
 use semel_shard::location::Origin;
+
+use crate::checkpoint_header::CheckpointHeader;
 
 /// Of this layout, and of the machines' records only as far as the log's own are versioned.
 const VERSION: u8 = 1;
@@ -71,13 +73,8 @@ impl Checkpoints {
         let store = self.store()?;
         let header = store.get(header_key(shard)).ok()??;
         let (fields, stored) = header.split_last_chunk()?;
-        let mut header = fields;
-        let topic = TopicId::from_bytes(take(&mut header)?);
-        let leader_epoch = LeaderEpoch(i32::from_be_bytes(take(&mut header)?));
-        let position = Offset(i64::from_be_bytes(take(&mut header)?));
-        let written = Timestamp(i64::from_be_bytes(take(&mut header)?));
-        let generation = u64::from_be_bytes(take(&mut header)?);
-        let parts = u32::from_be_bytes(take(&mut header)?);
+        let CheckpointHeader { topic, leader_epoch, position, written, generation, parts } =
+            CheckpointHeader::decode(fields)?;
         let age = now.since(written);
         if (Origin { topic, leader_epoch }) != origin || age > age_max || age < Millis(0) {
             return None;
@@ -186,13 +183,9 @@ fn replace(
         store.insert(part_key(shard, generation, parts), &batch[..])?;
         parts += 1;
     }
-    let mut header = Vec::with_capacity(52);
-    header.extend_from_slice(&origin.topic.to_bytes());
-    header.extend_from_slice(&origin.leader_epoch.get().to_be_bytes());
-    header.extend_from_slice(&checkpoint.position.get().to_be_bytes());
-    header.extend_from_slice(&checkpoint.written.get().to_be_bytes());
-    header.extend_from_slice(&generation.to_be_bytes());
-    header.extend_from_slice(&parts.to_be_bytes());
+    let Origin { topic, leader_epoch } = origin;
+    let Checkpoint { position, written, .. } = *checkpoint;
+    let mut header = CheckpointHeader { topic, leader_epoch, position, written, generation, parts }.encode();
     header.extend(checksum(shard, &header, &checkpoint.batches).to_be_bytes());
     store.insert(header_key(shard), header)?;
     // Everything of other generations, also what a crash left behind.
@@ -226,14 +219,10 @@ fn part_key(shard: PartitionIndex, generation: u64, part: u32) -> Vec<u8> {
     key
 }
 
-fn take<const N: usize>(from: &mut &[u8]) -> Option<[u8; N]> {
-    let (bytes, rest) = from.split_first_chunk::<N>()?;
-    *from = rest;
-    Some(*bytes)
-}
-
 #[cfg(test)]
 mod tests {
+    use semel_model::{LeaderEpoch, TopicId};
+
     use super::*;
 
     const LOG: Origin = Origin { topic: TopicId::from_bytes([7; 16]), leader_epoch: LeaderEpoch(4) };

@@ -16,6 +16,7 @@
 //! Start with [`host`], then `worker.rs`; a role's `main.rs` is [`process::main`].
 
 pub mod carried;
+mod checkpoint_header;
 mod checkpoints;
 pub mod config;
 mod config_file;

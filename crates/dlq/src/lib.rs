@@ -12,6 +12,7 @@ mod letters;
 mod names;
 mod origin;
 mod progress;
+mod progress_groups;
 mod replay;
 mod share;
 mod summary;

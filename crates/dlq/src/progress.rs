@@ -12,10 +12,8 @@
 use std::collections::BTreeMap;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
-use semel_client::{Cluster, Error, GroupPosition, v1};
+use semel_client::GroupPosition;
 use semel_model::{Offset, PartitionIndex};
-
-use crate::{Span, names::own_group};
 
 /// The group that holds the positions of all topics. They count beside those of a topic's own group.
 pub const GROUP: &str = "semel-dlq";
@@ -37,42 +35,6 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// What is known to have been put back, of all partitions.
-    pub async fn load(
-        cluster: &Cluster,
-        topic: &str,
-        spans: &[Span],
-    ) -> Result<BTreeMap<PartitionIndex, Self>, Error> {
-        let mut all = Self::load_group(cluster, GROUP, topic, spans).await?;
-        for (partition, own) in Self::load_group(cluster, &own_group(topic), topic, spans).await? {
-            all.entry(partition).and_modify(|progress| progress.merge(&own));
-        }
-        Ok(all)
-    }
-
-    /// What one of the two groups knows.
-    async fn load_group(
-        cluster: &Cluster,
-        group: &str,
-        topic: &str,
-        spans: &[Span],
-    ) -> Result<BTreeMap<PartitionIndex, Self>, Error> {
-        let partitions = spans.iter().map(|span| span.partition.get()).collect();
-        let wanted = v1::GroupPartitions { topic: topic.to_owned(), partitions };
-        let known = match cluster.group(group).positions(vec![wanted]).await {
-            // A server of an earlier release, where every replay needs a right to the shared group.
-            Err(error) if group != GROUP && error.is_permission_denied() => Vec::new(),
-            known => known?,
-        };
-        let known: BTreeMap<_, _> = known.into_iter().map(|one| (one.partition, one)).collect();
-        let view = cluster.topic(topic).await?;
-        let progress = |span: &Span| {
-            let progress = Self::new(&view.topic_id, known.get(&span.partition), span.from);
-            (span.partition, progress)
-        };
-        Ok(spans.iter().map(progress).collect())
-    }
-
     /// As it is known to the group, if it is. Nothing is before `start`.
     pub(crate) fn new(topic_id: &str, known: Option<&GroupPosition>, start: Offset) -> Self {
         let mut progress = Self { topic_id: topic_id.to_owned(), done: BTreeMap::new() };
@@ -118,7 +80,7 @@ impl Progress {
         Offset(self.done.first_key_value().map_or(0, |(_, last)| last + 1))
     }
 
-    fn merge(&mut self, other: &Self) {
+    pub(crate) fn merge(&mut self, other: &Self) {
         other.done.iter().for_each(|(first, last)| self.insert(*first, *last));
     }
 

@@ -4,7 +4,10 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, value_parser};
 
-use crate::plan::layout::{NewBroker, Node};
+use crate::{
+    flags,
+    plan::layout::{NewBroker, Node},
+};
 
 /// Each 2^31 offsets of a gap take a segment in every replica.
 const GAP_MAX: i64 = 10_000_000_000;
@@ -37,7 +40,7 @@ pub struct StoreArgs {
     #[arg(long, value_name = "URL", env = "SEMEL_SETTINGS__SEMEL_OBJECT_STORE_URL", hide_env_values = true)]
     pub(crate) from: String,
     /// Sets one of the other semel.object.store settings, such as semel.object.store.region=eu-west-1; may be repeated
-    #[arg(long = "set", value_name = "NAME=VALUE", value_parser = setting)]
+    #[arg(long = "set", value_name = "NAME=VALUE", value_parser = flags::setting)]
     pub(crate) settings: Vec<(String, String)>,
     /// The cluster that was backed up, if the store has backups of several
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
@@ -92,7 +95,7 @@ pub struct RestoreArgs {
     #[arg(long, value_name = "NODE", requires_all = ["brokers", "name"])]
     pub(crate) node: Option<Node>,
     /// With --node: a name for this restore that is the same on every node, and was not used before
-    #[arg(long, value_name = "NAME", requires = "node", value_parser = name)]
+    #[arg(long, value_name = "NAME", requires = "node", value_parser = flags::name)]
     pub(crate) name: Option<String>,
     /// The replication factor of every topic [default: as in the cut, but at most the number of brokers]
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u16).range(1..))]
@@ -101,7 +104,7 @@ pub struct RestoreArgs {
     #[arg(long, value_name = "COUNT", default_value_t = 0, value_parser = value_parser!(i64).range(0..=GAP_MAX))]
     pub(crate) offset_gap: i64,
     /// Give up a partition's tiered records before this offset, because an object is lost (repeatable)
-    #[arg(long, value_name = "TOPIC:PARTITION:OFFSET", value_parser = position)]
+    #[arg(long, value_name = "TOPIC:PARTITION:OFFSET", value_parser = flags::position)]
     pub(crate) drop_tiered: Vec<(String, i32, i64)>,
     /// Never suspend retention.ms or retention.bytes, even if that deletes restored records as soon as the brokers start
     #[arg(long)]
@@ -115,21 +118,4 @@ pub struct RestoreArgs {
     /// Show what would be restored, and write nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
-}
-
-fn setting(text: &str) -> Result<(String, String), &'static str> {
-    text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())).ok_or("expected NAME=VALUE")
-}
-
-fn position(text: &str) -> Result<(String, i32, i64), &'static str> {
-    let mut parts = text.splitn(3, ':');
-    let mut parse =
-        || Some((parts.next()?.to_owned(), parts.next()?.parse().ok()?, parts.next()?.parse().ok()?));
-    parse().ok_or("expected TOPIC:PARTITION:OFFSET")
-}
-
-fn name(text: &str) -> Result<String, &'static str> {
-    let is_valid = (1..=100).contains(&text.len())
-        && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c));
-    is_valid.then(|| text.to_owned()).ok_or("expected 1 to 100 letters, digits, hyphens and underscores")
 }

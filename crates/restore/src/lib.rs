@@ -11,6 +11,7 @@
 
 mod agreement;
 mod arguments;
+mod flags;
 mod plan;
 mod report;
 mod restore;

@@ -1,8 +1,11 @@
 //! The filters of logs and spans, in the syntax of `RUST_LOG`.
 
-use tracing_subscriber::{EnvFilter, filter::LevelFilter};
+use tracing_subscriber::EnvFilter;
 
-use super::{TelemetryConfig, TelemetryError};
+use super::{
+    TelemetryConfig, TelemetryError,
+    directives::{directives, with_a_level},
+};
 
 /// The log's filter, and a warning if its level is misspelt.
 pub(super) fn log_filter(config: &TelemetryConfig) -> Result<(EnvFilter, Option<String>), TelemetryError> {
@@ -11,40 +14,6 @@ pub(super) fn log_filter(config: &TelemetryConfig) -> Result<(EnvFilter, Option<
     let text = chosen.as_deref().unwrap_or(&config.log_filter);
     let (meant, warning) = with_a_level(text);
     Ok((filter(&meant)?, warning))
-}
-
-/// To `RUST_LOG`'s syntax a word that is no level is a module, so a misspelt level would turn the log off.
-fn with_a_level(text: &str) -> (String, Option<String>) {
-    let directives = directives(text);
-    let is_level = |word: &String| word.parse::<LevelFilter>().is_ok();
-    let is_stray = |word: &&String| !word.contains(['=', ':', '[']) && !word.starts_with("semel");
-    match directives.iter().find(is_stray).filter(|_| !directives.iter().any(is_level)) {
-        Some(word) => (
-            format!("info,{text}"),
-            Some(format!(
-                "log filter: {word:?} is not one of error, warn, info, debug, trace and off, so the level is info"
-            )),
-        ),
-        None if directives.is_empty() => ("info".to_owned(), None),
-        None => (text.to_owned(), None),
-    }
-}
-
-/// Trimmed, and with the levels of Log4j, Python and syslog under their names here.
-fn directives(text: &str) -> Vec<String> {
-    let directive = |text: &str| {
-        let (target, level) = text.split_at(text.rfind('=').map_or(0, |at| at + 1));
-        let level = match level.trim().to_lowercase().as_str() {
-            "warning" => "warn",
-            "fatal" | "critical" | "severe" | "err" => "error",
-            "information" | "notice" => "info",
-            "all" => "trace",
-            "none" => "off",
-            _ => level.trim(),
-        };
-        format!("{}{level}", target.replace(" =", "="))
-    };
-    text.split(',').map(str::trim).filter(|text| !text.is_empty()).map(directive).collect()
 }
 
 pub(super) fn filter(text: &str) -> Result<EnvFilter, TelemetryError> {

@@ -12,6 +12,7 @@
 //! - headers, keys, and whatever follows the port in an endpoint are never logged.
 
 mod destination;
+mod directives;
 mod endpoint;
 mod exporter;
 mod failure;

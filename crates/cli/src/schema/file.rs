@@ -7,6 +7,7 @@ use semel_registry_client::{Definition, Deleted, Registry, Version, optional};
 use semel_schema::{Reference, SchemaType, limits::SCHEMA_BYTES_MAX};
 use serde_json::Value;
 
+use super::reference::reference;
 use crate::{failure::Failure, output::Io};
 
 #[derive(Args, Debug)]
@@ -115,16 +116,6 @@ fn first_line(text: &str) -> &str {
 
 pub(super) fn name(path: &Path) -> String {
     if path == "-" { "standard input".to_owned() } else { path.display().to_string() }
-}
-
-fn reference(text: &str) -> Result<(String, String, Version), &'static str> {
-    let parts =
-        text.rsplit_once('=').filter(|(name, place)| !name.trim().is_empty() && !place.trim().is_empty());
-    let (name, place) = parts.ok_or("expected NAME=SUBJECT or NAME=SUBJECT:VERSION")?;
-    let versioned =
-        place.rsplit_once(':').and_then(|(subject, version)| Some((subject, version.parse().ok()?)));
-    let (subject, version) = versioned.unwrap_or((place, Version::Latest));
-    Ok((name.trim().to_owned(), subject.trim().to_owned(), version))
 }
 
 /// The extension `.json` decides nothing: Avro schemas are often saved with it.

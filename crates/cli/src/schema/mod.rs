@@ -5,6 +5,7 @@ mod diff;
 mod file;
 mod import;
 mod list;
+mod reference;
 mod register;
 mod settings;
 mod units;

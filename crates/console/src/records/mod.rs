@@ -5,6 +5,7 @@
 
 mod backward;
 pub(crate) mod browse;
+mod cursor;
 pub(crate) mod export;
 mod field;
 mod filter;

@@ -1,6 +1,7 @@
 //! The credentials file, a Kafka `client.properties`. No type that holds a secret has `Debug`, and no error quotes the file.
 
 mod jaas;
+mod pem;
 mod sasl;
 mod settings;
 pub(crate) mod tls;

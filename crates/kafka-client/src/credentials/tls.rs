@@ -8,7 +8,7 @@ use rustls::{
     version::{TLS12, TLS13},
 };
 
-use super::{settings::Settings, verifier::BrokerVerifier};
+use super::{pem, settings::Settings, verifier::BrokerVerifier};
 use crate::{Error, error::printable};
 
 pub(crate) const PLAINTEXT_HINT: &str =
@@ -150,12 +150,7 @@ fn private_key(settings: &Settings, (name, value): (&str, &str)) -> Result<Priva
 fn pem(settings: &Settings, name: &str, value: &str) -> Result<String, String> {
     let bytes = if name.ends_with(".location") { settings.file(name, value)? } else { value.into() };
     let text = semel_input::decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());
-    let sections = text.split("-----BEGIN ").skip(1).map(|section| {
-        let (label, rest) = section.split_once("-----")?;
-        let body: String = rest.split_once("-----END ")?.0.split_whitespace().collect();
-        Some(format!("-----BEGIN {label}-----\n{body}\n-----END {label}-----\n"))
-    });
-    match sections.collect::<Option<String>>() {
+    match pem::sections(&text) {
         None => Err(format!("{name} is truncated: an END line is missing")),
         Some(pem) if pem.is_empty() => Err(format!("{name} is not in PEM format; {CONVERSION}")),
         Some(pem) => Ok(pem),
