@@ -14,9 +14,16 @@
 #![cfg(not(test))]
 
 // Those files find their imports at this crate's root.
+extern crate self as axum;
+extern crate self as semel_budget;
 extern crate self as semel_client;
+extern crate self as semel_explain;
+extern crate self as semel_identity;
+extern crate self as semel_runtime;
+extern crate self as semel_telemetry;
 extern crate self as sqlx;
 
+mod configuration;
 pub mod input;
 mod log;
 mod log_directory;
@@ -29,6 +36,7 @@ mod requests;
 mod sasl;
 mod schema;
 pub mod seeds;
+mod sessions;
 mod stand_ins;
 mod state;
 mod user_input;
@@ -37,17 +45,24 @@ mod wire;
 pub use log::{checkpoints, log_files};
 pub use record::{control_record, record_batch, record_walk};
 pub use sasl::{jwt, principal_rules, sasl_messages, scram};
+pub use stand_ins::variables;
 pub use wire::{consumer_protocol, kafka_frame, kafka_response};
 
 // Instrumented code calls into libFuzzer, in the tests and the example too.
 #[cfg(feature = "libfuzzer")]
 use libfuzzer_sys as _;
+use semel_model::Timestamp;
 use semel_proto::v1;
+use tonic::codegen::http;
 
 use self::{
     requests::parameters,
-    stand_ins::{Error, Result, error, part, problem, schemas},
+    stand_ins::{
+        Budget, Error, GroupPosition, Permit, Principal, RestoreArgs, Result, TelemetryConfig, caller, error,
+        failure, grpc, output, part, problem, quoted, schemas,
+    },
     state::batches,
+    user_input::time,
 };
 
 /// A function that runs one parser and asserts its properties. It returns `None` if the parser refuses the input.
@@ -63,7 +78,7 @@ pub struct Target {
 }
 
 /// All of them.
-pub const TARGETS: [Target; 23] = [
+pub const TARGETS: [Target; 25] = [
     Target { name: "kafka_frame", run: kafka_frame },
     Target { name: "kafka_response", run: kafka_response },
     Target { name: "consumer_protocol", run: consumer_protocol },
@@ -87,10 +102,12 @@ pub const TARGETS: [Target; 23] = [
     Target { name: "log_directory", run: |data| _ = run_check(log_directory::CHECKS, data) },
     Target { name: "requests", run: |data| _ = run_check(requests::CHECKS, data) },
     Target { name: "user_input", run: |data| _ = run_check(user_input::CHECKS, data) },
+    Target { name: "sessions", run: |data| _ = run_check(sessions::CHECKS, data) },
+    Target { name: "configuration", run: |data| _ = run_check(configuration::CHECKS, data) },
 ];
 
 /// The targets that have several checks, by name.
-pub const CHECKS: [(&str, &[Check]); 11] = [
+pub const CHECKS: [(&str, &[Check]); 13] = [
     ("avro", schema::AVRO),
     ("json_schema", schema::JSON),
     ("protobuf", schema::PROTOBUF),
@@ -102,6 +119,8 @@ pub const CHECKS: [(&str, &[Check]); 11] = [
     ("log_directory", log_directory::CHECKS),
     ("requests", requests::CHECKS),
     ("user_input", user_input::CHECKS),
+    ("sessions", sessions::CHECKS),
+    ("configuration", configuration::CHECKS),
 ];
 
 /// Runs the check that the first byte chooses on the other bytes: `a` is the first check, `b` the second, and so on.

@@ -1,6 +1,12 @@
 //! libpq's connection strings and files, and the messages that start a PostgreSQL session. Nothing here connects.
 
 #[allow(dead_code)]
+#[path = "../../../crates/sql/src/postgres/hosts.rs"]
+mod hosts;
+#[allow(dead_code)]
+#[path = "../../../crates/sql/src/postgres/login.rs"]
+mod login;
+#[allow(dead_code)]
 #[path = "../../../crates/sql/src/postgres/message.rs"]
 mod message;
 #[allow(dead_code)]
@@ -22,13 +28,16 @@ use futures::FutureExt as _;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use self::{
+    connection::Connection,
+    hosts::Host,
+    login::{LoginOptions, Startup},
     message::Message,
     parameters::{Parameters, Rules, is_keyword},
 };
 use crate::{
     Check,
-    input::{text, texts},
-    stand_ins::invalid,
+    input::{fields, text, texts},
+    stand_ins::{invalid, verifier},
 };
 
 pub(crate) const CHECKS: &[Check] =
@@ -113,6 +122,52 @@ fn startup_message(data: &[u8]) -> Option<()> {
     Some(())
 }
 
+/// The values of `host`, `hostaddr` and `port`.
+pub(crate) fn host_list(data: &[u8]) -> Option<()> {
+    let [names, addresses, ports] = texts(data)?.map(|list| escape(list, '\''));
+    let hosts =
+        Host::read_all(&resolve(&format!("host='{names}' hostaddr='{addresses}' port='{ports}'"))?).ok()?;
+    assert_eq!(hosts.len(), names.split(',').count().max(addresses.split(',').count()));
+    assert!(hosts.iter().all(|host| host.port > 0));
+    Some(())
+}
+
+/// The value of `require_auth`, and the server's messages.
+pub(crate) fn login_exchange(data: &[u8]) -> Option<()> {
+    let [methods, messages] = fields(data);
+    let methods = escape(text(methods)?, '\'');
+    let parameters = resolve(&format!("host=db require_auth='{methods}'"))?;
+    let (options, hosts) = (LoginOptions::read(&parameters).ok()?, Host::read_all(&parameters).ok()?);
+    let stream = Box::new(tokio::io::join(Cursor::new(messages.to_vec()), tokio::io::sink()));
+    let mut connection = Connection { stream, certificate: None };
+    let startup = Startup { parameters: [("user".into(), "ann".into())].into(), password: "secret".into() };
+    let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime can be built");
+    runtime.block_on(options.log_in(&mut connection, &hosts[0], &startup)).ok()?;
+    assert_ne!(methods, "scram-sha-256", "a server that knows neither nonce nor password is accepted");
+    Some(())
+}
+
+fn resolve(source: &str) -> Option<Parameters> {
+    Parameters::resolve(&syntax::parse(source).ok()?, Rules::Libpq, &|_: &str| None).ok()
+}
+
 fn escape(text: &str, delimiter: char) -> String {
     text.replace('\\', r"\\").replace(delimiter, &format!(r"\{delimiter}"))
+}
+
+/// A stand-in for the connection to a server. It is here because `Message` is private to this module.
+mod connection {
+    use super::message::{Message, Stream};
+    pub(super) use crate::stand_ins::ConnectError;
+
+    pub(super) struct Connection {
+        pub(super) stream: Box<dyn Stream>,
+        pub(super) certificate: Option<Vec<u8>>,
+    }
+
+    impl Connection {
+        pub(super) async fn receive(&mut self) -> Result<Message, ConnectError> {
+            Ok(Message::read(&mut self.stream).await?)
+        }
+    }
 }

@@ -5,7 +5,7 @@
 mod batch;
 #[allow(dead_code, unreachable_pub)]
 #[path = "../../../crates/transport/src/grpc/admission/messages.rs"]
-mod messages;
+pub(crate) mod messages;
 #[allow(dead_code)]
 #[path = "../../../crates/broker-rest/src/origin.rs"]
 mod origin;
@@ -169,7 +169,7 @@ fn sticky_assignment(data: &[u8]) -> Option<()> {
     Some(())
 }
 
-fn headers(pairs: &[(&'static str, &[u8])]) -> Option<HeaderMap> {
+pub(crate) fn headers(pairs: &[(&'static str, &[u8])]) -> Option<HeaderMap> {
     let mut headers = HeaderMap::new();
     for (name, value) in pairs {
         headers.insert(*name, HeaderValue::from_bytes(value).ok()?);

@@ -23,7 +23,7 @@ mod lines;
 pub(crate) mod splitter;
 #[allow(dead_code, unreachable_pub)]
 #[path = "../../../crates/cli/src/time.rs"]
-mod time;
+pub(crate) mod time;
 #[allow(dead_code)]
 #[path = "../../../crates/telemetry/src/variables.rs"]
 mod variables;

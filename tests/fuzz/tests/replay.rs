@@ -177,7 +177,9 @@ replays!(
     state,
     log_directory,
     requests,
-    user_input
+    user_input,
+    sessions,
+    configuration
 );
 
 /// A seed that its parser refuses would leave the code behind the first error untested.
