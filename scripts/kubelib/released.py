@@ -8,7 +8,7 @@ from typing import Any
 from . import chart
 from .tools import ROOT, fail
 
-RELEASES: list[pathlib.Path] = [ROOT / "tests/released" / commit / "helm" for commit in ("c12d60a", "831b725")]
+RELEASES: list[pathlib.Path] = [ROOT / "tests/released" / commit / "helm" for commit in ("c12d60a", "831b725", "58d75ff2")]
 
 
 def values_of(schema: dict[str, Any], root: dict[str, Any], path: str = "") -> Iterator[str]:

@@ -11,9 +11,23 @@ use anyhow::{Context as _, Result};
 /// # Errors
 /// Nobody listens, or there is no HTTP response within a minute.
 pub fn get(address: SocketAddr, path: &str) -> Result<(u16, String)> {
+    exchange(address, &format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n"))
+}
+
+/// The status and the body of a request such as `PUT /config`, with a body of JSON.
+///
+/// # Errors
+/// As [`get`].
+pub fn send(address: SocketAddr, request: &str, body: &str) -> Result<(u16, String)> {
+    let headers =
+        format!("Host: localhost\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
+    exchange(address, &format!("{request} HTTP/1.0\r\n{headers}\r\n\r\n{body}"))
+}
+
+fn exchange(address: SocketAddr, request: &str) -> Result<(u16, String)> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(Duration::from_secs(60)))?;
-    stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n").as_bytes())?;
+    stream.write_all(request.as_bytes())?;
     let mut text = String::new();
     stream.read_to_string(&mut text)?;
     let (head, body) = text.split_once("\r\n\r\n").context("an HTTP response")?;

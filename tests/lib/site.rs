@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Node};
 use crate::node::Dev;
 use crate::programs::Programs;
 use crate::routed::{Place, Routed};
@@ -43,12 +43,17 @@ impl Site {
             Shape::Node => {
                 let flags: Vec<_> =
                     settings.iter().map(|(name, value)| format!("--set={name}={value}")).collect();
-                let flags: Vec<_> = flags.iter().map(String::as_str).collect();
-                Processes::Node(Dev::planned(programs.clone(), &flags)?)
+                return Self::planned_node(programs, &flags);
             }
             Shape::Cluster => Processes::Cluster(Cluster::planned(programs.clone(), [3, 3, 1], settings)?),
         };
         Ok(Self { processes, programs })
+    }
+
+    /// `semel dev` with these further flags. Nothing runs before [`Site::start`].
+    pub fn planned_node(programs: Programs, flags: &[String]) -> Result<Self> {
+        let flags: Vec<_> = flags.iter().map(String::as_str).collect();
+        Ok(Self { processes: Processes::Node(Dev::planned(programs.clone(), &flags)?), programs })
     }
 
     /// Starts every process on its data, and waits until all are ready.
@@ -136,6 +141,14 @@ impl Site {
         match &self.processes {
             Processes::Node(node) => node.addresses().grpc,
             Processes::Cluster(cluster) => cluster.grpc_of(0),
+        }
+    }
+
+    /// The first broker's address for metrics and health.
+    pub fn http(&self) -> SocketAddr {
+        match &self.processes {
+            Processes::Node(node) => node.addresses().http,
+            Processes::Cluster(cluster) => cluster.http_of(Node::Broker(0)),
         }
     }
 

@@ -46,7 +46,11 @@ pub(crate) fn age(site: &Site) -> Result<()> {
     site.run("produce trimmed", "f\n")?.ok()?;
     let mut client = Client::open(site.kafka()[0])?;
     for change in 0..CHANGES {
-        client.set_configs(2, "trimmed", &[("max.message.bytes", &(1_000_000 + change).to_string())])?;
+        let value = (1_000_000 + change).to_string();
+        // On a busy machine the controllers may elect another leader meanwhile.
+        wait::until("a change of a setting", LIMIT, || {
+            Ok(client.set_configs(2, "trimmed", &[("max.message.bytes", &value)]).ok())
+        })?;
     }
     for dir in site.log_dirs() {
         wait::until("compaction, and a checkpoint with the log start offset", LIMIT * 3, || {
@@ -78,7 +82,8 @@ pub(crate) fn fill(site: &Site) -> Result<()> {
         produce(site, "orders", &order(producer, sequence))?;
     }
     configure(site)?;
-    transact(site)?;
+    complete_transactions(site)?;
+    open_transaction(site, "open", "in-transaction")?;
     join_classic(site)?;
     join_consumer(site)?;
     join_streams(site)?;
@@ -166,7 +171,7 @@ fn produce(site: &Site, topic: &str, batch: &Batch) -> Result<i64> {
     site.ask(&leader(topic, 0), |client| client.produce_batch(9, None, topic, 0, batch))
 }
 
-fn configure(site: &Site) -> Result<()> {
+pub(crate) fn configure(site: &Site) -> Result<()> {
     site.run(&format!("user set {}", USER.0), USER.1)?.ok()?;
     let mut client = Client::open(site.kafka()[0])?;
     client.set_configs(4, "", &[("message.max.bytes", "2000000")])?;
@@ -197,8 +202,8 @@ fn init_producer(site: &Site, id: Option<&str>) -> Result<Producer> {
 }
 
 /// `payments` gets, each with its marker, a committed and an aborted transaction of the second protocol and a committed one
-/// of the first; then one that stays open, with a group's offsets in it.
-fn transact(site: &Site) -> Result<()> {
+/// of the first.
+pub(crate) fn complete_transactions(site: &Site) -> Result<()> {
     for (id, commits) in [("committed", true), ("aborted", false)] {
         let producer = init_producer(site, Some(id))?;
         produce_in(site, id, producer, 0)?;
@@ -209,25 +214,28 @@ fn transact(site: &Site) -> Result<()> {
     site.ask(&coordinator, |client| Ok((client.add_partition(id, producer, "payments", 0)?, ())))?;
     site.ask(&leader("payments", 0), |client| client.produce_in(9, id, producer, "payments", 0, 0))?;
     site.ask(&coordinator, |client| client.end(3, id, producer, true))?;
-    await_end(site, id)?;
+    await_end(site, id)
+}
 
-    let producer = init_producer(site, Some("open"))?;
-    produce_in(site, "open", producer, 0)?;
+/// Begins a transaction with a record in `payments` and a group's offset.
+pub(crate) fn open_transaction(site: &Site, id: &str, group: &str) -> Result<Producer> {
+    let producer = init_producer(site, Some(id))?;
+    produce_in(site, id, producer, 0)?;
     let partitions = vec![TxnOffsetCommitRequestPartition {
         committed_offset: 2,
         committed_metadata: Some("pending".into()),
         ..Default::default()
     }];
     let request = m::TxnOffsetCommitRequest {
-        transactional_id: "open".into(),
-        group_id: "in-transaction".into(),
+        transactional_id: id.into(),
+        group_id: group.into(),
         producer_id: producer.id,
         producer_epoch: producer.epoch,
         topics: vec![TxnOffsetCommitRequestTopic { name: "orders".into(), partitions, ..Default::default() }],
         ..Default::default()
     };
-    site.ask(&Place::Group("in-transaction".into()), |client| {
-        Ok((client.ask(5, request.clone())?.topics[0].partitions[0].error_code, ()))
+    site.ask(&Place::Group(group.into()), |client| {
+        Ok((client.ask(5, request.clone())?.topics[0].partitions[0].error_code, producer))
     })
 }
 
@@ -235,7 +243,7 @@ fn produce_in(site: &Site, id: &str, producer: Producer, sequence: i32) -> Resul
     site.ask(&leader("payments", 0), |client| client.produce_in(12, id, producer, "payments", 0, sequence))
 }
 
-fn end(site: &Site, id: &str, producer: Producer, commits: bool) -> Result<()> {
+pub(crate) fn end(site: &Site, id: &str, producer: Producer, commits: bool) -> Result<()> {
     site.ask(&Place::Transactions(id.into()), |client| client.end(5, id, producer, commits))?;
     await_end(site, id)
 }

@@ -1,6 +1,5 @@
 //! What scripts and monitoring rely on: commands and flags, the names in JSON output, metrics and routes.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result, ensure};
@@ -12,15 +11,14 @@ use semel_tests::{http, tools, wait};
 use serde_json::Value;
 
 use crate::tables::Tables;
-use crate::{LIMIT, contents, missing, still_offered};
-
-type Lines = BTreeSet<String>;
+use crate::{LIMIT, Lines, RELEASES, contents, missing, released, still_offered};
 
 /// A deprecated command or flag stays in the help, which says what to use instead.
 #[test]
 fn commands_and_flags_are_still_there() -> Result<()> {
     let mut lines = Lines::new();
-    for role in ["", "-broker", "-controller", "-transaction-coordinator", "-group-coordinator"] {
+    for role in ["", "-broker", "-controller", "-transaction-coordinator", "-group-coordinator", "-registry"]
+    {
         read_help(&format!("semel{role}"), &mut lines)?;
     }
     still_offered("commands.txt", &lines)
@@ -154,6 +152,7 @@ const TOUR_OF_ACLS: &[&str] = &[
 const TOUR_WITHOUT_A_BROKER: &[&str] = &[
     "cluster health",
     "explain topic keyed",
+    "topic elect-leaders keyed --unclean --dry-run",
     "topic reassign one -p 0 --replicas 3",
     "topic reassignments",
     "cluster remove-controller 3",
@@ -178,6 +177,9 @@ fn json_names_metrics_and_routes_are_still_there() -> Result<()> {
         read_json(&site, words, &input.replace(",\n", ", "), &mut json)?;
     }
     read_json(&site, &format!("sink verify visits --database {}", tables.url), "", &mut json)?;
+
+    let partition = site.log_dirs()[0].join("orders-1");
+    read_json(&site, &format!("log read --json {}", partition.display()), "", &mut json)?;
 
     let cluster = site.cluster().context("a cluster")?;
     let mut served = Lines::new();
@@ -237,21 +239,40 @@ fn the_consoles_routes_are_still_there() -> Result<()> {
         anyhow::Ok(is_routed && (answer.0 != 405 || !methods.contains("GET")))
     };
     ensure!(!exists("GET", "/api/none")? && !exists("GET", "/none")?);
-    for line in std::fs::read_to_string(crate::released("../831b725/routes.txt"))?.lines() {
-        let (methods, path) = line.rsplit_once(' ').context("a route")?;
-        ensure!(exists(methods, path)?, "released, and gone: {line}");
+    for commit in &RELEASES[1..] {
+        for line in std::fs::read_to_string(released(commit).join("routes.txt"))?.lines() {
+            let (methods, path) = line.rsplit_once(' ').context("a route")?;
+            ensure!(exists(methods, path)?, "released, and gone: {line}");
+        }
     }
     Ok(())
 }
 
-fn read_json(site: &Site, words: &str, input: &str, lines: &mut Lines) -> Result<()> {
-    let tools::Output { stdout: printed, stderr, code } =
-        site.run(&format!("{words} --output json"), input)?;
+pub(crate) fn read_json(site: &Site, words: &str, input: &str, lines: &mut Lines) -> Result<()> {
+    read_output(words, &site.run(&format!("{words} --output json"), input)?, lines)
+}
+
+/// Adds the exit code of a command, and the names and types in its output.
+pub(crate) fn read_output(words: &str, output: &tools::Output, lines: &mut Lines) -> Result<()> {
+    let tools::Output { stdout: printed, stderr, code } = output;
     eprintln!("semel {words}: {code:?} {}", stderr.trim_end());
-    let command = words.split(" --database").next().unwrap_or_default();
+    // What follows these differs between runs.
+    let places = [" --database", " --registry", " --from file:", " --from http:", " --from 127.", " /"];
+    let command = &words[..places.iter().filter_map(|place| words.find(place)).min().unwrap_or(words.len())];
     lines.insert(format!("{command}: exit code {}", code.context("an exit code")?));
-    for value in serde_json::Deserializer::from_str(&printed).into_iter() {
+    for value in serde_json::Deserializer::from_str(printed).into_iter() {
         add_paths(&format!("{command}: "), &value.with_context(|| format!("{words}: {printed}"))?, lines);
+    }
+    Ok(())
+}
+
+/// Adds the status of a request such as `PUT /config {}`, and the names and types in its response.
+pub(crate) fn read_response(address: SocketAddr, request: &str, lines: &mut Lines) -> Result<()> {
+    let (request, body) = request.split_at(request.find(" {").unwrap_or(request.len()));
+    let (status, text) = http::send(address, request, body)?;
+    lines.insert(format!("{request}: status {status}"));
+    if let Ok(value) = serde_json::from_str(&text) {
+        add_paths(&format!("{request}: "), &value, lines);
     }
     Ok(())
 }
@@ -277,7 +298,7 @@ fn add_paths(path: &str, value: &Value, lines: &mut Lines) {
 }
 
 /// Adds a node's routes, and its metrics with their types and labels.
-fn read_http(role: &str, address: SocketAddr, lines: &mut Lines) -> Result<()> {
+pub(crate) fn read_http(role: &str, address: SocketAddr, lines: &mut Lines) -> Result<()> {
     for route in ["/livez", "/readyz", "/startupz", "/metrics/catalog"] {
         if http::get(address, route)?.0 == 200 {
             lines.insert(format!("{role}: GET {route}"));

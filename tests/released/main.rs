@@ -2,14 +2,17 @@
 //!
 //! A folder for each holds what it wrote and offered. `README.md` says how that was recorded, and what a new format adds.
 
+mod archive;
 mod contents;
 mod examples;
+mod http_api;
 mod interface;
 mod items;
 mod mirrors;
 mod object_storage;
 mod references;
 mod report;
+mod schemas;
 mod settings;
 mod stored;
 mod tables;
@@ -20,36 +23,42 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use semel_tests::tools;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// The commits of 0.1.0 and 0.1.1.
-const RELEASES: [&str; 2] = ["c12d60a", "831b725"];
+/// The commits of 0.1.0, 0.1.1 and 0.1.2.
+const RELEASES: [&str; 3] = ["c12d60a", "831b725", "58d75ff2"];
 
-/// A file of the first release.
+type Lines = BTreeSet<String>;
+
+/// A recorded file or folder.
 fn released(name: &str) -> PathBuf {
-    tools::root().join("tests/released/c12d60a").join(name)
+    tools::root().join("tests/released").join(name)
 }
 
 /// The lines of a released list that `today` lacks. With `RECORD_RELEASE=FOLDER` the list is written there too.
-fn missing(list: &str, today: &BTreeSet<String>) -> Result<Vec<String>> {
+fn missing(list: &str, today: &Lines) -> Result<Vec<String>> {
     if let Some(folder) = std::env::var_os("RECORD_RELEASE") {
         let text: String = today.iter().flat_map(|line| [line, "\n"]).collect();
         fs::write(PathBuf::from(folder).join(list), text)?;
     }
-    let mut promised = String::new();
-    for commit in RELEASES {
-        let lines = fs::read_to_string(released("..").join(commit).join(list))?;
+    let mut promised = Lines::new();
+    // The other lists describe features of 0.1.2.
+    let first =
+        if ["commands.txt", "json.txt", "metrics.txt", "settings.txt"].contains(&list) { 0 } else { 2 };
+    for commit in &RELEASES[first..] {
+        let lines =
+            fs::read_to_string(released(commit).join(list)).with_context(|| format!("{commit}/{list}"))?;
         ensure!(!lines.is_empty(), "{commit}/{list} is empty");
-        promised += &lines;
+        promised.extend(lines.lines().map(str::to_owned));
     }
-    Ok(promised.lines().filter(|line| !today.contains(*line)).map(str::to_owned).collect())
+    Ok(promised.difference(today).cloned().collect())
 }
 
 /// Fails unless every line of a released list is among `today`'s.
-fn still_offered(list: &str, today: &BTreeSet<String>) -> Result<()> {
+fn still_offered(list: &str, today: &Lines) -> Result<()> {
     let missing = missing(list, today)?;
     ensure!(missing.is_empty(), "released in {list}, and gone:\n{}", missing.join("\n"));
     Ok(())

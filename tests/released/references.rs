@@ -1,4 +1,4 @@
-//! The tables of the last release's manual still hold. Other tests keep today's tables true to the code.
+//! The tables of the released manuals still hold. Other tests keep today's tables true to the code.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,27 +11,58 @@ use crate::{LIMIT, RELEASES};
 
 #[test]
 fn defaults_client_metrics_and_health_causes_are_as_released() -> Result<()> {
-    for (page, columns) in
-        [("docs/reference/settings.md", 3), ("docs/reference/metrics.md", 2), ("docs/health.md", 1)]
+    for commit in &RELEASES[1..] {
+        for (page, columns) in [("settings", 3), ("metrics", 2), ("health", 1)] {
+            let (then, today) = versions(commit, page)?;
+            let (then, today) = (rows(&then, columns), rows(&today, columns));
+            let gone: Vec<_> = then.difference(&today).collect();
+            ensure!(gone.is_empty(), "released in {page}.md of {commit}, and gone or changed: {gone:?}");
+        }
+    }
+    Ok(())
+}
+
+/// These pages are not generated, so their wording may change.
+#[test]
+fn keys_findings_and_requests_are_still_documented() -> Result<()> {
+    for commit in &RELEASES[2..] {
+        for page in [
+            "budgets",
+            "configuration",
+            "connection-strings",
+            "explain",
+            "mirror",
+            "mirror-credentials",
+            "registry-api",
+        ] {
+            let (then, today) = versions(commit, page)?;
+            let names =
+                rows(&then, 1).into_iter().flatten().flat_map(|cell| cell.split('`').skip(1).step_by(2));
+            let gone: Vec<_> = names.filter(|name| !today.contains(&format!("`{name}`"))).collect();
+            ensure!(gone.is_empty(), "released in {page}.md of {commit}, and gone: {gone:?}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn the_manual_has_the_commit_of_each_release_and_format_version() -> Result<()> {
+    let formats = ["c12d60a", "b4adfa2", "be7d1cc", "d0af9f4", "cec2328", "6375b04", "cf51790", "cf1c9db"];
+    for (page, commits) in
+        [("docs/how-to/upgrade.md", &RELEASES[..]), ("docs/reference/formats.md", &formats)]
     {
-        let mut show = Command::new("git");
-        show.args(["show", &format!("{}:{page}", RELEASES[1])]).current_dir(tools::root());
-        let then =
-            tools::run(show, None, LIMIT)?.ok().context("this needs the history: git fetch --unshallow")?;
-        let today =
-            fs::read_to_string(tools::root().join(page.replace("docs/health", "docs/reference/health")))?;
-        let (then, today) = (rows(&then, columns), rows(&today, columns));
-        ensure!(!then.is_empty(), "the released {page} has no table");
-        let gone: Vec<_> = then.difference(&today).collect();
-        ensure!(gone.is_empty(), "released in {page}, and gone or changed: {gone:?}");
+        let text = fs::read_to_string(tools::root().join(page))?;
+        for commit in commits {
+            ensure!(text.contains(&format!("| {commit} |")), "{page} lacks {commit}");
+        }
     }
     Ok(())
 }
 
 #[test]
 fn pages_that_programs_and_the_chart_name_exist() -> Result<()> {
-    // The last release, and the work tree.
-    for commit in [Some(RELEASES[1]), None] {
+    // `None` is the work tree.
+    for commit in RELEASES[1..].iter().map(Some).chain([None]) {
         let mut grep = Command::new("git");
         grep.args(["grep", "-ohE", r"docs/[a-z/-]+\.md(#[a-z0-9-]+)?"]).args(commit);
         grep.args(["--", "crates", "deploy", "helm", "proto"]).current_dir(tools::root());
@@ -46,6 +77,18 @@ fn pages_that_programs_and_the_chart_name_exist() -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// A reference page as it was released, and as it is today.
+fn versions(commit: &str, page: &str) -> Result<(String, String)> {
+    let path = format!("docs/reference/{page}.md");
+    let released_path = if (commit, page) == (RELEASES[1], "health") { "docs/health.md" } else { &path };
+    let mut show = Command::new("git");
+    show.args(["show", &format!("{commit}:{released_path}")]).current_dir(tools::root());
+    let then =
+        tools::run(show, None, LIMIT)?.ok().context("this needs the history: git fetch --unshallow")?;
+    ensure!(!rows(&then, 1).is_empty(), "the released {path} has no table");
+    Ok((then, fs::read_to_string(tools::root().join(path))?))
 }
 
 /// The first cells of each row that begins with a name.

@@ -2,7 +2,7 @@
 //!
 //! An archive keeps the report of the release that wrote it. So a line's wording is part of the archives, and stays.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
 use semel_kafka_wire::messages::describe_configs::DescribeConfigsResource;
@@ -16,7 +16,7 @@ use semel_tests::routed::Place;
 use semel_tests::site::{Site, leader};
 use semel_tests::typed::READ_COMMITTED;
 
-type Lines = BTreeSet<String>;
+use crate::Lines;
 
 pub(crate) fn of(site: &Site) -> Result<Lines> {
     let mut lines = Lines::new();
@@ -52,7 +52,7 @@ pub(crate) fn first_broker(site: &Site) -> Result<String> {
     Ok(brokers.iter().find(|broker| broker.port == port).context("the first broker")?.node_id.to_string())
 }
 
-fn topics(site: &Site, lines: &mut Lines) -> Result<()> {
+pub(crate) fn topics(site: &Site, lines: &mut Lines) -> Result<()> {
     let metadata = metadata(site)?;
     lines.insert(format!("cluster {}", metadata.cluster_id.context("a cluster id")?));
     for topic in metadata.topics {
@@ -174,7 +174,7 @@ fn settings(site: &Site, of: &str, (kind, name): (i8, &str), source: i8, lines: 
     Ok(())
 }
 
-fn users_and_quotas(site: &Site, lines: &mut Lines) -> Result<()> {
+pub(crate) fn users_and_quotas(site: &Site, lines: &mut Lines) -> Result<()> {
     let users = site.ask(&Place::Anyone, |client| {
         let answer = client.ask(0, m::DescribeUserScramCredentialsRequest { users: None })?;
         Ok((answer.error_code, answer.results))

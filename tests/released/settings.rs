@@ -13,7 +13,9 @@ use semel_tests::tools;
 use semel_tests::typed::Client;
 use semel_tests::wire::Conn;
 
-use crate::{LIMIT, released, still_offered};
+use crate::{LIMIT, RELEASES, released, still_offered};
+
+const ROLES: [&str; 5] = ["controller", "broker", "transaction-coordinator", "group-coordinator", "registry"];
 
 #[test]
 fn every_setting_is_still_described() -> Result<()> {
@@ -38,21 +40,31 @@ fn every_setting_is_still_described() -> Result<()> {
     node.stop()
 }
 
-/// The files have every key that the release knew. The cluster they describe forms, over TLS.
 #[test]
 fn configuration_files_still_start_a_cluster() -> Result<()> {
+    start_cluster(&[RELEASES[0]; 4])
+}
+
+/// Only the broker and the registry had new keys.
+#[test]
+fn configuration_files_of_the_third_release_still_start_a_cluster() -> Result<()> {
+    start_cluster(&[0, 2, 0, 0, 2].map(|index| RELEASES[index]))
+}
+
+/// `commits` has the release of each role's file, which has every key that the release knew. The cluster forms, over TLS.
+fn start_cluster(commits: &[&str]) -> Result<()> {
     let dir = tempfile::tempdir()?;
     write_certificates(dir.path())?;
     let mut places = vec![("@DIR@".to_owned(), dir.path().display().to_string())];
-    for name in ["CONTROLLER", "KAFKA", "BROKER", "TRANSACTION", "GROUP", "COLLECTOR"] {
+    for name in ["CONTROLLER", "KAFKA", "BROKER", "TRANSACTION", "GROUP", "COLLECTOR", "REST", "REGISTRY"] {
         places.push((format!("@{name}@"), format!("127.0.0.1:{}", free_port()?)));
     }
     let placed =
         |text: &str| places.iter().fold(text.to_owned(), |text, (mark, place)| text.replace(mark, place));
     let mut processes = Vec::new();
-    for role in ["controller", "broker", "transaction-coordinator", "group-coordinator"] {
+    for (role, commit) in ROLES.iter().zip(commits) {
         let (program, file) = (format!("semel-{role}"), dir.path().join(format!("{role}.toml")));
-        fs::write(&file, placed(&fs::read_to_string(released(&format!("config/{role}.toml")))?))?;
+        fs::write(&file, placed(&fs::read_to_string(released(&format!("{commit}/config/{role}.toml")))?))?;
         let mut command = Programs::default().command(&program)?;
         // A variable wins over the file, which has no address that can be bound.
         command.arg("--config").arg(&file).env("SEMEL_HTTP__LISTEN", "127.0.0.1:0");
@@ -87,9 +99,14 @@ fn configuration_files_still_start_a_cluster() -> Result<()> {
 /// `in-force.txt` has the values that the release took from the file.
 #[test]
 fn server_properties_still_mean_the_same() -> Result<()> {
-    let config = released("../831b725/config");
+    check_properties(RELEASES[1], &ROLES[..4])?;
+    check_properties(RELEASES[2], &ROLES)
+}
+
+fn check_properties(commit: &str, roles: &[&str]) -> Result<()> {
+    let config = released(commit).join("config");
     let mut today = BTreeSet::new();
-    for role in ["controller", "broker", "transaction-coordinator", "group-coordinator"] {
+    for role in roles {
         let mut command = Programs::default().command(&format!("semel-{role}"))?;
         command.args(["--check-config", "--config"]).arg(config.join("server.properties"));
         let printed = tools::run(command, None, LIMIT)?.ok()?;

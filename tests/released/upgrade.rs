@@ -9,13 +9,16 @@ use semel_tests::site::{Shape, Site};
 use semel_tests::typed::READ_COMMITTED;
 use semel_tests::wait;
 
-use crate::{LIMIT, RELEASES, released, stored};
+use crate::{LIMIT, RELEASES, archive, released};
+
+/// The highest `metadata.version` of today's programs.
+const NEWEST_LEVEL: i32 = 30;
 
 /// Today's programs stand in for the released ones, on their data and at their `metadata.version`.
 #[test]
-fn a_cluster_of_the_last_release_is_rolled_and_raised() -> Result<()> {
+fn a_cluster_of_the_second_release_is_rolled_and_raised() -> Result<()> {
     let mut site = Site::planned(Shape::Cluster, Programs::default(), &[])?;
-    stored::unpack(&released("../831b725/cluster-stopped.tar.gz"), &site)?;
+    archive::unpack(&released("831b725/cluster-stopped.tar.gz"), &site)?;
     roll(site.cluster().context("a cluster")?, 29, |_| {}, |_| Ok(()))?;
     site.stop()
 }
@@ -30,11 +33,21 @@ fn long_upgrade_from_the_second_release() -> Result<()> {
     upgrade(RELEASES[1], 29)
 }
 
+#[test]
+fn long_upgrade_from_the_third_release() -> Result<()> {
+    upgrade(RELEASES[2], 30)
+}
+
 fn upgrade(commit: &str, level: i32) -> Result<()> {
     // Helm rolls every kind of process at the same time, so no order may matter.
     let orders: [fn(&mut [Node]); 2] = [|_| {}, <[Node]>::reverse];
     for arrange in orders {
         let mut cluster = Cluster::planned(Programs::released(commit), [3, 3, 2], &[])?;
+        if level == NEWEST_LEVEL {
+            roll(&mut cluster, level, arrange, |_| Ok(()))?;
+            goes_back(cluster, commit)?;
+            continue;
+        }
         roll(&mut cluster, level, arrange, |cluster| {
             let early = cluster.semel(30, &["cluster", "upgrade"])?;
             ensure!(early.code == Some(1), "metadata.version rose too early: {}", early.stdout);
@@ -82,7 +95,7 @@ fn roll(
     let raised = wait::until("every node's version to be known", LIMIT, || {
         Ok(cluster.json(&["cluster", "upgrade"]).ok())
     })?;
-    ensure!(raised["from"] == level && raised["metadata_version"] == 30, "{raised}");
+    ensure!(raised["from"] == level && raised["metadata_version"] == NEWEST_LEVEL, "{raised}");
     for verb in ["delete", "restore"] {
         cluster.semel(30, &["topic", verb, "after-b1"])?.ok()?;
     }
@@ -96,12 +109,26 @@ fn roll(
     (0..3).try_for_each(|partition| cluster.await_same_bytes("plain", partition))
 }
 
+/// While the level is the same, the released programs open what today's have written.
+fn goes_back(mut cluster: Cluster, commit: &str) -> Result<()> {
+    cluster.use_programs(Programs::released(commit));
+    for node in cluster.nodes() {
+        cluster.stop_node(node)?;
+        cluster.start_node(node)?;
+        cluster.await_in_sync("plain", 3)?;
+    }
+    (0..3).try_for_each(|partition| cluster.await_same_bytes("plain", partition))?;
+    cluster.stop()
+}
+
 fn refuses_to_go_back(mut cluster: Cluster, commit: &str) -> Result<()> {
     cluster.stop_broker(2)?;
     let mut command = Programs::released(commit).command("semel-broker")?;
     command.arg("--config").arg(cluster.path("b3.toml"));
     let earlier = Process::spawn("broker", command, &cluster.path("earlier.log"))?;
-    wait::until("its refusal", LIMIT, || Ok(earlier.tail().contains("metadata.version 30").then_some(())))?;
+    wait::until("its refusal", LIMIT, || {
+        Ok(earlier.tail().contains(&format!("metadata.version {NEWEST_LEVEL}")).then_some(()))
+    })?;
     drop(earlier);
     cluster.start_broker(2)?;
     cluster.stop()
