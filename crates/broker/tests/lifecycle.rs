@@ -14,7 +14,7 @@ use semel_transport::grpc::{ChannelConfig, Server, ServerConfig, channel};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use crate::fake::{Fake, TOPIC};
+use crate::fake::{self, Fake, TOPIC};
 
 /// Far above what anything here takes.
 const LIMIT: Duration = Duration::from_secs(60);

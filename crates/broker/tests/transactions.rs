@@ -36,7 +36,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::fake::{Fake, TOPIC, TOPIC_ID, coordinator::Question};
+use crate::fake::{self, Fake, TOPIC, TOPIC_ID, coordinator::Question};
 
 const OFFSETS: &str = "__consumer_offsets";
 
