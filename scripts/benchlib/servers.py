@@ -22,7 +22,7 @@ PORTS = itertools.cycle(range(16_000, 32_000))
 for _ in range(random.randrange(16_000)):
     next(PORTS)
 # A port is claimed by a UDP socket with its number, as tests/lib does: a test that runs beside this one must not take it while its server is down.
-CLAIMS = collections.deque(maxlen=256)
+CLAIMS = collections.deque(maxlen=512)
 
 
 def free_port():

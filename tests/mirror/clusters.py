@@ -1,12 +1,11 @@
 """Clusters as processes that keep their addresses and data when they are killed."""
 import os
 import signal
-import socket
 import subprocess
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -92,13 +91,7 @@ class Cluster:
         self.nodes: dict[str, Process] = {}
 
     def free_address(self) -> str:
-        """Other tests leave a port alone while its UDP twin is bound, so it is still free after a kill."""
-        claim = self.stack.enter_context(socket.socket(type=socket.SOCK_DGRAM))
-        for _ in range(1000):
-            with suppress(OSError):
-                claim.bind(("127.0.0.1", port := free_port()))
-                return f"127.0.0.1:{port}"
-        raise AssertionError("no port is free")
+        return f"127.0.0.1:{free_port()}"
 
     def add(self, name: str, ready: str, *command: object, **environment: str) -> None:
         self.nodes[name] = Process(self.stack, self.work / f"{name}.log", ready, command, **environment)
