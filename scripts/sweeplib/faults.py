@@ -74,6 +74,7 @@ class Fault:
             with self.rules.open("a") as rules:
                 print(errno.EIO if fault == EIO else errno.ENOSPC, pattern, file=rules)
             return f"{fault} for {pattern}"
+        self.write_back()
         path = self.target()
         if not kind.pattern:
             self.replace_directory(path)
@@ -84,6 +85,17 @@ class Fault:
         else:
             return f"{fault} {path}: {self.change(path, random.Random(f'{seed} {self.case.name}'))}"
         return f"{fault} {path}"
+
+    def write_back(self) -> None:
+        """Restores the file to damage if a power cut has emptied or removed it. The kernel might as well have written it before."""
+        if not self.snapshot.unsynced or not self.case.kind.pattern:
+            return
+        seen = self.in_copy(self.snapshot.unsynced, self.folder())
+        if not self.case.kind.files(self.folder()):
+            for path in self.case.kind.files(seen):
+                shutil.copy(path, self.folder() / path.relative_to(seen))
+        elif not (path := self.target()).stat().st_size and (written := seen / path.relative_to(self.folder())).exists():
+            shutil.copy(written, path)
 
     def replace_directory(self, path: Path) -> None:
         # By a rename, as a running node goes on writing there.
@@ -106,10 +118,6 @@ class Fault:
         if fault == OLDER:
             # A file that no copy has was empty once.
             return f"{path.write_bytes(self.older(path) or b'')} bytes"
-        if not path.stat().st_size:
-            # The power cut has emptied it, as it was never synced. The kernel might as well have written it before.
-            versions = (old.read_bytes() for copy in reversed(self.snapshot.earlier) if (old := self.in_copy(copy, path)).exists())
-            path.write_bytes(next(filter(None, versions), b""))
         return damage(path, fault, draw)
 
     def repair(self) -> None:

@@ -52,6 +52,8 @@ class Snapshot:
     earlier: tuple[Path, ...]
     # The bytes that were allocated to each node's reserve. A copy does not keep those beyond a file's length.
     reserved: dict[str, int]
+    # After a power cut: the disks as the nodes saw them just before it.
+    unsynced: Path | None = None
 
 
 def is_single(partition: str) -> bool:
@@ -250,13 +252,14 @@ class History:
         insist(self.client, lambda: self.client.write(self.partitions()))
         for node in self.cluster.nodes:
             node.send(signal.SIGSTOP)
+        disks.copy(self.cluster.disks, unsynced := self.folder / "unsynced")
         volume.cut_power()
         self.cluster.kill()
         volume.restore_power()
-        self.keep(POWER_CUT, leader, leader)
+        self.keep(POWER_CUT, leader, leader, unsynced)
 
-    def keep(self, name: str, leader: Node, last: Node) -> None:
+    def keep(self, name: str, leader: Node, last: Node, unsynced: Path | None = None) -> None:
         disks.copy(self.cluster.disks, self.folder / name)
         reserved = {node.name: path.stat().st_blocks * 512 for node in self.cluster.nodes if (path := node.data / RESERVE).exists()}
         self.snapshots[name] = Snapshot(self.folder / name, copy.deepcopy(self.model), leader.number, last.number, tuple(self.earlier),
-                                        reserved)
+                                        reserved, unsynced)

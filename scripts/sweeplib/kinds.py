@@ -78,7 +78,7 @@ KINDS = [
     Kind("offset-index", BROKER, "*.index", EVENTS, is_last=False, is_index=True),
     Kind("time-index", BROKER, "*.timeindex", EVENTS, is_last=False, is_index=True),
     Kind("transaction-index", BROKER, "*.txnindex", EVENTS, is_last=False, is_index=True),
-    Kind("digests", BROKER, "*.digests", EVENTS, left_out=without(DAMAGE, "it is never synced, so a power cut empties or removes it", CUT)),
+    Kind("digests", BROKER, "*.digests", EVENTS),
     Kind("producer-snapshot", BROKER, "*.snapshot", EVENTS, left_out=IMMUTABLE),
     Kind("producer-snapshot-copy", BROKER, "semel-producers-*", TRIMMED, left_out=IMMUTABLE | NOT_WRITTEN),
     Kind("leader-epochs", BROKER, "leader-epoch-checkpoint", EVENTS, left_out=REPLACED),

@@ -35,6 +35,8 @@ class Plan:
     can_mount: bool
     keep: bool
     verbose: bool
+    # The file to which the names of cases that pass are added.
+    passed: Path | None
 
     @property
     def launcher(self) -> Path:
@@ -124,6 +126,9 @@ class Job:
             raise SweepError(f"the history in {self.task.folder}: {result}")
         outcomes = result if isinstance(result, list) else [Outcome(name, str(result), (), False) for name in self.run.names()]
         self.show(outcomes)
+        if self.plan.passed:
+            with self.plan.passed.open("a") as passed:
+                passed.writelines(f"{one.case}\n" for one in outcomes if not one.failure)
         if not self.plan.keep and not any(one.failure for one in outcomes):
             shutil.rmtree(self.task.folder)
         return outcomes
