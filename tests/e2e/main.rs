@@ -76,6 +76,7 @@ mod rest;
 mod restore;
 mod rights;
 mod rot;
+mod samples;
 mod schemas;
 mod security;
 mod send_once;

@@ -35,6 +35,7 @@ def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter,
                                      epilog="\n".join(f"{name:15} {scenario.__doc__}" for name, scenario in SCENARIOS.items()))
     parser.add_argument("names", nargs="*", metavar="SCENARIO")
+    parser.add_argument("--list", action="store_true", help="print the scenarios' names")
     parser.add_argument("--minio", action="store_true", help="use MinIO behind a proxy that disturbs requests, instead of a directory")
     parser.add_argument("--dev", action="store_true", help="use `semel dev`, instead of three brokers")
     parser.add_argument("--programs", type=Path, default=os.environ.get("SEMEL_BIN_DIR", ROOT / "target/debug"))
@@ -64,6 +65,9 @@ def passes(name: str, options: argparse.Namespace, work: Path, minio: Minio | No
 
 def main() -> int:
     options = parse()
+    if options.list:
+        print(*options.names, sep="\n")
+        return 0
     sys.stdout.reconfigure(line_buffering=True)
     with ExitStack() as stack:
         work = Path(options.work or stack.enter_context(tempfile.TemporaryDirectory(prefix="semel-tiering-"))).resolve()
