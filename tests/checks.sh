@@ -5,6 +5,9 @@
 # shellcheck disable=SC2034 # for those scripts
 TARGET=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 
+# nextest handles Ctrl-C itself, so the shell would go on to the next check.
+trap 'exit 130' INT
+
 has_passed() { [[ -n ${CHECKS_PASSED:-} ]] && grep -qsxF -- "$1" "$CHECKS_PASSED"; }
 
 # check NAME COMMAND...: a step, unless it has passed before.
@@ -23,6 +26,7 @@ run_tests() {
   [[ -n ${CHECKS_PASSED:-} ]] || { nextest run "$@"; return; }
   local listed left
   listed=$(nextest list --message-format oneline --color never "$@") || return
+  [[ -n $listed ]] || { say "no test matches: $*"; return 1; }
   mapfile -t left < <(grep -vxFf "$CHECKS_PASSED" <<<"$listed" | cut -s -d ' ' -f 2)
   ((${#left[@]})) || return 0
   nextest run --status-level pass --color never "$@" -- --exact "${left[@]}" 2>&1 | record_tests
