@@ -88,4 +88,12 @@ mod tests {
             assert_eq!(question(said, resource).as_deref(), expected, "{said}");
         }
     }
+
+    proptest::proptest! {
+        #[test]
+        fn a_question_has_four_shell_words_whatever_the_names(said in r#": User:\PC{0,8} lacks \PC{1,8} on topic "\PC{1,8}""#) {
+            let words = shlex::split(&question(&said, "--topic TOPIC").unwrap());
+            proptest::prop_assert_eq!(words.map(|words| words.len()), Some(4));
+        }
+    }
 }

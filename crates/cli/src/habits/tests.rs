@@ -1,5 +1,7 @@
 //! Other tools' command lines parse as Semel's, or fail with Semel's form.
 
+use proptest::{collection::vec, prelude::*, sample::select};
+
 use crate::FullCli as Cli;
 
 fn parse(line: &str) -> Result<String, clap::Error> {
@@ -80,5 +82,31 @@ fn every_replacement_is_a_command() {
             0,
             "{replacement}"
         );
+    }
+}
+
+/// A command of another tool, followed by its flags and by odd values.
+fn foreign_line() -> impl Strategy<Value = String> {
+    let commands: Vec<_> =
+        super::COMMANDS.iter().flat_map(|(names, own)| names.split('|').chain([*own])).collect();
+    let flags: Vec<_> = super::FLAGS.iter().flat_map(|(_, names, _)| names.split('|')).collect();
+    let value = "[-=,:@%{}'aeé019]{0,5}";
+    let word = prop_oneof![
+        select(flags.clone()).prop_map(str::to_owned),
+        (select(flags), value).prop_map(|(flag, value)| format!("{flag}={value}")),
+        value,
+    ];
+    (select(commands), vec(word, 0..6)).prop_map(|(command, words)| format!("{command} {}", words.join(" ")))
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    /// Here and not in `tests/fuzz`, because the translation needs the whole command tree.
+    #[test]
+    fn any_line_parses_or_gets_a_message(line in foreign_line()) {
+        if let Err(error) = parse(&line) {
+            prop_assert!(!error.to_string().is_empty());
+        }
     }
 }
