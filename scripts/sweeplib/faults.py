@@ -8,7 +8,7 @@ from . import disks
 from .cases import Case
 from .cluster import Node, SweepError
 from .history import DELETED, RESERVE, Snapshot
-from .kinds import DELETE, EIO, EMPTY, ENOSPC, FLIPS, OLDER, SNAPSHOT, TRUNCATED, ZEROED
+from .kinds import CONTENT, DELETE, EIO, EMPTY, ENOSPC, FLIPS, OLDER, SNAPSHOT, TRUNCATED, ZEROED
 
 SECTOR = 512
 # A flip falls within so many bytes of its place.
@@ -87,15 +87,19 @@ class Fault:
         return f"{fault} {path}"
 
     def write_back(self) -> None:
-        """Restores the file to damage if a power cut has emptied or removed it. The kernel might as well have written it before."""
-        if not self.snapshot.unsynced or not self.case.kind.pattern:
+        """Gives a file that is missing or empty after a power cut its latest content: neither its writes nor its removal were synced."""
+        if not self.snapshot.unsynced or not self.case.kind.pattern or self.case.fault == OLDER:
             return
-        seen = self.in_copy(self.snapshot.unsynced, self.folder())
-        if not self.case.kind.files(self.folder()):
-            for path in self.case.kind.files(seen):
-                shutil.copy(path, self.folder() / path.relative_to(seen))
-        elif not (path := self.target()).stat().st_size and (written := seen / path.relative_to(self.folder())).exists():
-            shutil.copy(written, path)
+        for copy in self.snapshot.unsynced, *reversed(self.snapshot.earlier):
+            if not self.case.kind.files(self.folder()):
+                for old in self.case.kind.files(folder := self.in_copy(copy, self.folder())):
+                    shutil.copy(old, self.folder() / old.relative_to(folder))
+            elif not (path := self.target()).stat().st_size and (old := self.in_copy(copy, path)).exists():
+                shutil.copy(old, path)
+        if not (path := self.target()).stat().st_size and self.case.fault in CONTENT:
+            # It came and went between two copies, so an earlier file of its kind takes its place.
+            for old in self.case.kind.files(self.in_copy(self.snapshot.earlier[0], self.folder()))[-1:]:
+                shutil.copy(old, path)
 
     def replace_directory(self, path: Path) -> None:
         # By a rename, as a running node goes on writing there.
