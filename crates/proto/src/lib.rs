@@ -80,27 +80,27 @@ mod generated {
     }
 }
 
-/// The public package `semel.diagnosis.v1`. Its messages may gain fields.
+/// The public package `semel.diagnosis.v1`.
 #[doc(hidden)]
 pub use generated::semel::diagnosis::v1 as diagnosis_v1;
 /// The public package `semel.keys.v1`, which the client does not re-export.
 #[doc(hidden)]
 pub use generated::semel::keys::v1 as keys_v1;
-/// The public package `semel.mirror.v1`. Its messages may gain fields.
+/// The public package `semel.mirror.v1`.
 #[doc(hidden)]
 pub use generated::semel::mirror::v1 as mirror_v1;
-/// The public package `semel.queue.v1`. Its messages may gain fields.
+/// The public package `semel.queue.v1`.
 #[doc(hidden)]
 pub use generated::semel::queue::v1 as queue_v1;
-/// The public package `semel.recovery.v1`. Its messages may gain fields, so the client does not re-export them.
+/// The public package `semel.recovery.v1`, which the client does not re-export.
 #[doc(hidden)]
 pub use generated::semel::recovery::v1 as recovery_v1;
-/// The public package `semel.storage.v1`. Its messages may gain fields.
+/// The public package `semel.storage.v1`.
 #[doc(hidden)]
 pub use generated::semel::storage::v1 as storage_v1;
 pub use generated::semel::v1;
 
-/// Between Semel's own nodes: may change with each release.
+/// Between Semel's own nodes. Like every released package, it grows only by a new package.
 #[cfg(feature = "internal")]
 pub mod internal {
     pub use super::generated::semel::internal::v1;
