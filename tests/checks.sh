@@ -8,6 +8,9 @@ TARGET=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 # nextest handles Ctrl-C itself, so the shell would go on to the next check.
 trap 'exit 130' INT
 
+# That file also has a line "FAILED NAME" for each failure, which an interrupted run would otherwise forget.
+recorded_failures() { sed -n 's/^FAILED //p' "$CHECKS_PASSED" | sort -u; }
+
 has_passed() { [[ -n ${CHECKS_PASSED:-} ]] && grep -qsxF -- "$1" "$CHECKS_PASSED"; }
 
 # check NAME COMMAND...: a step, unless it has passed before.
@@ -34,13 +37,17 @@ run_tests() {
 
 # Line by line, so that a run which is killed keeps its results.
 record_tests() {
-  local line
+  local line interrupted=''
   # An interrupted nextest still reports its running tests.
   trap '' INT TERM
   while IFS= read -r line; do
     if [[ $line =~ ^\ +(PASS|LEAK)\ \[.*\ (semel[^ ]*\ [^ ]+)$ ]]; then
       echo "${BASH_REMATCH[2]}" >>"$CHECKS_PASSED"
       [[ ${NEXTEST_STATUS_LEVEL:-} != slow ]] || continue
+    elif [[ $line =~ ^\ +Cancelling\ due\ to ]]; then
+      interrupted=yes
+    elif [[ -z $interrupted && $line =~ ^\ +(FAIL|TIMEOUT|ABORT|SIG)[^[]*\[.*\ (semel[^ ]*\ [^ ]+)$ ]]; then
+      echo "FAILED ${BASH_REMATCH[2]}" >>"$CHECKS_PASSED"
     fi
     printf '%s\n' "$line"
   done

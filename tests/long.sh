@@ -110,6 +110,7 @@ open_record() { # MODE
   export CHECKS_PASSED=$folder/passed
   if [[ $1 == --resume ]] || { [[ $1 != --restart ]] && grep -qsxF "$subject" "$folder/subject"; }; then
     touch "$CHECKS_PASSED"
+    sed -i '/^FAILED /d' "$CHECKS_PASSED"
     say "Resuming: $(wc -l <"$CHECKS_PASSED") checks have passed, and are left out. --restart repeats them."
   else
     : >"$CHECKS_PASSED"
@@ -122,6 +123,7 @@ stop_long() {
   trap '' INT TERM
   for name in "${parts[@]}"; do has_passed "long $name" || left+=("$name"); done
   echo "UNFINISHED: ${left[*]}. The same command continues."
+  mapfile -t -O "${#failed[@]}" failed < <(recorded_failures)
   verdict "${failed[@]}"
   exit "$UNFINISHED"
 }

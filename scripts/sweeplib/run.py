@@ -35,7 +35,7 @@ class Plan:
     can_mount: bool
     keep: bool
     verbose: bool
-    # The file to which the names of cases that pass are added.
+    # The file to which each result is added, in the format of tests/checks.sh.
     passed: Path | None
 
     @property
@@ -128,7 +128,7 @@ class Job:
         self.show(outcomes)
         if self.plan.passed:
             with self.plan.passed.open("a") as passed:
-                passed.writelines(f"{one.case}\n" for one in outcomes if not one.failure)
+                passed.writelines(f"FAILED {one.case}\n" if one.failure else f"{one.case}\n" for one in outcomes)
         if not self.plan.keep and not any(one.failure for one in outcomes):
             shutil.rmtree(self.task.folder)
         return outcomes

@@ -106,6 +106,28 @@ fn a_long_run_continues_with_what_has_not_passed() -> Result<()> {
 }
 
 #[test]
+fn an_interrupted_run_reports_its_own_failed_tests() -> Result<()> {
+    let target = tempfile::tempdir()?;
+    for (status, code) in [("FAIL", 1), ("TIMEOUT", 1), ("SIGSEGV", 1), ("PASS", 75)] {
+        let script = format!(
+            "cargo() {{ :; }}; work_tree() {{ :; }}
+            long_unit() {{
+              (record_tests) <<<'
+                {status} [   0.010s] (1/2) semel-log tests::first
+                Cancelling due to interrupt: 1 test still running
+                SIGINT [   0.010s] (2/2) semel-log tests::second'
+              kill $$
+            }}
+            long unit"
+        );
+        let output = with_checks(target.path(), &script)?;
+        let is_named = output.stdout.contains("FAILED: semel-log tests::first");
+        assert_eq!((output.code, is_named), (Some(code), code == 1), "{status}: {}", output.stdout);
+    }
+    Ok(())
+}
+
+#[test]
 fn a_test_is_left_out_only_if_it_has_passed_in_its_own_program() -> Result<()> {
     let script = r#"
         (record_tests) >/dev/null <<<"
