@@ -8,7 +8,7 @@ use opentelemetry_proto::tonic::metrics::v1::{Metric, MetricsData, ResourceMetri
 use prost::Message as _;
 use semel_kafka_wire::{ApiKey, ErrorCode as E, messages as m};
 use semel_tests::batch::zstd_bomb;
-use semel_tests::node::Dev;
+use semel_tests::node::{Dev, Process};
 use semel_tests::typed::Client;
 use semel_tests::wire::{Conn, LIMIT};
 use semel_tests::{http, tools, wait};
@@ -219,22 +219,22 @@ fn long_semel_collects_the_metrics_of_javas_producer_by_kafkas_tools() -> Result
     ensure!(described.contains("producers") && described.contains("interval.ms=200"), "{described}");
 
     let words = format!(
-        "--topic t --num-records 60 --throughput 20 --record-size 10 --producer-props bootstrap.servers={} client.id=shop",
+        "--topic t --num-records 6000 --throughput 20 --record-size 10 --producer-props bootstrap.servers={} client.id=shop",
         node.kafka()
     );
     let words: Vec<&str> = words.split(' ').collect();
-    tools::run(tools::kafka_tool("org.apache.kafka.tools.ProducerPerformance", &words), None, LIMIT * 3)?
-        .ok()?;
+    let command = tools::kafka_tool("org.apache.kafka.tools.ProducerPerformance", &words);
+    let producer = Process::spawn("producer", command, &node.scratch().join("producer.log"))?;
+    wait::until("three pushes", LIMIT * 3, || {
+        let found = collected(&seen, &["client_id"]);
+        Ok(found.into_iter().filter(|line| line.ends_with(".record.send.total")).nth(2))
+    })?;
+    drop(producer);
     tool("ClientMetricsCommand", node.kafka(), "--delete --name producers")?.ok()?;
     ensure!(listed(&mut Client::open(node.kafka())?)?.is_empty());
     node.stop()?;
 
     let found = collected(&seen, &["client_id"]);
-    let totals =
-        found.iter().filter(|line| *line == "shop org.apache.kafka.producer.record.send.total").count();
-    ensure!(
-        totals >= 3 && found.iter().all(|line| line.starts_with("shop org.apache.kafka.producer.record.")),
-        "{found:?}"
-    );
+    ensure!(found.iter().all(|line| line.starts_with("shop org.apache.kafka.producer.record.")), "{found:?}");
     Ok(())
 }
