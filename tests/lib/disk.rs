@@ -2,8 +2,9 @@
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
@@ -36,6 +37,8 @@ pub struct SmallDisk {
     /// The file that it lies in; `None`: it lies in memory, and can't be halted.
     image: Option<PathBuf>,
     slow: Option<Slow>,
+    /// Unmounts it when its input closes, which also happens if the test is interrupted or killed.
+    unmounter: Child,
 }
 
 /// Whoever halts the disk again and again.
@@ -60,7 +63,7 @@ impl SmallDisk {
         }
         let size = format!("size={mebibytes}m");
         match run("mount", &["-t", "tmpfs", "-o", &size, "semel-tests"], path) {
-            Ok(()) => Ok(Some(Self { path: path.to_owned(), image: None, slow: None })),
+            Ok(()) => Self::mounted(path, None).map(Some),
             Err(refused) => {
                 println!("SKIPPED: this test mounts a small disk, and that failed: {refused:#}");
                 Ok(None)
@@ -103,12 +106,22 @@ impl SmallDisk {
             fs::remove_file(&image)?;
             return Err(refused);
         }
-        let disk = Self { path: path.to_owned(), image: Some(image), slow: None };
+        let disk = Self::mounted(path, Some(image))?;
         if kind == FileSystem::Ext4 {
             // It is no broker's.
             fs::remove_dir(path.join("lost+found"))?;
         }
         Ok(disk)
+    }
+
+    fn mounted(path: &Path, image: Option<PathBuf>) -> Result<Self> {
+        // Lazily: after a failure its broker still runs.
+        let script =
+            r#"read -r _; mountpoint -q "$0" && fsfreeze --unfreeze "$0"; umount --lazy "$0"; rm -f -- "$@""#;
+        let mut command = Command::new("sh");
+        command.args(["-c", script]).arg(path).args(&image).process_group(0);
+        let unmounter = command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+        Ok(Self { path: path.to_owned(), image, slow: None, unmounter })
     }
 
     /// Takes all the space that is left; may be called again.
@@ -223,11 +236,8 @@ impl Drop for SmallDisk {
     fn drop(&mut self) {
         // A file system that is halted can't be taken away. There is no one left to tell.
         drop(self.speed_up());
-        // Lazily: after a failure its broker still runs.
-        drop(run("umount", &["--lazy"], &self.path));
-        if let Some(image) = &self.image {
-            drop(fs::remove_file(image));
-        }
+        // This closes its input first.
+        drop(self.unmounter.wait());
     }
 }
 
