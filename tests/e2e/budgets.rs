@@ -28,6 +28,8 @@ fn long_five_thousand_partitions_of_twenty_segments() -> Result<()> {
 fn within_open_files(limit: u32, partitions: i32, segments: i64) -> Result<()> {
     let mut node =
         Dev::planned(Programs::default().with_open_files(limit), &["--set=log.cleaner.backoff.ms=100"])?;
+    // A start looks at every segment, on a disk that other tests keep busy.
+    node.extend_ready_limit(Duration::from_millis(2 * u64::try_from(i64::from(partitions) * segments)?));
     node.launch()?;
     let mut load = Spread::create(node.kafka(), "t", partitions, &[("segment.ms", "60000")])?;
     load.times = (clock::unix_ms() - segments * 100_000, 100_000);

@@ -302,6 +302,7 @@ pub struct Dev {
     programs: Programs,
     settings: Vec<String>,
     addresses: Option<Addresses>,
+    ready_limit: Duration,
     dir: TempDir,
 }
 
@@ -331,6 +332,7 @@ impl Dev {
     pub fn planned(programs: Programs, settings: &[&str]) -> Result<Self> {
         Ok(Self {
             kind: Kind::from_env(),
+            ready_limit: Kind::from_env().ready_limit(),
             programs,
             dir: tempfile::Builder::new().prefix("semel-e2e-").tempdir()?,
             settings: settings.iter().map(|&s| s.to_owned()).collect(),
@@ -359,7 +361,7 @@ impl Dev {
     pub fn launch(&mut self) -> Result<()> {
         ensure!(self.process.is_none(), "the node is running");
         let log = self.dir.path().join("node.log");
-        let limit = self.kind.ready_limit();
+        let limit = self.ready_limit;
         let loopback = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
         match self.kind {
             Kind::Semel => {
@@ -393,6 +395,11 @@ impl Dev {
             }
         }
         Ok(())
+    }
+
+    /// Lets each start take longer, for a node with much data.
+    pub fn extend_ready_limit(&mut self, by: Duration) {
+        self.ready_limit += by;
     }
 
     /// What is running.
