@@ -116,8 +116,8 @@ impl SmallDisk {
 
     fn mounted(path: &Path, image: Option<PathBuf>) -> Result<Self> {
         // Lazily: after a failure its broker still runs.
-        let script =
-            r#"read -r _; mountpoint -q "$0" && fsfreeze --unfreeze "$0"; umount --lazy "$0"; rm -f -- "$@""#;
+        let script = r#"read -r _; mountpoint -q "$0" && timeout -s KILL 10 fsfreeze --unfreeze "$0"
+            timeout -s KILL 10 umount --lazy "$0"; rm -f -- "$@""#;
         let mut command = Command::new("sh");
         command.args(["-c", script]).arg(path).args(&image).process_group(0);
         let unmounter = command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;

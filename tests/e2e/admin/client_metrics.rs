@@ -218,18 +218,21 @@ fn long_semel_collects_the_metrics_of_javas_producer_by_kafkas_tools() -> Result
     let described = configs("--describe")?;
     ensure!(described.contains("producers") && described.contains("interval.ms=200"), "{described}");
 
-    let words = format!(
-        "--topic t --num-records 6000 --throughput 20 --record-size 10 --producer-props bootstrap.servers={} client.id=shop",
-        node.kafka()
-    );
-    let words: Vec<&str> = words.split(' ').collect();
-    let command = tools::kafka_tool("org.apache.kafka.tools.ProducerPerformance", &words);
-    let producer = Process::spawn("producer", command, &node.scratch().join("producer.log"))?;
+    let producing = |records: u32| {
+        let words = format!(
+            "--topic t --num-records {records} --throughput 20 --record-size 10 --producer-props bootstrap.servers={} client.id=shop",
+            node.kafka()
+        );
+        tools::kafka_tool("org.apache.kafka.tools.ProducerPerformance", &words.split(' ').collect::<Vec<_>>())
+    };
+    let producer = Process::spawn("producer", producing(6000), &node.scratch().join("producer.log"))?;
     wait::until("three pushes", LIMIT * 3, || {
         let found = collected(&seen, &["client_id"]);
-        Ok(found.into_iter().filter(|line| line.ends_with(".record.send.total")).nth(2))
+        Ok(found.into_iter().filter(|line| line == "shop org.apache.kafka.producer.record.send.total").nth(2))
     })?;
     drop(producer);
+    // That one was killed; a subscribed producer must also close cleanly.
+    tools::run(producing(60), None, LIMIT * 3)?.ok()?;
     tool("ClientMetricsCommand", node.kafka(), "--delete --name producers")?.ok()?;
     ensure!(listed(&mut Client::open(node.kafka())?)?.is_empty());
     node.stop()?;
