@@ -2,7 +2,7 @@
 import re
 from pathlib import Path
 
-TABLE = Path(__file__).resolve().parents[2] / "crates/kafka-wire/src/error_code.rs"
+TABLE = Path(__file__).resolve().parents[2] / "crates/base/kafka-wire/src/error_code.rs"
 CODES = {name: int(number) for number, name in re.findall(r'(?m)^\s*(-?\d+) \w+ "([A-Z_]+)"', TABLE.read_text())}
 NAMES = {number: name for name, number in CODES.items()}
 

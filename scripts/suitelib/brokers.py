@@ -172,7 +172,7 @@ class KafkaCluster(Stoppable, cluster.KafkaCluster):
 
 def known(settings):
     """Tests also set what tunes Kafka's insides, and Semel does not start with a setting that it lacks."""
-    table = (ROOT / "crates/metadata/src/config/broker.rs").read_text()
+    table = (ROOT / "crates/cores/metadata/src/config/broker.rs").read_text()
     kept = [setting for setting in settings if f'"{setting.split("=")[0]}"' in table]
     if left_out := sorted(set(settings) - set(kept)):
         print("no settings of Semel's, left out:", *left_out, file=sys.stderr)

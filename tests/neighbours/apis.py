@@ -60,7 +60,7 @@ class RepeatingWriter(Writer):
 
 
 def kafka_schemas() -> Iterator[tuple[str, tuple[Schema, ...]]]:
-    for path in sorted((ROOT / "crates/kafka-wire/schema").glob("*.txt")):
+    for path in sorted((ROOT / "crates/base/kafka-wire/schema").glob("*.txt")):
         text = re.sub(r" *#.*", "", path.read_text())
         if head := re.search(r"(?m)^api (\d+) (\w+) versions (\S+) flexible (\S+)", text):
             yield head[2], tuple(Schema(int(head[1]), parse_versions(head[3]), parse_versions(head[4]), kafka_fields(text, part))

@@ -41,9 +41,17 @@ fn every_test_is_in_a_test_program() -> Result<()> {
 fn a_change_selects_what_depends_on_it() -> Result<()> {
     // A file, what its plan has, and what it lacks.
     for (path, has, lacks) in [
-        ("crates/cli/src/lib.rs", "clippy,-p semel-cli,both_protocols,^cli_input::", "simulator,semel-log"),
-        ("crates/log/src/lib.rs", "simulator,-p semel-store,-p semel-fuzz,^power::", "semel-group,kube"),
-        ("crates/store/tests/tiered.rs", "-p semel-store", "semel-broker,both_protocols"),
+        (
+            "crates/tools/cli/src/lib.rs",
+            "clippy,-p semel-cli,both_protocols,^cli_input::",
+            "simulator,semel-log",
+        ),
+        (
+            "crates/storage/log/src/lib.rs",
+            "simulator,-p semel-store,-p semel-fuzz,^power::",
+            "semel-group,kube",
+        ),
+        ("crates/storage/store/tests/tiered.rs", "-p semel-store", "semel-broker,both_protocols"),
         ("proto/semel/v1/log.proto", "protos,-p semel-client", "simulator"),
         ("docs/reference/health.md", "manual,-p semel-broker-health", "both_protocols"),
         ("tests/e2e/java_eos.rs", "^java_eos::,^import::", "unit"),

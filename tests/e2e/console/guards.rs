@@ -45,7 +45,7 @@ fn other_sites_changes_in_read_only_mode_and_excess_are_refused() -> Result<()> 
 
     let (_process, mut reader) = console(&stage.node, &["--read-only", "--allow-host=console.example"])?;
     assert_eq!(reader.send("GET", "/api/topics", &[("host", "console.example:80")], "")?.status, 200);
-    let contract = fs::read_to_string(tools::root().join("crates/console/assets/api.d.ts"))?;
+    let contract = fs::read_to_string(tools::root().join("crates/tools/console/assets/api.d.ts"))?;
     let posts = contract
         .split("export interface Post")
         .nth(1)

@@ -1,40 +1,40 @@
 //! What operators write: a role's configuration, PEM and ACL files, and arguments. Nothing here connects.
 
 #[allow(dead_code)]
-#[path = "../../../crates/cli/src/acl/file.rs"]
+#[path = "../../../crates/tools/cli/src/acl/file.rs"]
 mod acl_file;
 #[allow(dead_code)]
-#[path = "../../../crates/broker/src/advertised.rs"]
+#[path = "../../../crates/broker/broker/src/advertised.rs"]
 mod advertised;
 #[allow(dead_code)]
-#[path = "../../../crates/restore/src/flags.rs"]
+#[path = "../../../crates/tools/restore/src/flags.rs"]
 mod backup_flags;
 #[allow(dead_code, unreachable_pub, unused_imports)]
-#[path = "../../../crates/config/src/lib.rs"]
+#[path = "../../../crates/chassis/config/src/lib.rs"]
 mod config;
 #[allow(dead_code)]
-#[path = "../../../crates/telemetry/src/directives.rs"]
+#[path = "../../../crates/chassis/telemetry/src/directives.rs"]
 mod directives;
 #[allow(dead_code)]
-#[path = "../../../crates/cli/src/flags.rs"]
+#[path = "../../../crates/tools/cli/src/flags.rs"]
 mod flags;
 #[allow(dead_code)]
-#[path = "../../../crates/broker-authn/src/jwks/source.rs"]
+#[path = "../../../crates/broker/broker-authn/src/jwks/source.rs"]
 mod jwks;
 #[allow(dead_code)]
-#[path = "../../../crates/restore/src/plan/layout.rs"]
+#[path = "../../../crates/tools/restore/src/plan/layout.rs"]
 pub(crate) mod layout;
 #[allow(dead_code)]
-#[path = "../../../crates/kafka-client/src/credentials/pem.rs"]
+#[path = "../../../crates/remote/kafka-client/src/credentials/pem.rs"]
 mod pem;
 #[allow(dead_code, unreachable_pub)]
-#[path = "../../../crates/cli/src/position/syntax.rs"]
+#[path = "../../../crates/tools/cli/src/position/syntax.rs"]
 mod position;
 #[allow(dead_code)]
-#[path = "../../../crates/cli/src/schema/reference.rs"]
+#[path = "../../../crates/tools/cli/src/schema/reference.rs"]
 mod reference;
 #[allow(dead_code)]
-#[path = "../../../crates/cli/src/acl/rule.rs"]
+#[path = "../../../crates/tools/cli/src/acl/rule.rs"]
 mod rule;
 
 use std::{

@@ -1,10 +1,10 @@
 //! What an object store returns: tiered records, backups, claims, and their names.
 
 #[allow(dead_code)]
-#[path = "../../../crates/bucket/src/location.rs"]
+#[path = "../../../crates/remote/bucket/src/location.rs"]
 mod location;
 #[allow(dead_code)]
-#[path = "../../../crates/broker-bucket/src/claim/marker.rs"]
+#[path = "../../../crates/broker/broker-bucket/src/claim/marker.rs"]
 mod marker;
 
 use bytes::Bytes;

@@ -1,6 +1,6 @@
 //! The schema registry's REST requests, and the records of `_schemas`, also as consumers print them.
 
-#[path = "../../../crates/cli/src/schema/import/dump.rs"]
+#[path = "../../../crates/tools/cli/src/schema/import/dump.rs"]
 mod dump;
 
 use std::collections::BTreeMap;

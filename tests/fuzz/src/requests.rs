@@ -1,25 +1,25 @@
 //! What peers send besides Kafka's messages: HTTP requests, headers, certificates and challenges.
 
 #[allow(dead_code)]
-#[path = "../../../crates/broker-rest/src/batch.rs"]
+#[path = "../../../crates/broker/broker-rest/src/batch.rs"]
 mod batch;
 #[allow(dead_code, unreachable_pub)]
-#[path = "../../../crates/transport/src/grpc/admission/messages.rs"]
+#[path = "../../../crates/chassis/transport/src/grpc/admission/messages.rs"]
 pub(crate) mod messages;
 #[allow(dead_code)]
-#[path = "../../../crates/broker-rest/src/origin.rs"]
+#[path = "../../../crates/broker/broker-rest/src/origin.rs"]
 mod origin;
 #[allow(dead_code)]
-#[path = "../../../crates/broker-rest/src/parameters.rs"]
+#[path = "../../../crates/broker/broker-rest/src/parameters.rs"]
 pub(crate) mod parameters;
 #[allow(dead_code)]
-#[path = "../../../crates/broker-rest/src/route.rs"]
+#[path = "../../../crates/broker/broker-rest/src/route.rs"]
 mod route;
 #[allow(dead_code, unreachable_pub)]
-#[path = "../../../crates/transport/src/grpc/timeout.rs"]
+#[path = "../../../crates/chassis/transport/src/grpc/timeout.rs"]
 mod timeout;
 #[allow(dead_code, unreachable_pub)]
-#[path = "../../../crates/client-core/src/consumer/trace.rs"]
+#[path = "../../../crates/cores/client-core/src/consumer/trace.rs"]
 mod trace;
 
 use bytes::Bytes;

@@ -1,19 +1,19 @@
 //! What starts or resumes an exchange: headers, cookies, cursors, logins, compressed calls and saved progress.
 
 #[allow(dead_code)]
-#[path = "../../../crates/coordinator-runtime/src/checkpoint_header.rs"]
+#[path = "../../../crates/services/coordinator-runtime/src/checkpoint_header.rs"]
 mod checkpoint_header;
 #[allow(dead_code)]
-#[path = "../../../crates/console/src/cookies.rs"]
+#[path = "../../../crates/tools/console/src/cookies.rs"]
 mod cookies;
 #[allow(dead_code)]
-#[path = "../../../crates/console/src/records/cursor.rs"]
+#[path = "../../../crates/tools/console/src/records/cursor.rs"]
 mod cursor;
 #[allow(dead_code)]
-#[path = "../../../crates/transport/src/grpc/admission/gzip.rs"]
+#[path = "../../../crates/chassis/transport/src/grpc/admission/gzip.rs"]
 mod gzip;
 #[allow(dead_code)]
-#[path = "../../../crates/broker-rest/src/headers.rs"]
+#[path = "../../../crates/broker/broker-rest/src/headers.rs"]
 mod headers;
 #[allow(dead_code, unreachable_pub)]
 #[path = "../../../crates/dlq/src/progress.rs"]

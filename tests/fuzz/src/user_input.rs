@@ -1,31 +1,31 @@
 //! What people type and save: settings, files, and the formats of the CLI and the console.
 
 #[allow(dead_code)]
-#[path = "../../../crates/telemetry/src/endpoint.rs"]
+#[path = "../../../crates/chassis/telemetry/src/endpoint.rs"]
 mod endpoint;
 #[allow(dead_code)]
-#[path = "../../../crates/console/src/records/field.rs"]
+#[path = "../../../crates/tools/console/src/records/field.rs"]
 mod field;
 #[allow(dead_code)]
-#[path = "../../../crates/cli/src/format.rs"]
+#[path = "../../../crates/tools/cli/src/format.rs"]
 mod format;
 #[allow(dead_code)]
-#[path = "../../../crates/kafka-client/src/credentials/jaas.rs"]
+#[path = "../../../crates/remote/kafka-client/src/credentials/jaas.rs"]
 mod jaas;
 #[allow(dead_code)]
-#[path = "../../../crates/console/src/records/json.rs"]
+#[path = "../../../crates/tools/console/src/records/json.rs"]
 mod json;
 #[allow(dead_code)]
-#[path = "../../../crates/cli/src/lines.rs"]
+#[path = "../../../crates/tools/cli/src/lines.rs"]
 mod lines;
 #[allow(dead_code)]
-#[path = "../../../crates/cli/src/input.rs"]
+#[path = "../../../crates/tools/cli/src/input.rs"]
 pub(crate) mod splitter;
 #[allow(dead_code, unreachable_pub)]
-#[path = "../../../crates/cli/src/time.rs"]
+#[path = "../../../crates/tools/cli/src/time.rs"]
 pub(crate) mod time;
 #[allow(dead_code)]
-#[path = "../../../crates/telemetry/src/variables.rs"]
+#[path = "../../../crates/chassis/telemetry/src/variables.rs"]
 mod variables;
 
 use std::{

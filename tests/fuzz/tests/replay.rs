@@ -205,7 +205,8 @@ fn every_check_has_seeds_that_its_parser_accepts() {
 #[test]
 fn the_seeds_in_the_corpus_are_those_of_the_formats_as_they_are() {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let golden = fs::read_to_string(here.join("../../crates/kafka-wire/tests/golden/messages.txt")).unwrap();
+    let golden =
+        fs::read_to_string(here.join("../../crates/base/kafka-wire/tests/golden/messages.txt")).unwrap();
     for seed in semel_fuzz::seeds::all(&golden) {
         let path = here.join("corpus").join(seed.target).join(&seed.name);
         let stored = fs::read(&path).unwrap_or_default();

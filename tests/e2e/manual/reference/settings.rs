@@ -127,7 +127,7 @@ fn default(setting: &Setting) -> String {
 
 fn add_inactive(page: &mut Markdown) -> Result<()> {
     // The table of the settings that only Kafka has is private; this file has their names.
-    let kafka = fs::read_to_string(tools::root().join("crates/metadata/tests/kafka-settings.txt"))?;
+    let kafka = fs::read_to_string(tools::root().join("crates/cores/metadata/tests/kafka-settings.txt"))?;
     let of_kafka =
         kafka.lines().filter_map(|line| broker_setting(line.strip_prefix("broker ")?.split(' ').next()?));
     let mut all = BTreeMap::new();
