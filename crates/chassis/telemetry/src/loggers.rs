@@ -219,9 +219,8 @@ mod tests {
     #[test]
     fn every_logger_of_semel_is_a_crate() {
         for name in KNOWN.iter().filter_map(|name| name.strip_prefix("semel_")) {
-            let folder =
-                std::path::Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name(name.replace('_', "-"));
-            assert!(folder.is_dir(), "{name}");
+            let entry = format!("name = \"semel-{}\"", name.replace('_', "-"));
+            assert!(include_str!("../../../../Cargo.lock").contains(&entry), "{name}");
         }
     }
 }
