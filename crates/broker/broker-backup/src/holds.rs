@@ -1,28 +1,23 @@
 //! The calls to the transaction coordinators that pause commits for a cut.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use futures::future::{join_all, try_join_all};
-use parking_lot::Mutex;
 use semel_cut::{CoordinatorCall, HoldRequest, Response};
 use semel_model::TopicId;
 use semel_proto::internal::v1::{
     DrainCommitsRequest, ReleaseCommitsRequest, commit_hold_service_client::CommitHoldServiceClient,
 };
-use semel_transport::grpc::{Channel, ChannelConfig, channel};
+use semel_transport::grpc::{Channel, ChannelPool};
 
 /// Connections to the transaction coordinators, by address.
 #[derive(Debug, Default)]
-pub(crate) struct Holds(Mutex<BTreeMap<Arc<str>, Channel>>);
+pub(crate) struct Holds(ChannelPool);
 
 impl Holds {
     /// Carries out a [`semel_cut::Step::Coordinators`]. The caller bounds the time.
     pub(crate) async fn call(&self, calls: Vec<CoordinatorCall>) -> Result<Response, String> {
-        self.0.lock().retain(|address, _| calls.iter().any(|call| call.address == *address));
+        self.0.retain(|address| calls.iter().any(|call| *call.address == *address));
         if let Some(HoldRequest::Drain(hold)) = calls.first().map(|call| call.request) {
             let unmarked = try_join_all(calls.iter().map(|call| self.drain(call, hold))).await?;
             return Ok(Response::Drained(unmarked.into_iter().flatten().collect()));
@@ -51,13 +46,7 @@ impl Holds {
     }
 
     fn client(&self, call: &CoordinatorCall) -> Result<CommitHoldServiceClient<Channel>, String> {
-        let mut channels = self.0.lock();
-        if let Some(known) = channels.get(&call.address) {
-            return Ok(CommitHoldServiceClient::new(known.clone()));
-        }
-        let opened = channel(&call.address, &ChannelConfig::default()).map_err(|error| error.to_string())?;
-        channels.insert(call.address.clone(), opened.clone());
-        Ok(CommitHoldServiceClient::new(opened))
+        self.0.get(&call.address).map(CommitHoldServiceClient::new).map_err(|error| error.to_string())
     }
 }
 

@@ -1,9 +1,7 @@
 //! The calls that the broker which takes a cut makes to the leaders, itself included.
 
 use std::{
-    cell::RefCell,
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
     time::Duration,
 };
 
@@ -15,7 +13,7 @@ use semel_proto::{
     internal::v1::{self as pb, backup_peer_service_client::BackupPeerServiceClient},
     metadata::topic_id_bytes,
 };
-use semel_transport::grpc::{Channel, ChannelConfig, channel};
+use semel_transport::grpc::{Channel, ChannelPool};
 use tokio::time::timeout;
 
 use crate::{Backups, api::MESSAGE_BYTES_MAX};
@@ -30,13 +28,12 @@ type Client = BackupPeerServiceClient<Channel>;
 
 pub(crate) struct Peers<'a> {
     backups: &'a Backups,
-    /// By address.
-    channels: RefCell<BTreeMap<Arc<str>, Channel>>,
+    channels: ChannelPool,
 }
 
 impl<'a> Peers<'a> {
     pub(crate) fn new(backups: &'a Backups) -> Self {
-        Self { backups, channels: RefCell::default() }
+        Self { backups, channels: ChannelPool::default() }
     }
 
     /// The partitions' start offsets, and whether another broker has attempted a cut since this one's last.
@@ -132,14 +129,10 @@ impl<'a> Peers<'a> {
     }
 
     fn client(&self, broker: BrokerId) -> Result<Client, String> {
-        let (image, mut channels) = (self.backups.membership.metadata.image(), self.channels.borrow_mut());
+        let image = self.backups.membership.metadata.image();
         let address =
             &image.broker(broker).ok_or_else(|| format!("broker {broker} is not registered"))?.grpc_address;
-        if !channels.contains_key(address) {
-            channels.retain(|known, _| image.brokers().any(|broker| broker.grpc_address == *known));
-            let opened = channel(address, &ChannelConfig::default()).map_err(|error| one_line(&error))?;
-            channels.insert(address.clone(), opened);
-        }
-        Ok(Client::new(channels[address].clone()).max_decoding_message_size(MESSAGE_BYTES_MAX))
+        let channel = self.channels.get(address).map_err(|error| one_line(&error))?;
+        Ok(Client::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX))
     }
 }

@@ -24,7 +24,7 @@ use semel_proto::{
     },
     v1::{self, ErrorCode, transaction_service_client::TransactionServiceClient},
 };
-use semel_transport::grpc::{Channel, ChannelConfig, OPEN_NODE_HEADER, channel, probe_process};
+use semel_transport::grpc::{Channel, ChannelPool, OPEN_NODE_HEADER, probe_process};
 use tokio::time::Instant;
 use tonic::{Response, Status, metadata::MetadataMap};
 
@@ -77,7 +77,7 @@ pub(crate) enum Scope {
 /// Channels of its own: a probe does not queue behind other calls, nor change whom they take for the leader.
 #[derive(Default)]
 pub(crate) struct Prober {
-    channels: parking_lot::Mutex<BTreeMap<String, Channel>>,
+    channels: ChannelPool,
 }
 
 impl Prober {
@@ -95,7 +95,7 @@ impl Prober {
             let mut processes = controllers.clone();
             processes.extend(coordinators.map(|one| one.grpc_address.to_string()));
             processes.extend(peers.iter().map(|one| one.grpc_address.to_string()));
-            self.channels.lock().retain(|address, _| processes.contains(address));
+            self.channels.retain(|address| processes.contains(address));
 
             let quorum = join_all(controllers.into_iter().map(|address| async move {
                 let deadline = Instant::now() + COMMIT_TIMEOUT;
@@ -267,14 +267,9 @@ impl Prober {
     }
 
     fn channel(&self, address: &str) -> Probed<Channel> {
-        let mut channels = self.channels.lock();
-        if let Some(known) = channels.get(address) {
-            return Ok(known.clone());
-        }
-        let new = channel(address, &ChannelConfig::default())
-            .map_err(|error| v1::Error::new(ErrorCode::InvalidRequest, error.to_string()))?;
-        channels.insert(address.to_owned(), new.clone());
-        Ok(new)
+        self.channels
+            .get(address)
+            .map_err(|error| v1::Error::new(ErrorCode::InvalidRequest, error.to_string()))
     }
 }
 

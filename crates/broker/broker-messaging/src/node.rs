@@ -1,11 +1,7 @@
 //! The state that all calls of one broker share.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, atomic::AtomicU64},
-};
+use std::sync::{Arc, atomic::AtomicU64};
 
-use parking_lot::Mutex;
 use semel_broker_grpc::LocalLog;
 use semel_broker_ops::{Operations, RequestContext};
 use semel_budget::Budget;
@@ -15,7 +11,7 @@ use semel_messaging::{
 };
 use semel_metadata::{ClusterImage, config::quota::Entity};
 use semel_proto::v1::{Error, ErrorCode};
-use semel_transport::grpc::{Channel, ChannelConfig, channel};
+use semel_transport::grpc::{Channel, ChannelPool};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -29,8 +25,6 @@ pub(crate) const QUEUE_BYTES: usize = 256 << 20;
 const APPENDS_MAX: usize = 1024;
 /// Partitions of Subscribe streams whose first offsets are being looked up. Each takes calls to a coordinator and a leader.
 const LOOKUPS_MAX: usize = 128;
-/// With more channels than this, many are to nodes that have gone, and all are made anew.
-const CHANNELS_MAX: usize = 1024;
 
 /// The connections to one node. A leader that has no room for more appends stalls their connection.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,8 +33,8 @@ pub(crate) enum Traffic {
     Other,
 }
 
-/// A node's address, and who shares the connection: requests that wait for a user's share or for a quota stall it.
-type Link = (Arc<str>, Traffic, Arc<str>, Option<Entity>);
+/// Who shares a connection: requests that wait for a user's share or for a quota stall it.
+type ConnectionKey = (Traffic, Arc<str>, Option<Entity>);
 
 /// One broker's share in the service.
 pub(crate) struct Node {
@@ -57,7 +51,7 @@ pub(crate) struct Node {
     pub(crate) departures: watch::Sender<()>,
     /// By group: the task that removes the members of such brokers.
     pub(crate) evictions: WeakMap<String, AbortOnDropHandle<()>>,
-    channels: Mutex<BTreeMap<Link, Channel>>,
+    channels: ChannelPool<ConnectionKey>,
     log: Option<LocalLog>,
 }
 
@@ -75,7 +69,7 @@ impl Node {
             lookups: Budget::new("subscription_lookups", LOOKUPS_MAX),
             departures: watch::Sender::new(()),
             evictions: WeakMap::default(),
-            channels: Mutex::default(),
+            channels: ChannelPool::default(),
             log,
         }
     }
@@ -103,16 +97,8 @@ impl Node {
         traffic: Traffic,
     ) -> Result<Channel, Error> {
         let quota = self.ops.quotas.produce_quota(caller).filter(|_| traffic == Traffic::Appends);
-        let (key, mut channels) = ((address, traffic, caller.principal.clone(), quota), self.channels.lock());
-        if let Some(known) = channels.get(&key) {
-            return Ok(known.clone());
-        }
-        if channels.len() >= CHANNELS_MAX {
-            channels.clear();
-        }
-        let new = channel(&key.0, &ChannelConfig::default())
-            .map_err(|error| Error::new(ErrorCode::BrokerNotAvailable, error.to_string()))?;
-        channels.insert(key, new.clone());
-        Ok(new)
+        self.channels
+            .get_for(&address, (traffic, caller.principal.clone(), quota))
+            .map_err(|error| Error::new(ErrorCode::BrokerNotAvailable, error.to_string()))
     }
 }

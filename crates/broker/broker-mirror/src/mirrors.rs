@@ -47,7 +47,7 @@ impl Mirrors {
             ops,
             clock,
             metrics: Metrics::new(registry),
-            channels: Mutex::default(),
+            channels: Default::default(),
         };
         let mirrors = Arc::new(Self { node: Arc::new(node), running: Mutex::default() });
         let scraped = Arc::downgrade(&mirrors);

@@ -1,8 +1,7 @@
 //! The broker, as a mirror uses it.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
-use parking_lot::Mutex;
 use semel_broker_membership::Membership;
 use semel_broker_ops::{Failure, Operations, RequestContext};
 use semel_broker_replicas::Partitions;
@@ -17,7 +16,7 @@ use semel_metadata::{
 use semel_mirror::Now;
 use semel_model::{BrokerId, LeaderEpoch, MetadataIndex, TopicPartition};
 use semel_proto::internal::v1::{ChangeMirrorResponse, mirror_peer_service_client::MirrorPeerServiceClient};
-use semel_transport::grpc::{Channel, ChannelConfig, channel};
+use semel_transport::grpc::{Channel, ChannelPool};
 
 use crate::metrics::Metrics;
 
@@ -30,7 +29,7 @@ pub(crate) struct Node {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: Metrics,
     /// To the brokers, by address.
-    pub(crate) channels: Mutex<BTreeMap<Arc<str>, Channel>>,
+    pub(crate) channels: ChannelPool,
 }
 
 impl Node {
@@ -94,16 +93,8 @@ impl Node {
     }
 
     pub(crate) fn peer(&self, broker: BrokerId) -> Option<MirrorPeerServiceClient<Channel>> {
-        let (image, mut channels) = (self.image(), self.channels.lock());
-        let address = &image.broker(broker)?.grpc_address;
-        if !channels.contains_key(address) {
-            channels.retain(|known, _| image.brokers().any(|broker| broker.grpc_address == *known));
-            channels.insert(address.clone(), channel(address, &ChannelConfig::default()).ok()?);
-        }
-        Some(
-            MirrorPeerServiceClient::new(channels.get(address)?.clone())
-                .max_decoding_message_size(REPORT_BYTES_MAX),
-        )
+        let channel = self.channels.get(&self.image().broker(broker)?.grpc_address).ok()?;
+        Some(MirrorPeerServiceClient::new(channel).max_decoding_message_size(REPORT_BYTES_MAX))
     }
 }
 

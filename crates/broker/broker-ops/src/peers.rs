@@ -1,15 +1,14 @@
 //! Calls to the `OnceService` of brokers, this one included.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
-use parking_lot::Mutex;
 use semel_broker_membership::Membership;
 use semel_broker_replicas::Failure;
 use semel_kafka_wire::ErrorCode;
 use semel_model::BrokerId;
 use semel_proto::internal::v1::once_service_client::OnceServiceClient;
-use semel_transport::grpc::{Channel, ChannelConfig, channel};
+use semel_transport::grpc::{Channel, ChannelPool};
 use tonic::{Response, Status};
 
 type Client = OnceServiceClient<Channel>;
@@ -19,12 +18,12 @@ pub(crate) const BRIEF: Duration = Duration::from_secs(1);
 
 pub(crate) struct Peers {
     membership: Arc<Membership>,
-    channels: Mutex<BTreeMap<BrokerId, (Arc<str>, Channel)>>,
+    channels: ChannelPool,
 }
 
 impl Peers {
     pub(crate) fn new(membership: Arc<Membership>) -> Self {
-        Self { membership, channels: Mutex::default() }
+        Self { membership, channels: ChannelPool::default() }
     }
 
     /// One attempt. Errors: LEADER_NOT_AVAILABLE, which clients retry.
@@ -58,12 +57,7 @@ impl Peers {
     }
 
     fn client(&self, broker: BrokerId) -> Option<Client> {
-        let (image, mut channels) = (self.membership.metadata.image(), self.channels.lock());
-        let address = &image.broker(broker)?.grpc_address;
-        if channels.get(&broker).is_none_or(|(known, _)| known != address) {
-            channels.retain(|id, _| image.broker(*id).is_some());
-            channels.insert(broker, (address.clone(), channel(address, &ChannelConfig::default()).ok()?));
-        }
-        channels.get(&broker).map(|(_, channel)| Client::new(channel.clone()))
+        let image = self.membership.metadata.image();
+        self.channels.get(&image.broker(broker)?.grpc_address).ok().map(Client::new)
     }
 }

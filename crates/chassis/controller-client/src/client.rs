@@ -2,7 +2,6 @@
 //! since, and follows its hints.
 
 use std::{
-    collections::BTreeMap,
     future::Future,
     sync::{Arc, atomic::AtomicUsize, atomic::Ordering},
     time::Duration,
@@ -14,7 +13,7 @@ use semel_proto::{
     internal::v1::controller_service_client::ControllerServiceClient,
     v1::{Error, ErrorCode},
 };
-use semel_transport::grpc::{Channel, ChannelConfig, channel, was_not_sent};
+use semel_transport::grpc::{Channel, ChannelPool, was_not_sent};
 use tokio::{sync::watch, time::Instant};
 use tonic::{Response, Status};
 
@@ -64,7 +63,7 @@ struct Inner {
     committed: watch::Sender<MetadataIndex>,
     /// Where the next round over `addresses` starts.
     next: AtomicUsize,
-    channels: Mutex<BTreeMap<String, Channel>>,
+    channels: ChannelPool,
     unreadable: watch::Sender<Option<String>>,
     witness: Mutex<Witness>,
 }
@@ -80,7 +79,7 @@ impl ControllerClient {
                 lead: watch::Sender::new(Lead { address: None, epoch: ControllerEpoch(0) }),
                 committed: watch::Sender::new(MetadataIndex::ZERO),
                 next: AtomicUsize::new(0),
-                channels: Mutex::new(BTreeMap::new()),
+                channels: ChannelPool::default(),
                 unreadable: watch::Sender::new(None),
                 witness: Mutex::default(),
             }),
@@ -129,19 +128,11 @@ impl ControllerClient {
     }
 
     pub(super) fn channel(&self, address: &str) -> Result<Channel, Error> {
-        let mut channels = self.inner.channels.lock();
-        Ok(match channels.get(address) {
-            Some(channel) => channel.clone(),
-            None => {
-                let channel = channel(address, &ChannelConfig::default()).map_err(|cause| {
-                    Error::new(
-                        ErrorCode::InvalidRequest,
-                        format!("controller address {address:?} is not host:port: {cause}"),
-                    )
-                })?;
-                channels.insert(address.to_owned(), channel.clone());
-                channel
-            }
+        self.inner.channels.get(address).map_err(|cause| {
+            Error::new(
+                ErrorCode::InvalidRequest,
+                format!("controller address {address:?} is not host:port: {cause}"),
+            )
         })
     }
 

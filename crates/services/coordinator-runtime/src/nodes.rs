@@ -18,7 +18,7 @@ use semel_proto::{
     },
     v1::{Error, ErrorCode, log_service_client::LogServiceClient},
 };
-use semel_transport::grpc::{Calls, Channel, ChannelConfig, channel};
+use semel_transport::grpc::{Calls, Channel, ChannelPool};
 
 /// The most that one answer may hold: record batches come whole.
 const MESSAGE_BYTES_MAX: usize = 256 << 20;
@@ -29,7 +29,7 @@ pub struct Nodes(Arc<Connections>);
 
 #[derive(Debug, Default)]
 struct Connections {
-    channels: Mutex<BTreeMap<Arc<str>, Channel>>,
+    channels: ChannelPool,
     appends: Streams<Appends>,
     broker_markers: Streams<Markers>,
     group_markers: Streams<Markers>,
@@ -54,14 +54,7 @@ impl Nodes {
     ///
     /// Errors: INVALID_REQUEST if that is no address.
     fn channel(&self, address: &str) -> Result<Channel, Error> {
-        let mut channels = self.0.channels.lock();
-        if let Some(channel) = channels.get(address) {
-            return Ok(channel.clone());
-        }
-        let made = channel(address, &ChannelConfig::default())
-            .map_err(|cause| Error::new(ErrorCode::InvalidRequest, cause.to_string()))?;
-        channels.insert(address.into(), made.clone());
-        Ok(made)
+        self.0.channels.get(address).map_err(|cause| Error::new(ErrorCode::InvalidRequest, cause.to_string()))
     }
 
     /// The stream for appends at a broker.
@@ -137,7 +130,7 @@ impl Nodes {
             (image.brokers().filter(|broker| broker.is_alive()).map(|broker| &*broker.grpc_address))
                 .chain(coordinators.map(|coordinator| &*coordinator.grpc_address))
                 .collect();
-        channels.lock().retain(|address, _| known.contains(&**address));
+        channels.retain(|address| known.contains(address));
         appends.lock().retain(|address, _| known.contains(&**address));
         broker_markers.lock().retain(|address, _| known.contains(&**address));
         group_markers.lock().retain(|address, _| known.contains(&**address));

@@ -5,10 +5,7 @@
 //! that fills its stream, or breaks it with an oversized message, holds up nobody else.
 
 use semel_model::causes::one_line;
-use semel_transport::{
-    grpc::was_not_sent,
-    grpc::{CallError, Calls, Channel, ChannelConfig},
-};
+use semel_transport::grpc::{CallError, Calls, Channel, ChannelPool, was_not_sent};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -109,7 +106,7 @@ type StreamKey = (Arc<str>, CoordinatorKind, String);
 #[derive(Default)]
 pub(super) struct Links {
     /// The lane 0 is for everything but requests that wait.
-    channels: Mutex<BTreeMap<(Arc<str>, u8), Channel>>,
+    channels: ChannelPool<u8>,
     /// With the time of their last use.
     streams: Mutex<BTreeMap<StreamKey, (Stream, Instant)>>,
 }
@@ -180,21 +177,20 @@ impl Links {
         address: &Arc<str>,
         lane: u8,
     ) -> Result<Channel, Status> {
-        let mut channels = self.channels.lock();
-        if let Some(channel) = channels.get(&(address.clone(), lane)) {
-            return Ok(channel.clone());
+        if !self.channels.contains(address, &lane) {
+            self.channels.retain(|known| lives(image, known));
         }
-        // Who has left is not connected to again: so there are never more than live coordinators, times the lanes.
-        channels.retain(|(known, _), _| lives(image, known));
-        let channel = semel_transport::grpc::channel(address, &ChannelConfig::default())
-            .map_err(|error| Status::unavailable(one_line(&error)))?;
-        channels.insert((address.clone(), lane), channel.clone());
-        Ok(channel)
+        self.channels.get_for(address, lane).map_err(|error| Status::unavailable(one_line(&error)))
     }
 
     #[cfg(test)]
     pub(super) fn connected(&self) -> Vec<String> {
-        self.channels.lock().keys().map(|(address, _)| address.to_string()).collect()
+        let mut addresses = Vec::new();
+        self.channels.retain(|address| {
+            addresses.push(address.to_owned());
+            true
+        });
+        addresses
     }
 }
 
@@ -218,7 +214,7 @@ async fn alone(
     }
 }
 
-fn lives(image: &ClusterImage, address: &Arc<str>) -> bool {
+fn lives(image: &ClusterImage, address: &str) -> bool {
     let mut live = CoordinatorKind::ALL.into_iter().flat_map(|kind| image.coordinators(kind));
-    live.any(|coordinator| coordinator.grpc_address == *address)
+    live.any(|coordinator| *coordinator.grpc_address == *address)
 }

@@ -10,6 +10,7 @@ pub mod forwarded;
 mod keepalive;
 mod linger;
 mod observe;
+mod pool;
 mod probe;
 mod reflection;
 mod server;
@@ -24,6 +25,8 @@ pub use client::{Channel, ChannelConfig, ChannelError, NodeHeaders, channel, con
 pub use delegation::Delegation;
 #[doc(hidden)]
 pub use keepalive::Keepalive;
+#[doc(hidden)]
+pub use pool::ChannelPool;
 pub use probe::{OPEN_NODE_HEADER, probe_process};
 pub use server::{GrpcError, Server, ServerConfig};
 #[doc(hidden)]
