@@ -37,7 +37,7 @@ use self::{
 use crate::{
     Check,
     input::{fields, text, texts},
-    stand_ins::{invalid, verifier},
+    stand_ins::{channel_binding, invalid},
 };
 
 pub(crate) const CHECKS: &[Check] =

@@ -124,7 +124,7 @@ impl From<std::io::Error> for ConnectError {
 }
 
 /// The hash of a PostgreSQL server's certificate.
-pub(crate) mod verifier {
+pub(crate) mod channel_binding {
     pub(crate) const fn channel_binding(_certificate: &[u8]) -> Option<Vec<u8>> {
         None
     }

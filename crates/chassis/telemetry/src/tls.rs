@@ -6,9 +6,10 @@ use std::{
 };
 
 use rustls::{
-    ClientConfig, RootCertStore,
+    ClientConfig,
     pki_types::{CertificateDer, PrivateKeyDer},
 };
+use semel_tls::{ClientOptions, Roots, system_certificates};
 
 /// The files of TLS to a collector.
 #[derive(Clone)]
@@ -45,26 +46,23 @@ impl TlsFiles {
 
     /// Reads the files, and so blocks. Errors: a message for the log.
     pub(super) fn load(&self) -> Result<ClientConfig, String> {
-        let builder = ClientConfig::builder_with_provider(semel_http_client::provider())
-            .with_safe_default_protocol_versions()
-            .map_err(|error| error.to_string())?
-            .with_root_certificates(self.roots()?);
-        let Some((certificate, key)) = &self.client else { return Ok(builder.with_no_client_auth()) };
-        builder
-            .with_client_auth_cert(certificate.certificates()?, key.private_key()?)
+        let mut options = ClientOptions::trusting(self.roots()?);
+        let Some((certificate, key)) = &self.client else {
+            return options.build().map_err(|error| error.to_string());
+        };
+        options.identity = Some((certificate.certificates()?, key.private_key()?));
+        options
+            .build()
             .map_err(|error| format!("{} does not match {}: {error}", key.variable, certificate.variable))
     }
 
-    fn roots(&self) -> Result<RootCertStore, String> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(match &self.ca {
-            Some(file) => file.certificates()?,
-            None => rustls_native_certs::load_native_certs().certs,
-        });
+    fn roots(&self) -> Result<Roots, String> {
         match &self.ca {
-            _ if !roots.is_empty() => Ok(roots),
-            Some(file) => Err(format!("the file of {} holds no valid certificate", file.variable)),
-            None => Err("the system has no CA certificates: set OTEL_EXPORTER_OTLP_CERTIFICATE".to_owned()),
+            Some(file) => Roots::new(file.certificates()?)
+                .ok_or_else(|| format!("the file of {} holds no valid certificate", file.variable)),
+            None => Roots::new(system_certificates()).ok_or_else(|| {
+                "the system has no CA certificates: set OTEL_EXPORTER_OTLP_CERTIFICATE".to_owned()
+            }),
         }
     }
 }

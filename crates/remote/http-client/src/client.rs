@@ -7,12 +7,13 @@ use futures::future::BoxFuture;
 use http_body_util::{BodyExt as _, Collected, LengthLimitError, Limited};
 use hyper::{HeaderMap, Request, Response, Uri, header::CONTENT_ENCODING};
 use reqwest::{Body, Proxy, Url, redirect::Policy};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
 use semel_model::causes;
+use semel_tls::Roots;
 use tokio::task::spawn_blocking;
 
 use crate::{
-    Error, provider, proxy,
+    Error, proxy,
     redirect::{self, REDIRECTS_MAX},
 };
 
@@ -63,7 +64,7 @@ impl Client {
                 spawn_blocking(move || load_tls()).await??
             } else {
                 // Plain HTTP must work on a system without CA certificates.
-                trusting(RootCertStore::empty())?
+                trusting(Roots::default())?
             };
             tls.alpn_protocols = vec![if options.is_http2 { "h2" } else { "http/1.1" }.into()];
             let mut builder = reqwest::Client::builder()
@@ -145,9 +146,8 @@ pub(crate) fn check_decoded(headers: &HeaderMap) -> io::Result<()> {
     Ok(())
 }
 
-pub(crate) fn trusting(roots: RootCertStore) -> io::Result<ClientConfig> {
-    let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
-    Ok(builder.map_err(io::Error::other)?.with_root_certificates(roots).with_no_client_auth())
+pub(crate) fn trusting(roots: Roots) -> io::Result<ClientConfig> {
+    semel_tls::ClientOptions::trusting(roots).build().map_err(io::Error::other)
 }
 
 fn parse(uri: &Uri) -> io::Result<Url> {

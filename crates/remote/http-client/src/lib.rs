@@ -21,9 +21,8 @@ use std::{
 #[doc(hidden)]
 pub use client::{Client, ClientOptions, read_body};
 use hyper::{Method, Request, StatusCode, Uri};
-use rustls::RootCertStore;
-use semel_tls::PemFile;
 pub use semel_tls::provider;
+use semel_tls::{PemFile, Roots, system_certificates};
 
 /// The largest body of a response after decompression, in bytes.
 pub const BODY_BYTES_MAX: usize = 1 << 20;
@@ -158,23 +157,14 @@ impl fmt::Display for Endpoint {
     }
 }
 
-fn roots(ca_file: Option<&Path>) -> io::Result<RootCertStore> {
-    let certificates = match ca_file {
-        Some(path) => {
-            let name = path.display().to_string();
-            let file = PemFile::read(path)
-                .map_err(|cause| io::Error::other(format!("cannot read {name}: {cause}")))?;
-            file.certificates(&name).map_err(|cause| io::Error::other(format!("{name} {cause}")))?
-        }
-        None => rustls_native_certs::load_native_certs().certs,
-    };
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(certificates);
+fn roots(ca_file: Option<&Path>) -> io::Result<Roots> {
     match ca_file {
-        _ if !roots.is_empty() => Ok(roots),
-        Some(path) => Err(io::Error::other(format!("{} holds no valid certificate", path.display()))),
-        None => Err(io::Error::other(
-            "the system has no CA certificates, so a PEM file with the issuer's CA is needed",
-        )),
+        Some(path) => Roots::new(PemFile::load(path, PemFile::certificates)?)
+            .ok_or_else(|| io::Error::other(format!("{} holds no valid certificate", path.display()))),
+        None => Roots::new(system_certificates()).ok_or_else(|| {
+            io::Error::other(
+                "the system has no CA certificates, so a PEM file with the issuer's CA is needed",
+            )
+        }),
     }
 }

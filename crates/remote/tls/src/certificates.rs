@@ -16,7 +16,7 @@ use rustls::{
 };
 use serde::Deserialize;
 
-use crate::{files, inspect::explain, subject};
+use crate::{ClientOptions, Roots, files, inspect::explain, subject};
 
 /// As Kubernetes and cert-manager name them: the chain, its key, the authorities.
 const FILES: [&str; 3] = ["tls.crt", "tls.key", "ca.crt"];
@@ -259,13 +259,9 @@ fn configure(
 ) -> Result<Configs, Box<dyn std::error::Error + Send + Sync>> {
     let (provider, roots) = (provider(), Arc::new(roots));
     let http2 = || vec![b"h2".to_vec()];
-    let client = ClientConfig::builder_with_provider(provider.clone())
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots.clone());
-    let mut client = match &key {
-        Some(key) => client.with_client_auth_cert(chain.clone(), key.clone_key())?,
-        None => client.with_no_client_auth(),
-    };
+    let identity = key.as_ref().map(|key| (chain.clone(), key.clone_key()));
+    let mut client =
+        ClientOptions { identity, ..ClientOptions::trusting(Roots::of_anchors(roots.clone())) }.build()?;
     client.alpn_protocols = http2();
 
     let verifier = || WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());

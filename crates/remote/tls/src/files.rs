@@ -37,6 +37,15 @@ impl PemFile {
         Ok(Self { is_mended: bytes != saved, bytes })
     }
 
+    /// Reads a file's [`certificates`](Self::certificates) or [`private_key`](Self::private_key). Errors name the path.
+    #[doc(hidden)]
+    pub fn load<T>(path: &Path, parse: fn(&Self, &str) -> Result<T, String>) -> io::Result<T> {
+        let name = path.display().to_string();
+        let file =
+            Self::read(path).map_err(|cause| io::Error::other(format!("cannot read {name}: {cause}")))?;
+        parse(&file, &name).map_err(|cause| io::Error::other(format!("{name} {cause}")))
+    }
+
     /// Its content as a strict parser takes it.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {

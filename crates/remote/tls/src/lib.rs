@@ -7,19 +7,25 @@
 //! - files that change count from the next connection on; while they make no sense the last good ones do;
 //! - a handshake holds up its own connection only, and not for long.
 //!
-//! Start with [`Tls`].
+//! Start with [`Tls`]. Every TLS client, including those of other systems, is built by `ClientOptions`.
 
 mod certificates;
+mod client;
 mod expiry;
 mod files;
 mod inspect;
 mod socket;
 mod subject;
+mod verifier;
 
 pub use certificates::{Error, Settings, Speaks, Tls, provider};
+#[doc(hidden)]
+pub use client::ClientOptions;
 pub use expiry::Expiry;
 pub use files::PemFile;
 pub use inspect::{Flaw, inspect};
 pub use socket::{Socket, channel};
 #[doc(hidden)]
 pub use subject::of as certificate_subject;
+#[doc(hidden)]
+pub use verifier::{Roots, Verify, system_certificates};

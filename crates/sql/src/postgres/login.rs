@@ -8,12 +8,12 @@ use semel_sasl::{Mechanism, scram_client::ScramClient};
 use tokio::task::spawn_blocking;
 
 use super::{
+    channel_binding::channel_binding,
     connection::{ConnectError, Connection},
     hosts::Host,
     message::{self, AUTHENTICATION, Message, PASSWORD, unexpected},
     parameters::{Parameters, Rules},
     password_file,
-    verifier::channel_binding,
 };
 
 // The codes of authentication requests.

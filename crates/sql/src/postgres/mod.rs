@@ -3,6 +3,7 @@
 //! `syntax` and `parameters` read the string once. For each connection, sqlx connects to the `tunnel`, whose `connector` chooses a
 //! server and logs in.
 
+mod channel_binding;
 mod connection;
 mod connector;
 mod direct;
@@ -19,7 +20,6 @@ mod syntax;
 mod tests;
 mod tls;
 mod tunnel;
-mod verifier;
 
 use std::{env, fmt, io, time::Duration};
 

@@ -9,13 +9,14 @@ use std::{
 
 use rustls::{
     ClientConfig, SupportedProtocolVersion,
+    client::VerifierBuilderError::NoRootAnchors,
     pki_types::CertificateDer,
     version::{TLS12, TLS13},
 };
-use semel_tls::PemFile;
+use semel_tls::{ClientOptions, PemFile, Roots, Verify, system_certificates};
 use sqlx::postgres::PgSslMode;
 
-use super::{invalid, parameters::Parameters, verifier::Verifier};
+use super::{invalid, parameters::Parameters};
 
 const MODES: [(&str, PgSslMode); 6] = [
     ("disable", PgSslMode::Disable),
@@ -86,26 +87,34 @@ impl TlsOptions {
 
     /// Reads the files. Errors name the file.
     pub(super) fn client_config(&self) -> io::Result<Arc<ClientConfig>> {
-        let provider = semel_tls::provider();
-        let verifier = Verifier::new(self, provider.clone())?;
-        let builder = ClientConfig::builder_with_provider(provider)
-            .with_protocol_versions(&self.versions)
-            .map_err(io::Error::other)?
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(verifier));
+        let (roots, verify) = match self.mode {
+            PgSslMode::VerifyFull => (self.roots()?, Verify::ChainOrRootCa { checks_name: true }),
+            PgSslMode::VerifyCa => (self.roots()?, Verify::ChainOrRootCa { checks_name: false }),
+            PgSslMode::Disable | PgSslMode::Allow | PgSslMode::Prefer | PgSslMode::Require => {
+                (Roots::default(), Verify::Nothing)
+            }
+        };
+        let build =
+            |identity| ClientOptions { roots, identity, verify, versions: self.versions.clone() }.build();
         let mut config = match &self.client {
             Some((certificate, key)) => {
                 let chain = certificates("sslcert", certificate)?;
                 let found = read("sslkey", key)?.private_key(&key.display().to_string());
                 let key = found.map_err(|cause| unusable("sslkey", key, format!("it {cause}")))?;
-                builder
-                    .with_client_auth_cert(chain, key)
-                    .map_err(|error| unusable("sslcert", certificate, error))?
+                build(Some((chain, key))).map_err(|error| unusable("sslcert", certificate, error))?
             }
-            None => builder.with_no_client_auth(),
+            None => build(None).map_err(io::Error::other)?,
         };
         config.enable_sni = self.sends_server_name;
         Ok(Arc::new(config))
+    }
+
+    fn roots(&self) -> io::Result<Roots> {
+        let (source, found) = match self.root.as_deref() {
+            Some(path) => (path, certificates("sslrootcert", path)?),
+            None => (Path::new("system"), system_certificates()),
+        };
+        Roots::new(found).ok_or_else(|| unusable("sslrootcert", source, NoRootAnchors))
     }
 }
 
@@ -120,7 +129,7 @@ fn versions(parameters: &Parameters) -> sqlx::Result<Vec<&'static SupportedProto
 }
 
 /// Those of a PEM file, at least one.
-pub(super) fn certificates(parameter: &str, path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
+fn certificates(parameter: &str, path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
     let found = read(parameter, path)?.certificates(&path.display().to_string());
     found.map_err(|cause| unusable(parameter, path, format!("it {cause}")))
 }
@@ -129,6 +138,6 @@ fn read(parameter: &str, path: &Path) -> io::Result<PemFile> {
     PemFile::read(path).map_err(|error| unusable(parameter, path, error))
 }
 
-pub(super) fn unusable(parameter: &str, path: &Path, why: impl Display) -> io::Error {
+fn unusable(parameter: &str, path: &Path, why: impl Display) -> io::Error {
     io::Error::other(format!("cannot use {parameter} {}: {why}", path.display()))
 }

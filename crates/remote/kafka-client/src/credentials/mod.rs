@@ -5,7 +5,6 @@ mod pem;
 mod sasl;
 mod settings;
 pub(crate) mod tls;
-mod verifier;
 
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 

@@ -1,14 +1,15 @@
 //! The `ssl.*` settings, and which of them to change when a handshake fails.
 
-use std::{io, sync::Arc};
+use std::io;
 
 use rustls::{
     AlertDescription, CertificateError, ClientConfig, SupportedProtocolVersion,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
     version::{TLS12, TLS13},
 };
+use semel_tls::{ClientOptions, Roots, Verify, system_certificates};
 
-use super::{pem, settings::Settings, verifier::BrokerVerifier};
+use super::{pem, settings::Settings};
 use crate::{Error, error::printable};
 
 pub(crate) const PLAINTEXT_HINT: &str =
@@ -50,26 +51,27 @@ pub(super) fn config(settings: &Settings) -> Result<ClientConfig, String> {
         }
     };
     let roots = match settings.one_of(TRUST)? {
-        None | Some(("ssl.ca.location", "probe")) => rustls_native_certs::load_native_certs().certs,
+        None | Some(("ssl.ca.location", "probe")) => system_certificates(),
         Some(setting) => certificates(settings, setting)?,
     };
-    let verifier = BrokerVerifier::new(roots, checks_name)
+    let roots = Roots::new(roots)
         .ok_or("there is no usable CA certificate; set ssl.truststore.location to a PEM file with one")?;
-    let builder = ClientConfig::builder_with_provider(semel_tls::provider())
-        .with_protocol_versions(&versions(settings)?)
-        .map_err(|_| "ssl.enabled.protocols and ssl.protocol must allow TLSv1.2 or TLSv1.3")?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(verifier));
+    let versions = versions(settings)?;
+    if versions.is_empty() {
+        return Err("ssl.enabled.protocols and ssl.protocol must allow TLSv1.2 or TLSv1.3".to_owned());
+    }
+    let verify = Verify::ChainOrPinned { checks_name };
+    let build = |identity| ClientOptions { roots, identity, verify, versions }.build();
     match (settings.one_of(CHAIN)?, settings.one_of(KEY)?) {
-        (None, None) => Ok(builder.with_no_client_auth()),
-        (Some(chain), Some(key)) => builder
-            .with_client_auth_cert(certificates(settings, chain)?, private_key(settings, key)?)
-            .map_err(|cause| {
+        (None, None) => build(None).map_err(|cause| cause.to_string()),
+        (Some(chain), Some(key)) => {
+            build(Some((certificates(settings, chain)?, private_key(settings, key)?))).map_err(|cause| {
                 format!(
                     "{} must start with an X.509 v3 certificate for the key in {}: {cause}",
                     chain.0, key.0
                 )
-            }),
+            })
+        }
         (Some((name, _)), None) => {
             Err(format!("{name} needs a private key in ssl.key.location or ssl.keystore.key"))
         }
