@@ -10,6 +10,7 @@ use semel_client::{
     Aborted, Cluster, Error, Fatal, Forwarder, ProducerRecord, Reason, Transaction, TransactionError,
     Transactional, TransactionalConfig, v1,
 };
+use semel_model::Backoff;
 use tokio::time::Instant;
 
 use crate::{
@@ -18,7 +19,7 @@ use crate::{
 };
 
 /// Between two attempts.
-const PAUSE: Duration = Duration::from_millis(200);
+const BACKOFF: Backoff = Backoff::fixed(Duration::from_millis(200));
 /// Keys, values and headers in one transaction.
 const BYTES_MAX: usize = 16 << 20;
 
@@ -154,7 +155,7 @@ impl Replay {
     ) -> BoxFuture<'a, Result<Option<Unverified>, ReplayError>> {
         Box::pin(async move {
             let groups = Box::pin(progress_groups(cluster, &self.topic)).await?;
-            let mut heard = Instant::now();
+            let (mut heard, mut retries) = (Instant::now(), BACKOFF.for_at_least(self.timeout));
             loop {
                 let before = tally.count();
                 let error = match Box::pin(self.attempt(cluster, &groups, spans, is_cancelled, tally)).await {
@@ -165,10 +166,8 @@ impl Replay {
                 if tally.count() > before {
                     heard = Instant::now();
                 }
-                if heard.elapsed() >= self.timeout {
-                    return Err(ReplayError::Transaction(error));
-                }
-                tokio::time::sleep(PAUSE).await;
+                let delay = retries.next_delay(heard.elapsed()).ok_or(ReplayError::Transaction(error))?;
+                tokio::time::sleep(delay).await;
             }
         })
     }

@@ -11,6 +11,7 @@
 use std::{io, time::Duration};
 
 use semel_client::ConsumerConfigError;
+use semel_model::Backoff;
 use sqlx::{Connection as _, Pool, TransactionManager as _, pool::PoolConnection};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -103,15 +104,16 @@ impl<DB: Database> TimedPool<DB> {
 
     /// As [`query`](Self::query) for a statement that may run twice: it outlasts a failover.
     pub(crate) async fn query_retrying(&self, sql: &str, values: &[Value<'_>]) -> sqlx::Result<Vec<DB::Row>> {
-        let (began, limit) = (Instant::now(), self.timeout.saturating_mul(RETRY_TIMEOUTS));
+        let began = Instant::now();
+        let mut retries = Backoff::fixed(RETRY).for_at_least(self.timeout.saturating_mul(RETRY_TIMEOUTS));
         loop {
-            match self.query(sql, values).await {
-                Err(error) if is_passing(&error) && began.elapsed() < limit => {
-                    tracing::info!(error = &error as &dyn std::error::Error, "query failed, retrying");
-                }
+            let error = match self.query(sql, values).await {
+                Err(error) if is_passing(&error) => error,
                 result => return result,
-            }
-            sleep(RETRY).await;
+            };
+            let Some(delay) = retries.next_delay(began.elapsed()) else { return Err(error) };
+            tracing::info!(error = &error as &dyn std::error::Error, "query failed, retrying");
+            sleep(delay).await;
         }
     }
 

@@ -1,4 +1,4 @@
-//! Exponential back-off between attempts.
+//! The delays between attempts, and when to stop retrying. The caller owns the loop and the clock.
 
 use std::time::Duration;
 
@@ -11,10 +11,28 @@ pub struct Backoff {
     pub max: Duration,
 }
 
+/// The retries of one operation: a [`Backoff`] with a deadline.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct Retries {
+    backoff: Backoff,
+    timeout: Duration,
+    /// Whether the last delay may end after the timeout.
+    may_overrun: bool,
+    failures: u32,
+}
+
 /// A million times the first delay is as far as it grows.
 const DOUBLINGS_MAX: u32 = 20;
 
 impl Backoff {
+    /// A delay that does not grow, so that the end of a failover is noticed promptly.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn fixed(delay: Duration) -> Self {
+        Self { first: delay, max: delay }
+    }
+
     /// The delay after `failures` consecutive failures; 0 counts as 1.
     #[must_use]
     pub fn delay(self, failures: u32) -> Duration {
@@ -29,6 +47,37 @@ impl Backoff {
         let fraction = (random & 0xfff) as f64 / 4095.0;
         self.delay(failures).mul_f64(0.8 + 0.4 * fraction)
     }
+
+    /// A quarter of the time already `waited`, from `first` to `max`. Doubling could make a wait twice as long as its cause.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn proportional(self, waited: Duration) -> Duration {
+        (waited / 4).max(self.first).min(self.max)
+    }
+
+    /// Retries that all begin before `timeout`, for a caller that must respond by then.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn for_at_most(self, timeout: Duration) -> Retries {
+        Retries { backoff: self, timeout, may_overrun: false, failures: 0 }
+    }
+
+    /// Retries of every failure before `timeout`, for a caller that must outlast an outage of that length.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn for_at_least(self, timeout: Duration) -> Retries {
+        Retries { backoff: self, timeout, may_overrun: true, failures: 0 }
+    }
+}
+
+impl Retries {
+    /// Counts a failure at `elapsed` since the start. Returns the delay before the next attempt, or `None` if time is up.
+    pub fn next_delay(&mut self, elapsed: Duration) -> Option<Duration> {
+        self.failures = self.failures.saturating_add(1);
+        let delay = self.backoff.delay(self.failures);
+        let needed = if self.may_overrun { elapsed } else { elapsed.saturating_add(delay) };
+        (needed < self.timeout).then_some(delay)
+    }
 }
 
 #[cfg(test)]
@@ -42,6 +91,27 @@ mod tests {
         let delays = [0, 1, 2, 3, 5, 6, 40, u32::MAX].map(|failures| BACKOFF.delay(failures).as_millis());
         assert_eq!(delays, [50, 50, 100, 200, 800, 1000, 1000, 1000]);
         assert_eq!(Backoff { first: Duration::MAX, ..BACKOFF }.delay(9), BACKOFF.max);
+    }
+
+    #[test]
+    fn proportional_delays_stay_within_the_limits() {
+        let delays = [0, 1, 60].map(|waited| BACKOFF.proportional(Duration::from_secs(waited)).as_millis());
+        assert_eq!(delays, [50, 250, 1000]);
+    }
+
+    #[test]
+    fn retries_end_on_the_chosen_side_of_the_timeout() {
+        let last_attempt = |mut retries: Retries| {
+            let mut elapsed = Duration::ZERO;
+            while let Some(delay) = retries.next_delay(elapsed) {
+                elapsed += delay;
+            }
+            elapsed.as_millis()
+        };
+        let timeouts = [0, 350, 351].map(Duration::from_millis);
+        assert_eq!(timeouts.map(|one| last_attempt(BACKOFF.for_at_most(one))), [0, 150, 350]);
+        assert_eq!(timeouts.map(|one| last_attempt(BACKOFF.for_at_least(one))), [0, 350, 750]);
+        assert_eq!(last_attempt(Backoff::fixed(BACKOFF.first).for_at_least(timeouts[2])), 400);
     }
 
     #[test]

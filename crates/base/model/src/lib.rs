@@ -22,6 +22,8 @@ pub mod regression;
 pub mod units;
 
 pub use backoff::Backoff;
+#[doc(hidden)]
+pub use backoff::Retries;
 pub use cluster::{
     ANONYMOUS, BrokerId, ControllerId, PartitionIndex, TopicId, TopicName, TopicNameError, TopicPartition,
 };

@@ -8,7 +8,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use semel_model::{ControllerEpoch, MetadataIndex};
+use semel_model::{Backoff, ControllerEpoch, MetadataIndex};
 use semel_proto::{
     internal::v1::controller_service_client::ControllerServiceClient,
     v1::{Error, ErrorCode},
@@ -22,7 +22,7 @@ use super::history::Witness;
 /// The trailer in which a controller that does not lead names the one that does.
 const LEADER_HINT: &str = "semel-controller-leader";
 /// Between two rounds over all controllers when none leads.
-const RETRY_PAUSE: Duration = Duration::from_millis(40);
+const BACKOFF: Backoff = Backoff::fixed(Duration::from_millis(40));
 /// Metadata images and deltas may be large; everything else is small.
 const MAX_MESSAGE_BYTES: usize = 256 << 20;
 
@@ -277,11 +277,11 @@ impl ControllerClient {
         F: Fn(Client) -> Fut,
         Fut: Future<Output = Result<Response<T>, Status>>,
     {
-        let deadline = Instant::now() + within;
+        let (began, mut retries) = (Instant::now(), BACKOFF.for_at_most(within));
         let mut failures = 0_usize;
         loop {
             let (address, client) = self.candidate()?;
-            let (error, again) = match tokio::time::timeout_at(deadline, call(client)).await {
+            let (error, again) = match tokio::time::timeout_at(began + within, call(client)).await {
                 Ok(Ok(response)) => {
                     let answer = response.into_inner();
                     match accept(&address, &answer) {
@@ -312,7 +312,7 @@ impl ControllerClient {
                 return Err(error);
             }
             failures += 1;
-            if Instant::now() + RETRY_PAUSE >= deadline {
+            let Some(delay) = retries.next_delay(began.elapsed()) else {
                 return Err(Error::new(
                     ErrorCode::RequestTimedOut,
                     format!(
@@ -320,11 +320,11 @@ impl ControllerClient {
                         self.addresses()
                     ),
                 ));
-            }
+            };
             // A hint is followed at once; a whole round without a leader waits a little for the election.
             let count = self.addresses().len();
             if failures.is_multiple_of(count + 1) || count == 1 {
-                tokio::time::sleep(RETRY_PAUSE).await;
+                tokio::time::sleep(delay).await;
             }
         }
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use semel_metadata::{ClusterImage, Session, SessionError};
-use semel_model::MetadataIndex;
+use semel_model::{Backoff, MetadataIndex};
 use semel_proto::{
     internal::v1::{WatchMetadataRequest, WatchMetadataResponse},
     metadata::watch_message,
@@ -19,17 +19,16 @@ use super::{ANSWER_WITHIN, ControllerClient, Lead, RECONNECT_PAUSE};
 const LOG_TARGET: &str = "semel_service::controllers::watcher";
 
 /// How long the metadata stream may be silent before somebody is asked whether there is news; and, if there is, how
-/// long it may still take.
-const SILENCE: Duration = Duration::from_secs(2);
-/// It is doubled up to this while nothing arrives: a large image on a slow link takes longer.
-const SILENCE_MAX: Duration = Duration::from_secs(64);
+/// long it may still take. It grows while nothing arrives: a large image on a slow link takes longer.
+const SILENCE: Backoff = Backoff { first: Duration::from_secs(2), max: Duration::from_secs(64) };
 
 /// Follows the metadata from whichever controller has it, each change once and in order.
 pub struct MetadataWatcher {
     controllers: ControllerClient,
     session: Session,
     stream: Option<Stream>,
-    silence: Duration,
+    /// Streams that were abandoned as silent since the last message.
+    silent_streams: u32,
 }
 
 /// A stream, from the index the session is at to the stream's end, or until it is no longer to be trusted.
@@ -43,7 +42,7 @@ impl MetadataWatcher {
     /// Of a node that knows nothing yet.
     #[must_use]
     pub fn new(controllers: ControllerClient) -> Self {
-        Self { controllers, session: Session::new(), stream: None, silence: SILENCE }
+        Self { controllers, session: Session::new(), stream: None, silent_streams: 0 }
     }
 
     /// The next image; waits for it as long as it takes, and looks for another controller where one fails.
@@ -72,6 +71,7 @@ impl MetadataWatcher {
             let Some(Stream { address, messages, lead }) = &mut self.stream else {
                 return Err(ended("the stream is not open"));
             };
+            let silence = SILENCE.delay(self.silent_streams + 1);
             let message = tokio::select! {
                 message = messages.message() => message,
                 // Any controller serves this, but one that was cut off from the others sends nothing, and does not know
@@ -79,8 +79,8 @@ impl MetadataWatcher {
                 _ = lead.wait_for(|lead| lead.address.as_ref().is_some_and(|leader| leader != address)) => {
                     return Err(ended("another controller is the leader"));
                 }
-                committed = committed_past(&self.controllers, self.session.subscribe_from(), self.silence) => {
-                    self.silence = (self.silence * 2).min(SILENCE_MAX);
+                committed = committed_past(&self.controllers, self.session.subscribe_from(), silence) => {
+                    self.silent_streams += 1;
                     self.controllers.forget(address);
                     return Err(ended(&format!("{address} sends nothing although index {committed} is committed")));
                 }
@@ -105,7 +105,7 @@ impl MetadataWatcher {
                 Error::new(ErrorCode::InvalidRequest, why)
             })?;
             self.controllers.set_unreadable(None);
-            self.silence = SILENCE;
+            self.silent_streams = 0;
             match self.session.receive(message) {
                 Ok(changes) => {
                     self.controllers.saw(self.session.image(), &changes);

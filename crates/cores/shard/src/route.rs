@@ -4,15 +4,14 @@ use std::{sync::Arc, time::Duration};
 
 use semel_kafka_wire::{ApiKey, ErrorCode};
 use semel_metadata::{ClusterImage, CoordinatorKind, Shard};
-use semel_model::CoordinatorEpoch;
+use semel_model::{Backoff, CoordinatorEpoch};
 
 /// How long a shard may be without an owner that serves it before the client is told, counted from the first sign.
 /// Longer than a planned move takes, and short enough for a client to notice nothing but a pause.
 pub const PATIENCE: Duration = Duration::from_secs(1);
 /// Before an owner that refused is asked again, unless the metadata changes: a quarter of the time that nobody has served
 /// the shard, so that a client waits hardly longer than that takes.
-const SHORTEST_PAUSE: Duration = Duration::from_millis(5);
-const LONGEST_PAUSE: Duration = Duration::from_millis(100);
+const BACKOFF: Backoff = Backoff { first: Duration::from_millis(5), max: Duration::from_millis(100) };
 
 /// What is special about carrying an API's requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -204,8 +203,7 @@ impl Route {
             self.trouble_since = Some(now);
         }
         let trouble = now.saturating_sub(*self.trouble_since.get_or_insert(asked));
-        let pause = (trouble / 4).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
-        self.refused = Some((owner.lease_epoch, now + pause));
+        self.refused = Some((owner.lease_epoch, now + BACKOFF.proportional(trouble)));
         Ok(())
     }
 }

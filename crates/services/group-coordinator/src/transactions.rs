@@ -16,7 +16,7 @@ use semel_kafka_wire::{
     },
 };
 use semel_metadata::{ClusterImage, CoordinatorKind, shard_of};
-use semel_model::{PartitionIndex, ProducerEpoch, ProducerId};
+use semel_model::{Backoff, PartitionIndex, ProducerEpoch, ProducerId};
 use semel_proto::{
     internal::v1::CoordinatorCallRequest,
     v1::{Error, ErrorCode as WireCode},
@@ -27,7 +27,7 @@ use tokio::time::Instant;
 use crate::front::partitions_of;
 
 /// Between two attempts.
-const PAUSE: Duration = Duration::from_millis(20);
+const BACKOFF: Backoff = Backoff::fixed(Duration::from_millis(20));
 /// Of AddPartitionsToTxn: the newest.
 const VERSION: i16 = 5;
 
@@ -79,17 +79,19 @@ pub(crate) async fn agree(
     image: impl Fn() -> ClusterImage,
     membership: Membership,
 ) -> Agreed {
-    let deadline = Instant::now() + PATIENCE;
+    let (began, mut retries) = (Instant::now(), BACKOFF.for_at_most(PATIENCE));
+    let deadline = began + PATIENCE;
     let permit = budget.of(principal::current()).acquire(1);
     let _permit = tokio::time::timeout_at(deadline, permit).await.map_err(|_| NOT_FOUND)?;
     loop {
         match tokio::time::timeout_at(deadline, ask(nodes, &image(), &membership)).await {
             Ok(Ok(answer)) => return answer,
-            Ok(Err(error)) if Instant::now() + PAUSE < deadline => {
+            Ok(Err(error)) => {
+                let delay = retries.next_delay(began.elapsed()).ok_or(NOT_FOUND)?;
                 tracing::debug!(%error, "the transaction's coordinator is not there yet");
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(delay).await;
             }
-            Ok(Err(_)) | Err(_) => return Err(NOT_FOUND),
+            Err(_) => return Err(NOT_FOUND),
         }
     }
 }

@@ -5,6 +5,7 @@ mod source;
 use std::{sync::Arc, time::Duration};
 
 use semel_metrics::{IntCounterVec, IntGaugeVec, Registry};
+use semel_model::Backoff;
 use semel_runtime::critical;
 use semel_sasl::jwt::KeySet;
 use tokio::{
@@ -21,8 +22,8 @@ pub(crate) use self::source::Source;
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// The least time between two fetches: anybody can send a token with a key id of their own making.
 const PAUSE: Duration = Duration::from_secs(1);
-/// The most time between two fetches while they fail.
-const BACKOFF_MAX: Duration = Duration::from_secs(60);
+/// The time between two fetches while they fail.
+const BACKOFF: Backoff = Backoff { first: PAUSE, max: Duration::from_secs(60) };
 
 /// The keys of one listener. Dropping it ends the task.
 pub(crate) struct Jwks {
@@ -105,15 +106,15 @@ impl Metrics {
 impl Fetcher {
     async fn run(self) {
         self.metrics.keys.with_label_values(&[&self.listener]).set(0);
-        let mut backoff = Duration::ZERO;
+        let mut failures = 0_u32;
         loop {
             let began = Instant::now();
             let result =
                 timeout(FETCH_TIMEOUT, self.source.fetch()).await.unwrap_or(Err(FetchError::TimedOut));
             let is_ok = result.is_ok();
-            self.publish(began, result, !backoff.is_zero());
-            backoff = if is_ok { Duration::ZERO } else { (backoff * 2).clamp(PAUSE, BACKOFF_MAX) };
-            let next = if is_ok { self.refresh } else { backoff.min(self.refresh) };
+            self.publish(began, result, failures > 0);
+            failures = if is_ok { 0 } else { failures.saturating_add(1) };
+            let next = if is_ok { self.refresh } else { BACKOFF.delay(failures).min(self.refresh) };
             sleep(PAUSE).await;
             let _ = timeout(next.saturating_sub(PAUSE), self.wanted.notified()).await;
         }

@@ -8,7 +8,7 @@ use semel_broker_replicas::{Failure, Found, Isolation, Partition, Position};
 use semel_budget::Principal;
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{config::broker::REMOTE_LIST_OFFSETS_REQUEST_TIMEOUT_MS, tier::TierChange};
-use semel_model::{EpochEnd, LeaderEpoch, Offset};
+use semel_model::{Backoff, EpochEnd, LeaderEpoch, Offset};
 use tokio::time::Instant;
 
 use super::{Records, TopicRef};
@@ -17,6 +17,9 @@ use crate::{
     activity::Refused,
     context::{Origin, RequestContext},
 };
+
+/// Between lookups that wait for the object store.
+const BACKOFF: Backoff = Backoff { first: Duration::from_millis(5), max: Duration::from_millis(200) };
 
 /// A log start offset that has moved, and may not be on stable storage yet.
 pub struct Deletion {
@@ -74,10 +77,7 @@ impl Records {
             if answers.iter().all(Option::is_some) || began.elapsed() >= timeout.unwrap_or(most).min(most) {
                 return Ok(response);
             }
-            tokio::time::sleep(
-                (began.elapsed() / 4).clamp(Duration::from_millis(5), Duration::from_millis(200)),
-            )
-            .await;
+            tokio::time::sleep(BACKOFF.proportional(began.elapsed())).await;
         }
     }
 

@@ -16,15 +16,14 @@ use object_store::{
 };
 use parking_lot::Mutex;
 use semel_http_client::{Client, Endpoint};
-use semel_model::causes::one_line_without_repeats;
+use semel_model::{Backoff, causes::one_line_without_repeats};
 use tokio::time::Instant;
 use url::Url;
 
 use crate::{BucketConfig, Error, bucket::within, location::is_name};
 
 const RETRIES_MAX: u32 = 4;
-/// It doubles with each retry.
-const BACKOFF: Duration = Duration::from_millis(50);
+const BACKOFF: Backoff = Backoff { first: Duration::from_millis(50), max: Duration::from_millis(400) };
 /// The limit for a response that is not an object, such as one page of a listing.
 const RESPONSE_BYTES_MAX: u64 = 32 << 20;
 /// A request up to this size takes no noticeable time to send.
@@ -65,7 +64,7 @@ impl Transport {
                     Err(AttemptError::Permanent(error)) => return Err(error),
                     Err(AttemptError::Retriable(error)) => error,
                 };
-            let pause = BACKOFF * (1 << retries) * (50 + getrandom::u32().unwrap_or(0) % 100) / 100;
+            let pause = BACKOFF.jittered(retries + 1, getrandom::u64().unwrap_or(0));
             // Stopping early reports the cause instead of a timeout.
             if retries == RETRIES_MAX || start.elapsed() + pause > self.timeout / 4 * 3 {
                 return Err(error);
