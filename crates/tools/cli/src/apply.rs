@@ -8,10 +8,10 @@ use serde::{Deserialize, Deserializer, de::Error as _};
 use serde_json::{Value, json};
 
 use crate::{
-    confirm,
     failure::Failure,
     flags::setting_number,
     json::whole_number,
+    losses::{replica_loss, retention_losses},
     output::{Io, many},
     reassign,
 };
@@ -113,8 +113,8 @@ async fn losses(cluster: &Cluster, wanted: &[Wanted]) -> Result<Vec<String>, Fai
         let Some(topic) = existing.iter().find(|topic| topic.name == wanted.name) else { continue };
         let changes: Vec<_> =
             wanted.config.iter().map(|(name, value)| (name.as_str(), Some(value.as_str()))).collect();
-        losses.extend(confirm::retention_losses(cluster, &topic.name, &changes).await?);
-        losses.extend(wanted.replication_factor.and_then(|factor| confirm::replica_loss(topic, factor)));
+        losses.extend(retention_losses(cluster, &topic.name, &changes).await?);
+        losses.extend(wanted.replication_factor.and_then(|factor| replica_loss(topic, factor)));
     }
     Ok(losses)
 }

@@ -19,7 +19,7 @@ use crate::{
     scale::{self, MakeWayArgs, SettleArgs},
     topic::{Health, pair},
     upgrade::{self, version_of},
-    watch,
+    watch::{self, broker_json},
 };
 
 /// The subcommands of `semel cluster`.
@@ -336,19 +336,6 @@ async fn features(
         table.row([one.name, one.level.to_string(), supported]);
     }
     io.print(&table.render())
-}
-
-pub(crate) fn broker_json(broker: &v1::describe_cluster_response::Broker) -> Value {
-    json!({
-        "id": broker.id,
-        "kafka_host": broker.kafka_host,
-        "kafka_port": broker.kafka_port,
-        "grpc_address": broker.grpc_address,
-        "rack": (!broker.rack.is_empty()).then_some(&broker.rack),
-        "fenced": broker.fenced,
-        "shutting_down": broker.shutting_down,
-        "broker_epoch": broker.broker_epoch,
-    })
 }
 
 async fn quorum(global: &Global, json: bool, io: &mut Io) -> Result<(), Failure> {

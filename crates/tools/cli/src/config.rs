@@ -14,8 +14,9 @@ use semel_model::BrokerId;
 use serde_json::{Value, json};
 
 use crate::{
-    Global, confirm,
+    Global,
     failure::Failure,
+    losses::retention_losses,
     output::{Io, Table, list},
     topic::{pair, with_unit},
 };
@@ -304,7 +305,7 @@ async fn losses(
 ) -> Result<Vec<String>, Failure> {
     let changes: Vec<_> = changes.iter().map(|(name, value)| (name.as_str(), value.as_deref())).collect();
     if let Resource::Topic(topic) = resource {
-        return confirm::retention_losses(cluster, topic, &changes).await;
+        return retention_losses(cluster, topic, &changes).await;
     }
     let defaults = changes
         .iter()

@@ -3,15 +3,14 @@
 //! [`actions`] describes a command before it runs. One that must work out its changes first, such as `topic apply`, calls
 //! [`Io::confirm`] itself.
 
-use semel_client::{Cluster, Isolation, Resource, v1};
+use semel_client::{Cluster, Isolation, v1};
 use semel_model::PartitionIndex;
-use serde_json::json;
 
 use crate::{
-    ClusterCommand, Command, Global, GroupCommand, Output, TopicCommand, TxnCommand, UserCommand, balance,
+    ClusterCommand, Command, Global, GroupCommand, TopicCommand, TxnCommand, UserCommand, balance,
+    dry_run::print_dry_run,
     election,
     failure::Failure,
-    flags::setting_number,
     moves,
     output::{Io, count, list, many},
     position::Position,
@@ -84,67 +83,6 @@ pub(crate) async fn clear(command: &Command, global: &Global, io: &mut Io) -> Re
     Ok(true)
 }
 
-pub(crate) fn print_dry_run(actions: &[String], global: &Global, io: &mut Io) -> Result<(), Failure> {
-    if global.output == Output::Json {
-        return io.json(&json!({"dry_run": true, "actions": actions}));
-    }
-    for action in actions {
-        io.print(&format!("would {}\n", semel_input::escaped(action)))?;
-    }
-    end_dry_run(!actions.is_empty(), io)
-}
-
-pub(crate) fn end_dry_run(has_actions: bool, io: &mut Io) -> Result<(), Failure> {
-    io.flush()?;
-    io.tell(if has_actions {
-        "nothing was changed (--dry-run)\n"
-    } else {
-        "there is nothing to do (--dry-run)\n"
-    });
-    Ok(())
-}
-
-/// The changes of a topic's settings by which it would lose records. `None` is a setting that goes back to its default.
-pub(crate) async fn retention_losses(
-    cluster: &Cluster,
-    topic: &str,
-    changes: &[(&str, Option<&str>)],
-) -> Result<Vec<String>, Failure> {
-    let entries = cluster.admin().describe_configs(&Resource::Topic(topic.to_owned())).await?;
-    let loss = |&(name, value): &(&str, Option<&str>)| {
-        let entry = entries.iter().find(|entry| entry.name.eq_ignore_ascii_case(name))?;
-        let (name, now) = (entry.name.as_str(), entry.value.as_str());
-        // A negative limit is none.
-        let limit = |value| setting_number(name, value).map(|limit| u64::try_from(limit).unwrap_or(u64::MAX));
-        let loses = match (name, value) {
-            ("retention.ms" | "retention.bytes" | "cleanup.policy", None) => {
-                entry.source() == v1::describe_configs_response::Source::Topic
-            }
-            ("retention.ms" | "retention.bytes", Some(value)) => limit(value)? < limit(now)?,
-            ("remote.storage.enable", _) => {
-                let is_true = |value: &str| value.trim().eq_ignore_ascii_case("true");
-                is_true(now) && !value.is_some_and(is_true)
-            }
-            ("cleanup.policy", Some(value)) => {
-                semel_input::list(value).any(|one| !now.contains(&one.to_lowercase()))
-            }
-            _ => false,
-        };
-        let value = value.unwrap_or("its default");
-        loses.then(|| {
-            format!("change {name} of topic {topic} from {now} to {value}, which may delete records")
-        })
-    };
-    Ok(changes.iter().filter_map(loss).collect())
-}
-
-/// The loss of replicas, if `factor` is below what a partition of the topic has.
-pub(crate) fn replica_loss(topic: &v1::Topic, factor: u16) -> Option<String> {
-    let now = topic.partitions.iter().map(|one| moves::target(one).len()).max()?;
-    (usize::from(factor) < now)
-        .then(|| format!("lower the replication factor of topic {} from {now} to {factor}", topic.name))
-}
-
 async fn actions(command: &Command, global: &Global) -> Result<Actions, Failure> {
     let description = match command {
         Command::Topic(command) => return of_topic(command, global).await,
@@ -208,7 +146,8 @@ async fn of_topic(command: &TopicCommand, global: &Global) -> Result<Actions, Fa
             for name in topics {
                 match admin.describe_topic(name).await {
                     Ok(topic) => all.push(deletion(&topic)),
-                    Err(error) if *if_exists && is_unknown_topic(&error) => {}
+                    Err(error)
+                        if *if_exists && error.code() == Some(v1::ErrorCode::UnknownTopicOrPartition) => {}
                     Err(error) => return Err(error.into()),
                 }
             }
@@ -357,8 +296,4 @@ fn deletion(topic: &v1::Topic) -> String {
         topic.name,
         many(topic.partitions.len() as i64, "partition")
     )
-}
-
-pub(crate) fn is_unknown_topic(error: &semel_client::Error) -> bool {
-    error.code() == Some(v1::ErrorCode::UnknownTopicOrPartition)
 }

@@ -10,7 +10,8 @@ use semel_input::escaped;
 use serde_json::{Value, json};
 
 use crate::{
-    Global, Output, confirm,
+    Global, Output,
+    dry_run::end_dry_run,
     failure::Failure,
     moves,
     output::{Io, Table, many},
@@ -110,7 +111,7 @@ pub(crate) fn print_dry_run(
     for one in planned {
         io.print(&format!("would {}\n{}\n", escaped(&action(one)), replicas(one)))?;
     }
-    confirm::end_dry_run(!planned.is_empty(), io)
+    end_dry_run(!planned.is_empty(), io)
 }
 
 /// Completes "this will …".

@@ -5,8 +5,9 @@ use std::{fmt::Write as _, io};
 use semel_client::{ConsumerError, Error, Refusal, v1::ErrorCode};
 use semel_input::escaped;
 use semel_model::causes;
+use semel_registry_client::ErrorKind;
 
-use crate::{DEFAULT_SERVER, Global, denial, registry};
+use crate::{DEFAULT_SERVER, Global, denial};
 
 /// Why a command could not be done.
 #[derive(Debug, thiserror::Error)]
@@ -97,7 +98,7 @@ impl Failure {
     fn advice(&self, global: &Global, topic: Option<&str>) -> Option<String> {
         match self {
             Self::Other { next, .. } => return next.clone(),
-            Self::Registry(error) => return registry::advice(error).map(str::to_owned),
+            Self::Registry(error) => return registry_advice(error).map(str::to_owned),
             Self::Partly { cause, .. } => return cause.advice(global, topic),
             _ => {}
         }
@@ -202,6 +203,23 @@ fn refusal_advice(refusal: Refusal, topic: &str, server: &str) -> Option<String>
         Refusal::KeyPending => format!("see the open transactions: semel txn list{server}"),
         Refusal::KeysFull => "give the brokers a larger semel.idempotency.disk.bytes".to_owned(),
         Refusal::UnexpectedOffset => format!("see its offset range: semel topic offsets {topic}{server}"),
+        _ => return None,
+    })
+}
+
+/// What to do about a failed call to a schema registry.
+const fn registry_advice(error: &semel_registry_client::Error) -> Option<&'static str> {
+    Some(match (error.kind, error.code) {
+        (ErrorKind::Unavailable, _) => {
+            "is the registry running? `semel dev` prints its URL; select it with --registry URL"
+        }
+        (ErrorKind::Unauthenticated, _) => {
+            "for this cluster's registry, use --user NAME --registry-forward-login; for another, --registry-user NAME --registry-password-file FILE"
+        }
+        (ErrorKind::NotFound, Some(40401)) => {
+            "list the subjects: semel schema list; or add one: semel schema register SUBJECT FILE"
+        }
+        (ErrorKind::NotFound, Some(40402)) => "list the versions: semel schema versions SUBJECT",
         _ => return None,
     })
 }

@@ -27,6 +27,7 @@ mod copy;
 mod database;
 mod denial;
 mod dlq;
+mod dry_run;
 mod election;
 mod examples;
 mod explain;
@@ -42,6 +43,7 @@ mod json;
 mod kafka_port;
 mod lines;
 mod login;
+mod losses;
 mod mirror;
 mod moves;
 mod open_transactions;
@@ -67,6 +69,7 @@ mod txn;
 mod uncommitted;
 mod upgrade;
 mod user;
+mod wait;
 mod watch;
 
 #[cfg(test)]

@@ -194,7 +194,7 @@ pub(crate) fn run(command: ProfileCommand, global: &Global, io: &mut Io) -> Resu
             file.get(&name, &path)?;
             let action = format!("delete profile {name}");
             if io.options.dry_run {
-                return crate::confirm::print_dry_run(&[action], global, io);
+                return crate::dry_run::print_dry_run(&[action], global, io);
             }
             io.confirm(&[action])?;
             file.profiles.remove(&name);

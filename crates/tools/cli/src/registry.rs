@@ -193,23 +193,6 @@ pub(crate) fn log_in(registry: &Registry, secret: &Secret, io: &mut Io) -> Resul
     })
 }
 
-/// What to do about a failed call.
-pub(crate) const fn advice(error: &Error) -> Option<&'static str> {
-    Some(match (error.kind, error.code) {
-        (ErrorKind::Unavailable, _) => {
-            "is the registry running? `semel dev` prints its URL; select it with --registry URL"
-        }
-        (ErrorKind::Unauthenticated, _) => {
-            "for this cluster's registry, use --user NAME --registry-forward-login; for another, --registry-user NAME --registry-password-file FILE"
-        }
-        (ErrorKind::NotFound, Some(40401)) => {
-            "list the subjects: semel schema list; or add one: semel schema register SUBJECT FILE"
-        }
-        (ErrorKind::NotFound, Some(40402)) => "list the versions: semel schema versions SUBJECT",
-        _ => return None,
-    })
-}
-
 /// Beside a broker on another port, the default port may belong to another cluster, whose ids mean other schemas.
 fn default_url(servers: &[String], global: &Global) -> Result<String, Failure> {
     let host = servers.first().and_then(|server| server.strip_suffix(&format!(":{BROKER_PORT}")));

@@ -3,7 +3,7 @@
 //! Brokers have the ids 0, 1, …, controllers 1, 2, …; the highest go first. `make-way` comes before processes are stopped and
 //! refuses what the others can't take over; `settle` comes after processes were started or stopped, and waits for them.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use clap::Args;
 use semel_client::{
@@ -20,10 +20,9 @@ use crate::{
     flags,
     moves::{self, Pace},
     output::{Io, list, many},
+    wait::{POLL_INTERVAL, Wait},
 };
 
-/// Between two looks at who serves.
-const LOOK: Duration = Duration::from_millis(500);
 /// How long a controller may be silent until it counts as down.
 const SILENCE_MS_MAX: i64 = 5000;
 
@@ -212,36 +211,6 @@ async fn serving(count: i32, wait: &mut Wait, global: &Global, io: &mut Io) -> R
     }
 }
 
-/// A wait that says what it is for, and has an end.
-pub(crate) struct Wait {
-    deadline: Instant,
-    told: String,
-}
-
-impl Wait {
-    pub(crate) fn new(timeout_seconds: u64) -> Self {
-        Self { deadline: Instant::now() + Duration::from_secs(timeout_seconds), told: String::new() }
-    }
-
-    /// Until the next look. Errors: `failure` if it has taken too long.
-    pub(crate) async fn longer(
-        &mut self,
-        lacks: &str,
-        failure: impl FnOnce() -> Failure,
-        io: &mut Io,
-    ) -> Result<(), Failure> {
-        if Instant::now() >= self.deadline {
-            return Err(failure());
-        }
-        if lacks != self.told {
-            io.tell(&format!("waiting: {lacks}\n"));
-            lacks.clone_into(&mut self.told);
-        }
-        tokio::time::sleep(LOOK).await;
-        Ok(())
-    }
-}
-
 /// Who of those that stay is down or behind, and has one above it that is well. Kubernetes replaces the pods of a StatefulSet from
 /// the highest down, waits for each, and doesn't look at those below. So whoever is missing at the top is replaced first, which may
 /// be its cure; anyone else would be one of two.
@@ -329,7 +298,7 @@ async fn give_votes(cluster: &Cluster, args: &SettleArgs, deadline: Instant) -> 
                 }
                 Err(error) if Instant::now() >= deadline => return Err(error.into()),
                 // It may still be starting, or be filled with the log.
-                Err(_) => tokio::time::sleep(LOOK).await,
+                Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
             }
         }
     }

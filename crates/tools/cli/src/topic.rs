@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 use crate::{
     Global, Output,
     apply::{self, ApplyArgs},
-    confirm,
     failure::Failure,
     flags,
+    losses::{replica_loss, retention_losses},
     output::{Io, Table, count, list, many, size, span},
     position::Position,
     reassign::{self, ReassignArgs},
@@ -532,9 +532,9 @@ async fn alter(cluster: &Cluster, args: AlterArgs, json: bool, io: &mut Io) -> R
         let set =
             args.set.iter().chain(&args.append).map(|(name, value)| (name.as_str(), Some(value.as_str())));
         let changes: Vec<_> = set.chain(args.unset.iter().map(|name| (name.as_str(), None))).collect();
-        let mut losses = confirm::retention_losses(cluster, &args.topic, &changes).await?;
+        let mut losses = retention_losses(cluster, &args.topic, &changes).await?;
         if let Some(factor) = args.replication_factor {
-            losses.extend(confirm::replica_loss(&cluster.admin().describe_topic(&args.topic).await?, factor));
+            losses.extend(replica_loss(&cluster.admin().describe_topic(&args.topic).await?, factor));
         }
         io.confirm(&losses)?;
     }

@@ -10,7 +10,7 @@ use semel_client::{
 use semel_metadata::{feature::METADATA_VERSION, version::LATEST};
 use serde_json::{Value, json};
 
-use crate::{failure::Failure, output::Io, scale::Wait};
+use crate::{failure::Failure, output::Io, wait::Wait};
 
 /// The level that the cluster is at.
 pub(crate) async fn level(cluster: &Cluster) -> Result<i32, Failure> {

@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 
 use crate::{
     Global,
-    cluster::broker_json,
     failure::Failure,
     interrupt::{Cleanup, stop_signal},
     output::{Io, list, many},
@@ -163,6 +162,19 @@ fn changes(old: &v1::Topic, new: &v1::Topic) -> Vec<String> {
         }
     }
     lines
+}
+
+pub(crate) fn broker_json(broker: &v1::describe_cluster_response::Broker) -> Value {
+    json!({
+        "id": broker.id,
+        "kafka_host": broker.kafka_host,
+        "kafka_port": broker.kafka_port,
+        "grpc_address": broker.grpc_address,
+        "rack": (!broker.rack.is_empty()).then_some(&broker.rack),
+        "fenced": broker.fenced,
+        "shutting_down": broker.shutting_down,
+        "broker_epoch": broker.broker_epoch,
+    })
 }
 
 #[cfg(test)]

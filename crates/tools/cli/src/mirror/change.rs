@@ -11,7 +11,7 @@ use serde_json::json;
 use super::{MirrorName, find, source_address};
 use crate::{
     Global,
-    confirm::print_dry_run,
+    dry_run::print_dry_run,
     failure::Failure,
     flags,
     output::{Io, many},

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::{
     Global,
-    confirm::print_dry_run,
+    dry_run::print_dry_run,
     failure::Failure,
     output::{Io, list},
 };

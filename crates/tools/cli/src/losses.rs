@@ -1,0 +1,46 @@
+//! The changes to a topic that lose records or replicas, and so need a confirmation.
+
+use semel_client::{Cluster, Resource, v1};
+
+use crate::{failure::Failure, flags::setting_number, moves};
+
+/// The changes of a topic's settings by which it would lose records. `None` is a setting that goes back to its default.
+pub(crate) async fn retention_losses(
+    cluster: &Cluster,
+    topic: &str,
+    changes: &[(&str, Option<&str>)],
+) -> Result<Vec<String>, Failure> {
+    let entries = cluster.admin().describe_configs(&Resource::Topic(topic.to_owned())).await?;
+    let loss = |&(name, value): &(&str, Option<&str>)| {
+        let entry = entries.iter().find(|entry| entry.name.eq_ignore_ascii_case(name))?;
+        let (name, now) = (entry.name.as_str(), entry.value.as_str());
+        // A negative limit is none.
+        let limit = |value| setting_number(name, value).map(|limit| u64::try_from(limit).unwrap_or(u64::MAX));
+        let loses = match (name, value) {
+            ("retention.ms" | "retention.bytes" | "cleanup.policy", None) => {
+                entry.source() == v1::describe_configs_response::Source::Topic
+            }
+            ("retention.ms" | "retention.bytes", Some(value)) => limit(value)? < limit(now)?,
+            ("remote.storage.enable", _) => {
+                let is_true = |value: &str| value.trim().eq_ignore_ascii_case("true");
+                is_true(now) && !value.is_some_and(is_true)
+            }
+            ("cleanup.policy", Some(value)) => {
+                semel_input::list(value).any(|one| !now.contains(&one.to_lowercase()))
+            }
+            _ => false,
+        };
+        let value = value.unwrap_or("its default");
+        loses.then(|| {
+            format!("change {name} of topic {topic} from {now} to {value}, which may delete records")
+        })
+    };
+    Ok(changes.iter().filter_map(loss).collect())
+}
+
+/// The loss of replicas, if `factor` is below what a partition of the topic has.
+pub(crate) fn replica_loss(topic: &v1::Topic, factor: u16) -> Option<String> {
+    let now = topic.partitions.iter().map(|one| moves::target(one).len()).max()?;
+    (usize::from(factor) < now)
+        .then(|| format!("lower the replication factor of topic {} from {now} to {factor}", topic.name))
+}
