@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use futures::{StreamExt as _, stream::FuturesUnordered};
 pub(crate) use semel_messaging::error::Effects;
+use semel_messaging::publish::Batching;
 use semel_model::{ProducerEpoch, ProducerId, Sequence};
 use semel_proto::v1::{self, Error, ErrorCode, produce_request::Payload};
 use semel_record::{BatchBuilder, BatchError, BatchHeader};
@@ -24,6 +25,7 @@ pub(crate) struct Appender<'a> {
     pub(crate) call: &'a Call,
     pub(crate) producer_id: ProducerId,
     pub(crate) producer_epoch: ProducerEpoch,
+    pub(crate) batching: Batching,
     pub(crate) deadline: Instant,
     pub(crate) effects: &'a Effects,
 }
@@ -61,7 +63,8 @@ impl Appender<'_> {
         mut sequence: Sequence,
     ) -> Result<Vec<(usize, v1::PublishResult)>, Error> {
         let mut results = Vec::with_capacity(to.records.len());
-        let mut batch_bytes = if to.is_indivisible { usize::MAX } else { BATCH_BYTES };
+        let may_split = self.batching == Batching::Split;
+        let mut batch_bytes = if may_split { BATCH_BYTES } else { usize::MAX };
         while results.len() < to.records.len() {
             let (batch, size) = next_batch(&to.records[results.len()..], batch_bytes);
             match self.produce(to, batch, size, sequence).await {
@@ -73,9 +76,7 @@ impl Appender<'_> {
                 }
                 // The topic takes less than most do.
                 Err(error)
-                    if error.error_code() == ErrorCode::MessageTooLarge
-                        && batch.len() > 1
-                        && !to.is_indivisible =>
+                    if error.error_code() == ErrorCode::MessageTooLarge && batch.len() > 1 && may_split =>
                 {
                     batch_bytes = size / 2;
                 }

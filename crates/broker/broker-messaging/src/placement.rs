@@ -65,8 +65,6 @@ pub(crate) struct PartitionRecords {
     /// Of its topic, before they were placed.
     pub(crate) partition_count: usize,
     pub(crate) records: Vec<NewRecord>,
-    /// Whether they are refused, not split, if they are too large for one of the topic's batches.
-    pub(crate) is_indivisible: bool,
 }
 
 impl PartitionRecords {
@@ -143,7 +141,6 @@ pub(crate) async fn place(
             partition,
             partition_count: earlier.topic(topic.id).unwrap_or(topic).partitions.len(),
             records: Vec::new(),
-            is_indivisible: false,
         };
         partitions.entry(partition).or_insert_with(empty).records.push(record);
     }

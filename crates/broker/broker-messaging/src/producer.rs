@@ -1,6 +1,9 @@
 //! Appends outside a transaction, by one of the broker's idempotent producers.
 
-use semel_messaging::producer::{IdempotentProducer, ProducerIdAndEpoch};
+use semel_messaging::{
+    producer::{IdempotentProducer, ProducerIdAndEpoch},
+    publish::Batching,
+};
 use semel_proto::v1::{self, Error};
 use tokio::time::{Instant, timeout_at};
 
@@ -14,6 +17,7 @@ use crate::{
 pub(crate) async fn append(
     call: &Call,
     partitions: &[PartitionRecords],
+    batching: Batching,
     deadline: Instant,
     effects: &Effects,
 ) -> Result<Vec<v1::PublishResult>, Error> {
@@ -28,7 +32,7 @@ pub(crate) async fn append(
     let sequences =
         partitions.iter().map(|to| producer.reserve(to.partition, to.records.len() as i32)).collect();
     let ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch } = producer.identity();
-    let appender = Appender { call, producer_id, producer_epoch, deadline, effects };
+    let appender = Appender { call, producer_id, producer_epoch, batching, deadline, effects };
     let results = appender.append(partitions, sequences).await?;
     producer.acknowledged(results.iter().any(|result| result.duplicate));
     Ok(results)

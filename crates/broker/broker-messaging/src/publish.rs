@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use semel_messaging::publish::{Batching, PublishShape, WritePlan};
 use semel_proto::v1::{self, Error, ErrorCode};
 use semel_record::idempotency::EXPECTED_OFFSET;
 use tokio::time::Instant;
@@ -13,7 +14,7 @@ use crate::{
     error::{Failed, invalid},
     placement::{Purpose, check, place},
     producer, request_key,
-    transaction::{transact, transact_if},
+    transaction::{ResultCheck, transact},
 };
 
 /// How long a call without a deadline is tried.
@@ -84,33 +85,26 @@ async fn store(
     if records.is_empty() {
         return Err(invalid("there are no records to publish"));
     }
-    let is_atomic = atomic && records.len() > 1;
-    let mut partitions = place(call, check(call, records, Purpose::Publish)?, deadline).await?;
-    // A transaction's marker would move the end of the log, even if the condition fails.
-    let is_conditional = conditions.expected_offset.is_some();
-    partitions[0].is_indivisible = is_conditional;
+    let shape = PublishShape {
+        is_atomic: atomic && records.len() > 1,
+        is_conditional: conditions.expected_offset.is_some(),
+        has_request_key: conditions.request_key.is_some(),
+    };
+    let partitions = place(call, check(call, records, Purpose::Publish)?, deadline).await?;
+    let plan = shape.plan(|| matches!(&partitions[..], [only] if only.fit_one_batch()));
     if let Some(key) = conditions.request_key {
-        Box::pin(request_key::look_up(call, key, &partitions, deadline)).await?;
+        Box::pin(request_key::look_up(call, key, &partitions, plan, deadline)).await?;
     }
-    let needs_transaction = is_atomic && !is_conditional;
-    if needs_transaction && conditions.request_key.is_some() {
-        return transact_if(call, &partitions, None, request_key::check_results, deadline, effects).await;
-    }
-    if needs_transaction
-        && let [only] = &mut partitions[..]
-        && only.fit_one_batch()
-    {
-        only.is_indivisible = true;
-        match producer::append(call, &partitions, deadline, effects).await {
-            // The topic takes only smaller batches.
+    let append = |batching| producer::append(call, &partitions, batching, deadline, effects);
+    match plan {
+        WritePlan::Append(batching) => return append(batching).await,
+        WritePlan::BatchOrTransaction => match append(Batching::Single).await {
             Err(error) if error.error_code() == ErrorCode::MessageTooLarge && !effects.are_possible() => {}
             result => return result,
-        }
-        partitions[0].is_indivisible = false;
+        },
+        WritePlan::Transaction => {}
     }
-    if needs_transaction {
-        transact(call, &partitions, None, deadline, effects).await
-    } else {
-        producer::append(call, &partitions, deadline, effects).await
-    }
+    let check_results: ResultCheck =
+        if shape.has_request_key { request_key::check_results } else { |_| Ok(()) };
+    transact(call, &partitions, None, check_results, deadline, effects).await
 }

@@ -10,6 +10,7 @@
 //! | more records, or a further record's partition | [`check_results`], before the transaction commits; [`look_up`] if there is none |
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use semel_messaging::publish::{Batching, WritePlan};
 use semel_model::TopicPartition;
 use semel_proto::{
     error::reason,
@@ -39,6 +40,7 @@ pub(crate) async fn look_up(
     call: &Call,
     key: &str,
     placed: &[PartitionRecords],
+    plan: WritePlan,
     deadline: Instant,
 ) -> Result<(), Error> {
     let first = placed.iter().find(|to| to.records.first().is_some_and(|record| record.index == 0));
@@ -57,7 +59,7 @@ pub(crate) async fn look_up(
     while let Some((id, found)) = lookups.try_next().await? {
         match found[..] {
             [.., true] => return Err(reused()),
-            [true, false, _] if first.is_indivisible => return Err(reused()),
+            [true, false, _] if plan == WritePlan::Append(Batching::Single) => return Err(reused()),
             [true, ..] => (is_anywhere, is_in_place) = (true, is_in_place || id == first.partition),
             _ => {}
         }

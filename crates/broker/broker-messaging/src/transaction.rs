@@ -5,6 +5,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 use semel_budget::Permit;
 use semel_messaging::{
     producer::ProducerIdAndEpoch,
+    publish::Batching,
     transaction::{TRANSACTION_TIMEOUT, TransactionStep, TransactionalProducer, runs_again},
 };
 use semel_metadata::CoordinatorKind;
@@ -23,23 +24,12 @@ use crate::{
 };
 
 /// Sees the results before the commit. An error aborts the transaction.
-type ResultCheck = fn(&[v1::PublishResult]) -> Result<(), Error>;
+pub(crate) type ResultCheck = fn(&[v1::PublishResult]) -> Result<(), Error>;
 
-/// Commits the records and the offsets together. A transaction that is certainly aborted is run again.
+/// Commits the records and the offsets together, if `check` accepts the results. A transaction that is certainly aborted is run again.
 ///
 /// `effects` tells after an error whether it may be committed all the same.
 pub(crate) async fn transact(
-    call: &Call,
-    partitions: &[PartitionRecords],
-    offsets: Option<&v1::CommitOffsetsRequest>,
-    deadline: Instant,
-    effects: &Effects,
-) -> Result<Vec<v1::PublishResult>, Error> {
-    transact_if(call, partitions, offsets, |_| Ok(()), deadline, effects).await
-}
-
-/// The same, if `check` accepts the results.
-pub(crate) async fn transact_if(
     call: &Call,
     partitions: &[PartitionRecords],
     offsets: Option<&v1::CommitOffsetsRequest>,
@@ -120,6 +110,7 @@ impl Transaction {
             call: &self.call,
             producer_id: producer.id,
             producer_epoch: producer.epoch,
+            batching: Batching::Split,
             deadline: self.deadline,
             // An append counts only by the commit.
             effects: &Effects::default(),

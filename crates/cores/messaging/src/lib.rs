@@ -13,6 +13,7 @@ pub mod incarnation;
 pub mod ledger;
 pub mod member;
 pub mod producer;
+pub mod publish;
 pub mod queue;
 pub mod start;
 pub mod transaction;

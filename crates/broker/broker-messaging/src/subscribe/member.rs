@@ -165,7 +165,9 @@ impl Member {
             CommitRoute::Transaction => {
                 let deadline = Instant::now() + REQUEST_TIMEOUT;
                 let partitions = place(&self.call, outputs, deadline).await?;
-                transact(&self.call, &partitions, Some(&request), deadline, effects).await.map(drop)
+                transact(&self.call, &partitions, Some(&request), |_| Ok(()), deadline, effects)
+                    .await
+                    .map(drop)
             }
         }
     }
