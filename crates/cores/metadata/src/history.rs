@@ -196,6 +196,11 @@ impl Restore {
             .filter(|broker| !self.unregistered.contains(broker))
     }
 
+    /// The [unreported](Self::unreported) brokers, and those that have reported without a log directory. May repeat a broker.
+    pub fn incomplete(&self) -> impl Iterator<Item = BrokerId> {
+        self.unreported().chain(self.absent.values().copied())
+    }
+
     /// Whether a broker is part of the cluster, and was not unregistered after the copy was taken.
     #[must_use]
     pub fn has_broker(&self, broker: BrokerId) -> bool {
@@ -330,4 +335,25 @@ impl ClusterImage {
 
 fn highest_epoch(partition: &Partition) -> i32 {
     partition.leader_epoch.0.max(partition.partition_epoch.0)
+}
+
+/// The brokers that may yet tell restored metadata of later settings: they have not reported, or did so without a log directory.
+#[must_use]
+pub fn awaited_brokers(image: &ClusterImage) -> BTreeSet<BrokerId> {
+    let Some(restore) = image.history().restore() else { return BTreeSet::new() };
+    // The newest report may come from after another recovery, which never knew a broker of this copy.
+    let registered = image
+        .brokers()
+        .filter(|one| one.epoch.0.unsigned_abs() < restore.index.0 || restore.brokers.contains(&one.id))
+        .map(|one| one.id)
+        .filter(|id| !restore.inventoried.contains(id));
+    registered.chain(restore.incomplete()).collect()
+}
+
+/// The lowest of the [`awaited_brokers`], or else the first of `others` that has yet to report its inventory.
+///
+/// `others` are brokers that the caller depends on although the restore may not list them, as after an import.
+pub fn first_awaited(image: &ClusterImage, others: impl IntoIterator<Item = BrokerId>) -> Option<BrokerId> {
+    let is_awaited = |broker: &BrokerId| image.history().awaits_inventory(*broker);
+    awaited_brokers(image).pop_first().or_else(|| others.into_iter().find(is_awaited))
 }

@@ -4,17 +4,14 @@
 //! was meant to stay. So the broker goes on with the values that keep more, and gives them to the controllers with its inventory.
 //! It may have been down when they changed, so it removes nothing until every broker has done that.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-};
+use std::{collections::BTreeMap, fmt};
 
-use semel_model::{BrokerId, MetadataIndex, TopicId};
+use semel_model::{MetadataIndex, TopicId};
 
 use crate::{
     ClusterImage, Topic,
     config::{Effective, topic::*},
-    history::{Lineage, Seen, lineage},
+    history::{Lineage, Seen, awaited_brokers, lineage},
 };
 
 const COUNT: usize = 8;
@@ -142,19 +139,6 @@ impl fmt::Display for Retentions {
             writeln!(f, "{topic}\t{index}\t{leadership}\t{}", values.join("\t"))
         })
     }
-}
-
-/// The brokers that may yet tell restored metadata of later settings: they have not reported, or did so without a log directory.
-#[must_use]
-pub fn awaited_brokers(image: &ClusterImage) -> BTreeSet<BrokerId> {
-    let Some(restore) = image.history().restore() else { return BTreeSet::new() };
-    // The newest report may come from after another recovery, which never knew a broker of this copy.
-    let registered = image
-        .brokers()
-        .filter(|one| one.epoch.0.unsigned_abs() < restore.index.0 || restore.brokers.contains(&one.id))
-        .map(|one| one.id)
-        .filter(|id| !restore.inventoried.contains(id));
-    registered.chain(restore.unreported()).chain(restore.absent.values().copied()).collect()
 }
 
 /// Whether there are [`awaited_brokers`].

@@ -46,7 +46,7 @@ pub enum Place {
 pub fn place_of(image: &ClusterImage, partition: &Partition) -> Place {
     // Restored metadata gets added partitions and the coordinators' topics back when their brokers report them.
     let missing = || match image.history().restore() {
-        Some(restore) if restore.unreported().next().is_some() || !restore.absent.is_empty() => Place::Nobody,
+        Some(restore) if restore.incomplete().next().is_some() => Place::Nobody,
         _ => Place::UnknownTopic,
     };
     let Some(topic) = image.topic_by_name(partition.topic.as_str()) else {

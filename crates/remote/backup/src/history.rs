@@ -2,8 +2,7 @@
 
 use semel_metadata::{
     ClusterImage,
-    history::{Lineage, Seen, lineage},
-    retention::awaited_brokers,
+    history::{Lineage, Seen, first_awaited, lineage},
 };
 use semel_model::BrokerId;
 
@@ -24,8 +23,6 @@ pub fn unreported(image: &ClusterImage) -> Option<BrokerId> {
     let restore = image.history().restore()?;
     let replicas =
         image.topics().flat_map(|topic| topic.iter()).flat_map(|(_, state)| state.replicas.iter().copied());
-    let mut known = image.alive_brokers().map(|broker| broker.id).chain(replicas);
-    let is_unreported =
-        |broker: &BrokerId| !restore.inventoried.contains(broker) && !restore.unregistered.contains(broker);
-    awaited_brokers(image).pop_first().or_else(|| known.find(is_unreported))
+    let known = image.alive_brokers().map(|broker| broker.id).chain(replicas);
+    first_awaited(image, known.filter(|broker| !restore.unregistered.contains(broker)))
 }

@@ -1,6 +1,6 @@
 //! The causes that come from the replicas' reports and objections.
 
-use semel_metadata::retention::awaited_brokers;
+use semel_metadata::history::awaited_brokers;
 use semel_proto::recovery_v1::{PartitionRecovery, ReplicaRecovery};
 
 use super::Diagnosis;

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use semel_metadata::{
     ClusterImage, ConfigResource, CoordinatorKind, DirectoryId, Partition, Record, RegisterBroker,
-    history::Restore,
+    history::{Restore, first_awaited},
     recovery::ForcedElections,
-    retention::{awaited_brokers, keeps_more},
+    retention::keeps_more,
 };
 use semel_model::{
     BrokerEpoch, BrokerId, LeaderEpoch, MetadataIndex, PartitionEpoch, PartitionIndex, TopicId, TopicName,
@@ -164,11 +164,7 @@ pub(crate) fn check_not_awaited(image: &ClusterImage, name: &TopicName) -> Resul
     if CoordinatorKind::of_topic(name.as_str()).is_none() || !image.has_recoveries() {
         return Ok(());
     }
-    let mut running = image.alive_brokers().map(|broker| broker.id);
-    match awaited_brokers(image)
-        .pop_first()
-        .or_else(|| running.find(|id| image.history().awaits_inventory(*id)))
-    {
+    match first_awaited(image, image.alive_brokers().map(|broker| broker.id)) {
         Some(broker) => Err(Error::PolicyViolation(format!(
             "the metadata was restored, and broker {broker} has not reported yet whether it has {name}; see semel cluster health"
         ))),

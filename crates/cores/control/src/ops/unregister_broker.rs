@@ -35,9 +35,7 @@ impl Control {
         let known = self.image.broker(id);
         // Restored metadata may know of a broker only from what other nodes have seen.
         let restore =
-            self.image.history().restore().filter(|one| {
-                one.unreported().chain(one.absent.values().copied()).any(|broker| broker == id)
-            });
+            self.image.history().restore().filter(|one| one.incomplete().any(|broker| broker == id));
         if known.is_none() && restore.is_none() {
             return Err(Error::BrokerIdNotRegistered(format!("there is no broker {id}")));
         }
