@@ -8,8 +8,11 @@ mod recoveries;
 mod tests;
 
 use semel_broker_replicas::{SLOW_OPERATION, schemas::REGISTRY_UNAVAILABLE};
-use semel_metadata::{Broker, ClusterImage, CoordinatorId, CoordinatorKind, Partition};
-use semel_model::{BrokerId, Timestamp};
+use semel_metadata::{
+    Broker, ClusterImage, CoordinatorId, CoordinatorKind, Partition,
+    health::{HealthSubject, role_name},
+};
+use semel_model::{BrokerId, ControllerId, Timestamp};
 use semel_proto::{
     internal::v1::{
         DescribeQuorumResponse, NameSample, ProbeBrokerResponse, ProbeProcessResponse, ProbeShardsResponse,
@@ -21,6 +24,7 @@ use semel_shard::route::Owner;
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
+    fmt::Display,
     sync::Arc,
     time::Duration,
 };
@@ -68,18 +72,16 @@ pub(crate) struct Facts {
 
 impl Facts {
     /// The nodes' names by their addresses.
-    fn nodes(&self) -> BTreeMap<&str, String> {
+    fn nodes(&self) -> BTreeMap<&str, HealthSubject<'_>> {
         let image = &self.image;
         // One name for a process that has several roles: the last.
         let mut nodes = BTreeMap::new();
         for role in CoordinatorKind::ALL {
             let addresses = image.coordinators(role).map(|one| &*one.grpc_address);
-            nodes.extend(
-                addresses.map(|address| (address, format!("{} coordinator {address}", role_name(role)))),
-            );
+            nodes.extend(addresses.map(|address| (address, HealthSubject::Coordinator(role, Some(address)))));
         }
-        nodes.extend(image.controllers().map(|one| (&*one.grpc_address, format!("controller {}", one.id.0))));
-        nodes.extend(image.brokers().map(|one| (&*one.grpc_address, format!("broker {}", one.id))));
+        nodes.extend(image.controllers().map(|one| (&*one.grpc_address, HealthSubject::Controller(one.id))));
+        nodes.extend(image.brokers().map(|one| (&*one.grpc_address, HealthSubject::Broker(one.id))));
         nodes
     }
 }
@@ -124,12 +126,12 @@ struct Diagnosis<'a> {
 }
 
 impl Diagnosis<'_> {
-    fn add(&mut self, kind: Kind, subject: &str, message: String, affected: Option<NameSample>) {
+    fn add(&mut self, kind: Kind, subject: impl Display, message: String, affected: Option<NameSample>) {
         self.causes.push(cause(kind, subject, message, affected));
     }
 
     /// A cause that is there only if it affects something.
-    fn add_if_any(&mut self, kind: Kind, subject: &str, message: &str, affected: Option<NameSample>) {
+    fn add_if_any(&mut self, kind: Kind, subject: impl Display, message: &str, affected: Option<NameSample>) {
         if affected.as_ref().is_some_and(|affected| affected.count > 0) {
             self.add(kind, subject, message.to_owned(), affected);
         }
@@ -156,9 +158,9 @@ impl Diagnosis<'_> {
         };
         let (mut states, mut voters, mut unavailable) = (Vec::new(), 0, Vec::new());
         for (id, address, is_voter) in members {
-            let subject = format!("controller {id}");
+            let subject = HealthSubject::Controller(ControllerId(id));
             let state = match responses().find(|one| one.controller_id == id) {
-                Some(response) => self.controller(&subject, response, leader),
+                Some(response) => self.controller(subject, response, leader),
                 None => {
                     let why = match quorum.get(address) {
                         Some(Err(error)) => &error.message,
@@ -167,7 +169,7 @@ impl Diagnosis<'_> {
                     };
                     self.add(
                         kind::CONTROLLER_UNREACHABLE,
-                        &subject,
+                        subject,
                         format!("unreachable at {address}: {why}"),
                         None,
                     );
@@ -188,14 +190,19 @@ impl Diagnosis<'_> {
                 self.facts.me,
                 voters / 2 + 1,
             );
-            self.add(kind::NO_QUORUM, "cluster", message, Some(sample(unavailable, |name| name)));
+            self.add(
+                kind::NO_QUORUM,
+                HealthSubject::Cluster,
+                message,
+                Some(sample(unavailable, |one| one.to_string())),
+            );
         }
         states
     }
 
     fn controller(
         &mut self,
-        subject: &str,
+        subject: HealthSubject<'_>,
         own: &DescribeQuorumResponse,
         leader: Option<&DescribeQuorumResponse>,
     ) -> ControllerState {
@@ -233,7 +240,7 @@ impl Diagnosis<'_> {
     }
 
     fn broker(&mut self, broker: &Broker) {
-        let (subject, probed) = (format!("broker {}", broker.id), self.facts.brokers.get(&broker.id));
+        let (subject, probed) = (HealthSubject::Broker(broker.id), self.facts.brokers.get(&broker.id));
         let is_earlier_release = |error: &v1::Error| error.error_code() == ErrorCode::UnsupportedVersion;
         let error = probed.and_then(|probed| probed.as_ref().err());
         let unreachable = error
@@ -244,26 +251,26 @@ impl Diagnosis<'_> {
             let hosted = self.partitions_where(|one| one.replicas.contains(&broker.id));
             let message =
                 format!("fenced by the controllers: it leads no partition and serves no client{detail}");
-            self.add(kind::BROKER_FENCED, &subject, message, hosted);
+            self.add(kind::BROKER_FENCED, subject, message, hosted);
         } else if let Some(why) = unreachable {
             let led = self.partitions_where(|one| one.leader == Some(broker.id));
             let message = format!("{why}; it is not fenced, so the partitions that it leads have not moved");
-            self.add(kind::BROKER_UNREACHABLE, &subject, message, led);
+            self.add(kind::BROKER_UNREACHABLE, subject, message, led);
         } else if error.is_some() {
             let message =
                 "it runs an earlier release, which does not report its disks, ISRs and transactions";
-            self.add(kind::BROKER_UNCHECKED, &subject, message.to_owned(), None);
+            self.add(kind::BROKER_UNCHECKED, subject, message.to_owned(), None);
         }
         let Some(Ok(report)) = probed else { return };
         if !report.metadata_error.is_empty() {
-            self.add(kind::METADATA_REFUSED, &subject, report.metadata_error.clone(), None);
+            self.add(kind::METADATA_REFUSED, subject, report.metadata_error.clone(), None);
         }
         if !broker.fenced {
-            self.replicas(&subject, broker.id, report);
-            self.object_storage(&subject, report);
+            self.replicas(subject, broker.id, report);
+            self.object_storage(subject, report);
         }
         let message = "partitions that it leads have fewer in-sync replicas than min.insync.replicas, and refuse acks=all";
-        self.add_if_any(kind::PARTITIONS_UNDER_MIN_ISR, &subject, message, report.under_min_isr.clone());
+        self.add_if_any(kind::PARTITIONS_UNDER_MIN_ISR, subject, message, report.under_min_isr.clone());
         for directory in &report.directories {
             self.directory(&format!("{subject} {}", directory.path), directory);
         }
@@ -271,8 +278,8 @@ impl Diagnosis<'_> {
             let message = format!(
                 "dead-letter records cannot be written, and delivery stops when a partition reaches its limit of in-flight records ({records} waiting): {reason}"
             );
-            let subject = format!("{subject} share group {group:?}");
-            self.add(kind::DEAD_LETTERS_WAIT, &subject, message, partitions.clone());
+            let subject = subject.share_group(group);
+            self.add(kind::DEAD_LETTERS_WAIT, subject, message, partitions.clone());
         }
         let age_max = self.thresholds.transaction_age_ms;
         for open in report.transactions.iter().filter(|open| open.age_ms >= age_max) {
@@ -298,7 +305,7 @@ impl Diagnosis<'_> {
     }
 
     /// What a broker that is in service has observed of its replicas.
-    fn replicas(&mut self, subject: &str, broker: BrokerId, report: &ProbeBrokerResponse) {
+    fn replicas(&mut self, subject: HealthSubject<'_>, broker: BrokerId, report: &ProbeBrokerResponse) {
         if report.metadata_stale && report.metadata_error.is_empty() {
             let message =
                 "it has not applied the latest metadata, so it may not serve the partitions assigned to it";
@@ -384,13 +391,13 @@ impl Diagnosis<'_> {
     fn partitions(&mut self) {
         let offline = self.partitions_where(|one| one.leader.is_none());
         let message = "partitions have no leader, and can be neither written nor read";
-        self.add_if_any(kind::PARTITIONS_OFFLINE, "cluster", message, offline);
+        self.add_if_any(kind::PARTITIONS_OFFLINE, HealthSubject::Cluster, message, offline);
         // A replica that a reassignment adds has not left the ISR.
         let lacking = self.partitions_where(|one| {
             one.leader.is_some() && one.isr.len() + one.adding_replicas.len() < one.replicas.len()
         });
         let message = "partitions have replicas that are not in sync";
-        self.add_if_any(kind::PARTITIONS_UNDER_REPLICATED, "cluster", message, lacking);
+        self.add_if_any(kind::PARTITIONS_UNDER_REPLICATED, HealthSubject::Cluster, message, lacking);
     }
 
     fn partitions_where(&self, is_affected: impl Fn(&Partition) -> bool) -> Option<NameSample> {
@@ -414,13 +421,13 @@ impl Diagnosis<'_> {
         let message = format!("no {name} coordinator owns these shards, so their {name}s are not served");
         self.add_if_any(
             kind::SHARDS_WITHOUT_OWNER,
-            &format!("{name} coordinators"),
+            HealthSubject::Coordinator(role, None),
             &message,
             shards_of(None),
         );
         for coordinator in image.coordinators(role) {
             let (address, probed) = (&*coordinator.grpc_address, shards.get(&coordinator.id));
-            let subject = format!("{name} coordinator {address}");
+            let subject = HealthSubject::Coordinator(role, Some(address));
             let errors = [
                 processes.get(address).and_then(|one| one.as_ref().err()),
                 probed.and_then(|one| one.as_ref().err()),
@@ -430,7 +437,7 @@ impl Diagnosis<'_> {
             {
                 let message =
                     format!("unreachable: {}; the {name}s of its shards are not served", error.message);
-                self.add_if_any(kind::COORDINATOR_UNREACHABLE, &subject, &message, shards_of(Some(address)));
+                self.add_if_any(kind::COORDINATOR_UNREACHABLE, subject, &message, shards_of(Some(address)));
             } else if let Some(Ok(ProbeShardsResponse { unserved })) = probed
                 && let Some((first, reason)) = unserved.first_key_value()
             {
@@ -438,7 +445,7 @@ impl Diagnosis<'_> {
                 let message =
                     format!("it owns shards whose {name}s it does not serve; {topic}-{first}: {reason}");
                 let affected = sample(unserved.keys(), |index| format!("{topic}-{index}"));
-                self.add(kind::SHARDS_NOT_SERVED, &subject, message, Some(affected));
+                self.add(kind::SHARDS_NOT_SERVED, subject, message, Some(affected));
             }
         }
     }
@@ -452,41 +459,39 @@ impl Diagnosis<'_> {
                     "{}; it continues to use the certificates that it loaded earlier",
                     process.certificate_error
                 );
-                self.add(kind::CERTIFICATE_UNUSABLE, &node, message, None);
+                self.add(kind::CERTIFICATE_UNUSABLE, node, message, None);
             }
             for certificate in &process.certificates {
                 let subject = format!("{node} {}", certificate.path);
                 let distance = certificate.not_after_ms.abs_diff(now.get());
                 if certificate.not_after_ms < now.get() {
                     let message = format!("it expired {} ago: new TLS connections fail", span(distance));
-                    self.add(kind::CERTIFICATE_EXPIRED, &subject, message, None);
+                    self.add(kind::CERTIFICATE_EXPIRED, subject, message, None);
                 } else if distance < self.thresholds.certificate_validity_ms {
                     let message =
                         format!("it expires in {}: new TLS connections will then fail", span(distance));
-                    self.add(kind::CERTIFICATE_EXPIRING, &subject, message, None);
+                    self.add(kind::CERTIFICATE_EXPIRING, subject, message, None);
                 }
             }
         }
     }
 }
 
-fn cause(kind: Kind, subject: &str, message: String, affected: Option<NameSample>) -> v1::HealthCause {
+fn cause(
+    kind: Kind,
+    subject: impl Display,
+    message: String,
+    affected: Option<NameSample>,
+) -> v1::HealthCause {
     let NameSample { names, count } = affected.unwrap_or_default();
     v1::HealthCause {
         kind: kind.name.to_owned(),
         severity: kind.severity.into(),
-        subject: subject.to_owned(),
+        subject: subject.to_string(),
         message,
         affected: names,
         affected_count: count,
         remedy: kind.remedy.to_owned(),
-    }
-}
-
-const fn role_name(role: CoordinatorKind) -> &'static str {
-    match role {
-        CoordinatorKind::Transaction => "transaction",
-        CoordinatorKind::Group => "group",
     }
 }
 

@@ -21,6 +21,8 @@ pub mod config;
 pub mod coordinator;
 pub mod feature;
 #[doc(hidden)]
+pub mod health;
+#[doc(hidden)]
 pub mod history;
 pub mod image;
 pub mod listeners;

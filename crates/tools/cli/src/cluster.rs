@@ -7,6 +7,7 @@ use semel_client::{
     Cluster,
     v1::{self, ControllerState, change_voters_request::Change, describe_cluster_response::version::Node},
 };
+use semel_metadata::health::HealthSubject;
 use semel_model::BrokerId;
 use serde_json::{Value, json};
 
@@ -251,7 +252,8 @@ async fn brokers(global: &Global, json: bool, io: &mut Io) -> Result<(), Failure
         Table::new(&[">ID", "KAFKA", "GRPC", "RACK", "STATE", ">LEADERS", ">REPLICAS", ">SIZE", "VERSION"]);
     for broker in &brokers {
         let of = |counts: &BTreeMap<i32, i64>| counts.get(&broker.id).copied().unwrap_or(0);
-        let causes = causes_at(checked.as_ref().ok(), &format!("broker {}", broker.id));
+        let causes =
+            causes_at(checked.as_ref().ok(), &HealthSubject::Broker(BrokerId(broker.id)).to_string());
         let is_unreachable = causes.contains(&"broker_unreachable");
         let bytes = if broker.fenced || is_unreachable { None } else { bytes(&cluster, broker.id).await };
         let (version, version_json) = version_of(&versions, Node::BrokerId(broker.id));

@@ -1,6 +1,6 @@
 //! The listeners through which clients can bypass the logins that other listeners ask for.
 
-use semel_metadata::{feature::OPEN_LISTENER_CHECK, listeners::GRPC};
+use semel_metadata::{feature::OPEN_LISTENER_CHECK, health::HealthSubject, listeners::GRPC};
 use semel_proto::v1::HealthCause;
 
 use super::{Diagnosis, Facts, cause};
@@ -25,7 +25,7 @@ impl Diagnosis<'_> {
                 } else {
                     "give it SASL (sasl.enabled.mechanisms) or ssl.client.auth=required, or remove it"
                 };
-                found.push((format!("broker {id}"), name, "accepts unauthenticated clients", fix));
+                found.push((HealthSubject::Broker(*id), name, "accepts unauthenticated clients", fix));
             }
         }
         found.retain(|(_, name, ..)| !intended_open.iter().any(|one| one.eq_ignore_ascii_case(name)));
@@ -38,7 +38,7 @@ impl Diagnosis<'_> {
                 kind::LISTENER_OPEN.remedy,
                 list.join(",")
             );
-            let cause = cause(kind::LISTENER_OPEN, &format!("{node} listener {name}"), message, None);
+            let cause = cause(kind::LISTENER_OPEN, format!("{node} listener {name}"), message, None);
             self.causes.push(HealthCause { remedy, ..cause });
         }
     }

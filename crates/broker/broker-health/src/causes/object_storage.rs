@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use semel_metadata::health::HealthSubject;
 use semel_proto::internal::v1::{ProbeBrokerResponse, probe_broker_response::Faults};
 
 use super::Diagnosis;
@@ -36,7 +37,7 @@ pub(crate) fn summarize(faults: StorageFaults) -> BTreeMap<String, Faults> {
 }
 
 impl Diagnosis<'_> {
-    pub(super) fn object_storage(&mut self, subject: &str, report: &ProbeBrokerResponse) {
+    pub(super) fn object_storage(&mut self, subject: HealthSubject<'_>, report: &ProbeBrokerResponse) {
         for (kind, effect) in EFFECTS {
             if let Some(Faults { partitions, reason }) = report.object_storage.get(kind.name) {
                 self.add(kind, subject, format!("{effect}; {reason}"), partitions.clone());

@@ -1,6 +1,6 @@
 //! The causes that come from the replicas' reports and objections.
 
-use semel_metadata::history::awaited_brokers;
+use semel_metadata::{health::HealthSubject, history::awaited_brokers};
 use semel_proto::recovery_v1::{PartitionRecovery, ReplicaRecovery};
 
 use super::Diagnosis;
@@ -20,7 +20,7 @@ impl Diagnosis<'_> {
             let remedy = "start it; if it is permanently lost: semel cluster unregister ID --force";
             self.add(
                 Kind { remedy, ..kind::BROKER_FENCED },
-                &format!("broker {broker}"),
+                HealthSubject::Broker(broker),
                 message.to_owned(),
                 None,
             );
@@ -37,7 +37,7 @@ impl Diagnosis<'_> {
             let message = format!(
                 "{lacks} since the metadata was recovered, and may know later settings; retention and compaction are paused"
             );
-            self.add(kind::RETENTION_PAUSED, &format!("broker {broker}"), message, None);
+            self.add(kind::RETENTION_PAUSED, HealthSubject::Broker(broker), message, None);
         }
         let all: Vec<_> = image.topics().flat_map(|topic| describe_recoveries(image, topic)).collect();
         let in_state = |state| all.iter().filter(|one| one.state == state).collect::<Vec<_>>();
@@ -48,7 +48,12 @@ impl Diagnosis<'_> {
                 awaited.map(|brokers| format!("; {} waits for {brokers}", name(first))).unwrap_or_default();
             let message =
                 format!("partitions get a leader once enough replicas have reported their logs{detail}");
-            self.add(kind::PARTITIONS_RECOVERING, "cluster", message, Some(sample(waiting, name)));
+            self.add(
+                kind::PARTITIONS_RECOVERING,
+                HealthSubject::Cluster,
+                message,
+                Some(sample(waiting, name)),
+            );
         }
         for (kind, state, explain) in [
             (kind::ELECTION_NEEDED, NEEDS_OPERATOR, election as fn(&[&PartitionRecovery]) -> String),
@@ -57,7 +62,7 @@ impl Diagnosis<'_> {
             for of_topic in in_state(state).chunk_by(|a, b| a.topic == b.topic).take(LISTED_MAX) {
                 let topic = &of_topic[0].topic;
                 let affected = sample(of_topic.iter().copied(), name);
-                self.add(kind, &format!("topic {topic}"), explain(of_topic), Some(affected));
+                self.add(kind, format!("topic {topic}"), explain(of_topic), Some(affected));
                 if let Some(cause) = self.causes.last_mut() {
                     cause.remedy = cause.remedy.replace("TOPIC", topic);
                 }

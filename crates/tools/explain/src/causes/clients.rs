@@ -22,7 +22,7 @@ pub(super) fn of_group(case: &Case<'_>, group: &Group) -> Vec<Draft> {
     let topics = group.topics();
     let members: Vec<_> = group.members().iter().filter_map(|member| identity(member).client).collect();
     // A consumer that is denied its topic often ends, and leaves no member to compare with.
-    let mut findings = denied(case, |denial| {
+    let denials = denied_rights(case, |denial| {
         let may_be_member = members.is_empty()
             || members.iter().any(|member| Some(&member.host) == denial.client.as_ref().map(|it| &it.host));
         denial.resource_type == "topic"
@@ -30,19 +30,17 @@ pub(super) fn of_group(case: &Case<'_>, group: &Group) -> Vec<Draft> {
             && topics.contains(&*denial.resource_name)
             && may_be_member
     });
-    if members.is_empty() {
-        // Nothing ties the denials of its topics to this group.
-        let own = format!(" on group {}.", case.name);
-        for finding in findings
-            .iter_mut()
-            .map(|draft| &mut draft.finding)
-            .filter(|finding| !finding.message.ends_with(&own))
-        {
+    let mut findings = Vec::new();
+    for (denial, mut draft) in denials {
+        // Without members, nothing ties the denials of its topics to this group.
+        if members.is_empty() && denial.resource_type == "topic" {
+            let finding = &mut draft.finding;
             finding.severity = Severity::Note;
             finding.commands.truncate(1);
             "If that user is the group's consumer, change the ACLs. The command shows which ACL applies."
                 .clone_into(&mut finding.remedy);
         }
+        findings.push(draft);
     }
     findings.extend(throttled(case, |throttle, throttled| {
         let is_member = group.members().iter().any(|member| is_client_of(member, Some(throttled)));
@@ -137,6 +135,11 @@ pub(super) fn fenced(case: &Case<'_>, transaction: &v1::TransactionInspection) -
 
 /// The denials of the subject itself, and those of other resources that are `related` to it.
 pub(super) fn denied(case: &Case<'_>, related: impl Fn(&v1::Denial) -> bool) -> Vec<Draft> {
+    denied_rights(case, related).into_iter().map(|(_, draft)| draft).collect()
+}
+
+/// For each right that a user lacks, one of its denials and the finding.
+fn denied_rights<'a>(case: &Case<'a>, related: impl Fn(&v1::Denial) -> bool) -> Vec<(&'a v1::Denial, Draft)> {
     let own_type = match case.kind {
         Kind::Group => "group",
         Kind::Topic => "topic",
@@ -151,7 +154,10 @@ pub(super) fn denied(case: &Case<'_>, related: impl Fn(&v1::Denial) -> bool) -> 
             denial,
         ))
     }));
-    by_right.into_iter().map(|((user, ..), denials)| denied_user(case, user, &denials)).collect()
+    by_right
+        .into_iter()
+        .map(|((user, ..), denials)| (denials[0], denied_user(case, user, &denials)))
+        .collect()
 }
 
 /// `denials` are of one right, from several hosts or nodes.

@@ -1,6 +1,7 @@
 //! The causes from the cluster's health check that concern the subject, and the addresses of the brokers that it uses.
 
 use semel_client::v1::{ErrorCode, HealthCause, HealthSeverity};
+use semel_metadata::{CoordinatorKind, health::HealthSubject};
 
 use super::{Case, Draft, partitions, tiering};
 use crate::{
@@ -61,17 +62,14 @@ pub(super) fn add(case: &Case<'_>, drafts: &mut Vec<Draft>) {
         reports(case).partition(|one| matches!(cause(one), Cause::NoQuorum | Cause::QuorumStalled));
     let is_unserved = drafts.iter().any(|draft| draft.finding.cause == Cause::NoCoordinator);
     for report in others {
-        drafts.extend(match cause(report) {
-            _ if report.subject.contains(" coordinator") && broker(report).is_none() => {
-                of_coordinator(case, report, is_unserved)
-            }
-            Cause::DeadLettersWait => {
-                let is_own = case.kind == Kind::Group
-                    && report.subject.ends_with(&format!(" share group {:?}", case.name));
+        drafts.extend(match (subject(report), cause(report)) {
+            (Some(HealthSubject::Coordinator(role, _)), _) => of_coordinator(case, report, role, is_unserved),
+            (Some(broker), Cause::DeadLettersWait) => {
+                let is_own = case.kind == Kind::Group && report.subject == broker.share_group(case.name);
                 is_own.then(|| draft(case, report, Effect::Blocks))
             }
             // This includes an internal topic that cannot be created.
-            Cause::ClientsRefused if is_unserved => Some(draft(case, report, Effect::MayBlock)),
+            (_, Cause::ClientsRefused) if is_unserved => Some(draft(case, report, Effect::MayBlock)),
             _ => of_partitions(case, report),
         });
     }
@@ -88,7 +86,8 @@ pub(super) fn add(case: &Case<'_>, drafts: &mut Vec<Draft>) {
                 | C::NoCoordinator
         )
     });
-    let controllers = case.evidence.health.iter().filter(|one| one.subject.starts_with("controller "));
+    let controllers =
+        case.evidence.health.iter().filter(|one| matches!(subject(one), Some(HealthSubject::Controller(_))));
     for report in quorum {
         let stops_coordinator = case.kind != Kind::Topic && cause(report) == Cause::NoQuorum;
         let lease = stops_coordinator.then(|| "coordinators cannot confirm their leases without a quorum, so requests can fail with NOT_COORDINATOR".to_owned());
@@ -107,8 +106,13 @@ pub(super) fn details(case: &Case<'_>, partitions: &[&Partition]) -> Vec<String>
         .collect()
 }
 
-fn of_coordinator(case: &Case<'_>, report: &HealthCause, is_unserved: bool) -> Option<Draft> {
-    let of_transactions = report.subject.starts_with("transaction ");
+fn of_coordinator(
+    case: &Case<'_>,
+    report: &HealthCause,
+    role: CoordinatorKind,
+    is_unserved: bool,
+) -> Option<Draft> {
+    let of_transactions = role == CoordinatorKind::Transaction;
     let effect = match (case.kind, of_transactions) {
         (Kind::Group, false) | (Kind::Txn, true) => match &case.evidence.state_partition {
             Some(own) if report.affected.contains(&own.name()) => Effect::Blocks,
@@ -208,7 +212,8 @@ fn draft(case: &Case<'_>, report: &HealthCause, effect: Effect) -> Draft {
         Effect::Blocks | Effect::MayBlock => Severity::Warning,
         Effect::Nearby => Severity::Note,
     };
-    let message = if report.subject == "cluster" { report.message.clone() } else { line(report) };
+    let message =
+        if subject(report) == Some(HealthSubject::Cluster) { report.message.clone() } else { line(report) };
     // Some of the health check's remedies delete data.
     let remedy = match (effect, cause(report)) {
         (Effect::Blocks, Cause::DiskFull) => {
@@ -247,8 +252,12 @@ fn cause(report: &HealthCause) -> Cause {
     }
 }
 
+fn subject(report: &HealthCause) -> Option<HealthSubject<'_>> {
+    HealthSubject::parse(&report.subject)
+}
+
 pub(super) fn broker(report: &HealthCause) -> Option<i32> {
-    report.subject.strip_prefix("broker ")?.split(' ').next()?.parse().ok()
+    if let HealthSubject::Broker(id) = subject(report)? { Some(id.get()) } else { None }
 }
 
 pub(super) const fn is_truncated(report: &HealthCause) -> bool {
