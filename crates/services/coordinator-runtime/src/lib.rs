@@ -16,6 +16,8 @@
 //! Start with [`host`], then `worker.rs`; a role's `main.rs` is [`process::main`].
 
 pub mod carried;
+#[doc(hidden)]
+pub mod charges;
 mod checkpoint_header;
 mod checkpoints;
 pub mod config;

@@ -13,7 +13,7 @@ use semel_runtime::off_worker_if;
 use semel_shard::{Role, Unavailable};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::{host::Host, principal};
+use crate::{charges::ChargeTable, host::Host, principal};
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 /// An estimate for a row and its charge, besides their texts, which both may have.
@@ -43,20 +43,18 @@ struct ShardRows<Key, State> {
     /// As of the last sweep.
     state: Option<(State, Instant)>,
     uncharged_bytes: usize,
-    charges: BTreeMap<Key, RowCharge>,
+    charges: ChargeTable<Key, RowCharge>,
 }
 
 struct RowCharge {
     /// The part of the row that was loaded. The permit is for the rest.
     loaded_bytes: usize,
     permit: Permit,
-    /// At the last sweep. Once proves nothing: it may not have been committed yet.
-    was_missing: bool,
 }
 
 impl<Key, State> Default for ShardRows<Key, State> {
     fn default() -> Self {
-        Self { state: None, uncharged_bytes: 0, charges: BTreeMap::new() }
+        Self { state: None, uncharged_bytes: 0, charges: ChargeTable::default() }
     }
 }
 
@@ -85,8 +83,7 @@ impl<Key: Ord, State> StoredRows<Key, State> {
         for (key, text_bytes) in rows {
             let mut shards = self.shards.lock();
             let ShardRows { state, charges, .. } = shards.entry(shard).or_default();
-            let (loaded_bytes, charged) = if let Some(charge) = charges.get_mut(&key) {
-                charge.was_missing = false;
+            let (loaded_bytes, charged) = if let Some(charge) = charges.renew(&key) {
                 (charge.loaded_bytes, charge.permit.amount())
             } else {
                 (state.as_ref().and_then(|(state, _)| (self.text_bytes)(state, &key)).map_or(0, row_bytes), 0)
@@ -104,7 +101,7 @@ impl<Key: Ord, State> StoredRows<Key, State> {
                 within(self.full_limit / SHARE_MIN_DIVISOR).or_else(|| share.try_acquire(bytes))
             };
             let Some(permit) = permit else { return Ok(false) };
-            charges.insert(key, RowCharge { loaded_bytes, permit, was_missing: false });
+            charges.insert(key, RowCharge { loaded_bytes, permit });
         }
         Ok(true)
     }
@@ -141,16 +138,15 @@ impl<Key: Ord, State> StoredRows<Key, State> {
         // The earlier state is freed outside the lock.
         let _earlier = self.change(|shards| {
             let (rows, mut charged) = (shards.entry(shard).or_default(), 0);
-            let is_first = rows.state.is_none();
-            rows.charges.retain(|key, charge| match (self.text_bytes)(&state, key).map(row_bytes) {
-                // It was charged before anybody knew that it exists.
-                Some(_) if is_first => false,
-                Some(bytes) => {
-                    charged += bytes.saturating_sub(charge.loaded_bytes).min(charge.permit.amount());
-                    charge.was_missing = false;
-                    true
-                }
-                None => !std::mem::replace(&mut charge.was_missing, true),
+            let bytes_of = |key: &Key| (self.text_bytes)(&state, key).map(row_bytes);
+            if rows.state.is_none() {
+                // These were charged before anybody knew that they exist.
+                rows.charges.release_if(|key| bytes_of(key).is_some());
+            }
+            rows.charges.sweep(|key, charge| {
+                let Some(bytes) = bytes_of(key) else { return false };
+                charged += bytes.saturating_sub(charge.loaded_bytes).min(charge.permit.amount());
+                true
             });
             rows.uncharged_bytes = total.saturating_sub(charged);
             rows.state.replace((state, Instant::now()))

@@ -7,7 +7,7 @@ use std::{
 };
 
 use semel_budget::{Budget, Permit};
-use semel_coordinator_runtime::principal;
+use semel_coordinator_runtime::{charges::ChargeTable, principal};
 use semel_group::{Error, Group, GroupId, MemberFootprint};
 use semel_model::PartitionIndex;
 
@@ -17,17 +17,11 @@ pub(crate) const MEMBER_BYTES_MAX: usize = 512 << 20;
 /// A request at work holds a clone, as the committed state may not have its member yet.
 pub(crate) type MemberCharge = Arc<Permit>;
 
-type Charges = BTreeMap<PartitionIndex, BTreeMap<GroupId, BTreeMap<Arc<str>, ChargedMember>>>;
+type Charges = BTreeMap<PartitionIndex, BTreeMap<GroupId, ChargeTable<Arc<str>, MemberCharge>>>;
 
 pub(crate) struct MemberBudget {
     budget: Budget,
     charges: Mutex<Charges>,
-}
-
-struct ChargedMember {
-    charge: MemberCharge,
-    /// Once proves nothing: the state that is looked at may be older than the member.
-    was_missing: bool,
 }
 
 impl MemberBudget {
@@ -43,9 +37,8 @@ impl MemberBudget {
     ) -> Result<MemberCharge, Error> {
         let known = || {
             let mut charges = self.lock();
-            let known = charges.get_mut(&shard)?.get_mut(&member.group_id)?.get_mut(member.name.as_ref()?)?;
-            known.was_missing = false;
-            (known.charge.amount() >= member.bytes).then(|| known.charge.clone())
+            let known = charges.get_mut(&shard)?.get_mut(&member.group_id)?.renew(member.name.as_ref()?)?;
+            (known.amount() >= member.bytes).then(|| known.clone())
         };
         if let Some(charge) = known() {
             return Ok(charge);
@@ -66,19 +59,14 @@ impl MemberBudget {
         name: Arc<str>,
         charge: MemberCharge,
     ) {
-        let member = ChargedMember { charge, was_missing: false };
-        self.lock().entry(shard).or_default().entry(group_id).or_default().insert(name, member);
+        self.lock().entry(shard).or_default().entry(group_id).or_default().insert(name, charge);
     }
 
     /// Gives back the charges of members that have gone.
     pub(crate) fn sweep(&self, shard: PartitionIndex, committed: &Group) {
         self.lock().entry(shard).or_default().retain(|group_id, members| {
             let names = committed.member_names(group_id);
-            members.retain(|name, member| {
-                let is_missing = !names.contains(&**name) && Arc::strong_count(&member.charge) == 1;
-                !(std::mem::replace(&mut member.was_missing, is_missing) && is_missing)
-            });
-            !members.is_empty()
+            members.sweep(|name, charge| names.contains(&**name) || Arc::strong_count(charge) > 1)
         });
     }
 
