@@ -6,11 +6,14 @@
 mod client;
 mod history;
 mod life;
+mod producer_ids;
 mod proofs;
 mod watcher;
 
 pub use client::{Client, ControllerClient, Lead, Repeat};
 pub use life::{Life, live};
+#[doc(hidden)]
+pub use producer_ids::{ProducerIdError, ProducerIds};
 pub use proofs::{Proofs, Prover};
 pub use watcher::MetadataWatcher;
 

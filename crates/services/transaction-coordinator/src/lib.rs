@@ -18,7 +18,6 @@ mod inspection;
 mod kafka;
 mod markers;
 mod metrics;
-mod producer_ids;
 mod role;
 mod settings;
 

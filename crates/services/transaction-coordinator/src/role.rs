@@ -1,11 +1,17 @@
 //! The shards of transactions that this process holds.
 
+use std::time::Duration;
+
+use semel_controller_client::ProducerIds;
 use semel_coordinator_runtime::{CallError, Host, Unavailable};
 use semel_metadata::ClusterImage;
-use semel_model::{PartitionIndex, ProducerId};
+use semel_model::{PartitionIndex, ProducerId, causes::one_line};
+use semel_proto::internal::v1::AllocateProducerIdsRequest;
 use semel_txn::{Error, Reply, Request, TransactionRole};
 
-use crate::{front::Shards, producer_ids::ProducerIds};
+use crate::front::Shards;
+
+const PRODUCER_ID_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The shards that this process holds.
 pub(crate) struct Hosted {
@@ -15,7 +21,12 @@ pub(crate) struct Hosted {
 
 impl Hosted {
     pub(crate) fn new(host: Host<TransactionRole>) -> Self {
-        let producer_ids = ProducerIds::new(host.controllers().clone(), host.id());
+        let id = host.id();
+        let request = move || AllocateProducerIdsRequest {
+            coordinator_id: Some(id.0.to_vec().into()),
+            ..Default::default()
+        };
+        let producer_ids = ProducerIds::new(host.controllers().clone(), PRODUCER_ID_TIMEOUT, request);
         Self { host, producer_ids }
     }
 }
@@ -32,7 +43,7 @@ impl Shards for Hosted {
 
     async fn new_producer_id(&self) -> Result<ProducerId, Unavailable> {
         self.producer_ids.next().await.map_err(|cause| {
-            tracing::warn!(%cause, "no producer id for a new transactional id");
+            tracing::warn!(cause = %one_line(&cause), "no producer id for a new transactional id");
             // Brokers and clients ask again.
             Unavailable::Busy
         })

@@ -13,6 +13,7 @@ pub(crate) mod visible;
 use semel_access::{Denied, Rights};
 use semel_acl::{Operation, Resource};
 use semel_budget::{Budget, Principal};
+use semel_controller_client::ProducerIds;
 use semel_kafka_wire::ErrorCode;
 use std::sync::Arc;
 
@@ -27,7 +28,7 @@ use crate::{
     context::RequestContext,
     coordinators::Coordinators,
     peers::Peers,
-    producer_ids::ProducerIds,
+    producer_ids,
     quotas::Quotas,
     searches::Searches,
 };
@@ -74,8 +75,7 @@ impl Records {
         clock: Arc<dyn Clock>,
         activity: Arc<Activity>,
     ) -> Self {
-        let producer_ids =
-            ProducerIds::new(membership.id, membership.controller.clone(), membership.registration.clone());
+        let producer_ids = producer_ids::of_broker(&membership);
         let peers = Arc::new(Peers::new(membership.clone()));
         Self {
             peers,

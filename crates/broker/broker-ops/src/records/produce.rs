@@ -131,7 +131,7 @@ impl Records {
     pub async fn init_producer_id(&self, context: &RequestContext) -> Result<ProducerId, Failure> {
         self.access.of(context).require_producer_id()?;
         self.quotas.check_producer_ids(context)?;
-        let id = self.producer_ids.next().await?;
+        let id = self.producer_ids.next().await.map_err(crate::producer_ids::failure)?;
         self.quotas.admit_producer(context, id, true)?;
         Ok(id)
     }
