@@ -33,6 +33,8 @@ mod watchdog;
 pub use database::{Database, create_tables};
 pub use error::Error;
 pub use outbox::{OutboxConfig, OutboxRelay, enqueue};
+#[doc(hidden)]
+pub use postgres::ConnectFailureKind;
 pub use postgres::{ConnectionString, connect_postgres};
 pub use session::DEFAULT_TIMEOUT;
 pub use sink::{ExactlyOnceSink, SinkConfig, positions};

@@ -108,6 +108,7 @@ pub(crate) mod schemas {
 
 /// The error of a PostgreSQL login.
 pub(crate) enum ConnectError {
+    MissingPassword(String),
     Fatal(String),
 }
 

@@ -34,6 +34,7 @@ pub(super) enum ConnectError {
     Tls(io::Error),
     /// The server's ErrorResponse.
     Rejected(Message),
+    MissingPassword(String),
     Fatal(String),
 }
 

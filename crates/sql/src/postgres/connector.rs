@@ -6,6 +6,7 @@ use sqlx::postgres::PgSslMode;
 use tokio::time::timeout;
 
 use super::{
+    ConnectFailureKind as Kind,
     connection::{ConnectError, Connection},
     hosts::{Host, SocketOptions, share},
     login::{LoginOptions, Startup},
@@ -66,36 +67,39 @@ impl Connector {
         })
     }
 
-    /// The error is an ErrorResponse for sqlx. As in libpq, a failed login ends the search.
-    pub(super) async fn connect(&self, startup: &Startup) -> Result<Connection, Message> {
+    /// The error has an ErrorResponse for sqlx. As in libpq, a failed login ends the search.
+    pub(super) async fn connect(&self, startup: &Startup) -> Result<Connection, (Kind, Message)> {
         let limit = share(self.timeout, self.hosts.len());
         let (mut failures, mut sqlstate, mut second_choice) = (Vec::new(), CANNOT_CONNECT, None);
+        let mut kind = Kind::Unreachable;
         for (host, position) in self.sockets.order(self.hosts.iter().zip(1..)) {
-            let (reason, is_final) = match timeout(limit, self.try_host(host, startup, limit)).await {
+            let (reason, final_kind) = match timeout(limit, self.try_host(host, startup, limit)).await {
                 Ok(Ok((connection, true))) => return Ok(connection),
                 Ok(Ok((connection, false))) => {
                     if matches!(self.target, SessionTarget::Prefer(_)) {
                         second_choice.get_or_insert(connection);
                     }
-                    ("the server does not match target_session_attrs".to_owned(), false)
+                    kind = Kind::Refused;
+                    ("the server does not match target_session_attrs".to_owned(), None)
                 }
                 Ok(Err(ConnectError::Rejected(error))) if error.sqlstate() == CANNOT_CONNECT_NOW => {
                     sqlstate = CANNOT_CONNECT_NOW;
-                    (error.error_text(), false)
+                    (error.error_text(), None)
                 }
-                Ok(Err(ConnectError::Rejected(error))) => return Err(error),
+                Ok(Err(ConnectError::Rejected(error))) => return Err((Kind::Refused, error)),
                 Ok(Err(ConnectError::Unreachable(error))) => {
                     if error.kind() == io::ErrorKind::ConnectionRefused {
                         sqlstate = CANNOT_CONNECT_NOW;
                     }
-                    (error.to_string(), false)
+                    (error.to_string(), None)
                 }
-                Ok(Err(ConnectError::Tls(error))) => (error.to_string(), true),
-                Ok(Err(ConnectError::Fatal(reason))) => (reason, true),
+                Ok(Err(ConnectError::Tls(error))) => (error.to_string(), Some(Kind::Tls)),
+                Ok(Err(ConnectError::MissingPassword(reason))) => (reason, Some(Kind::MissingPassword)),
+                Ok(Err(ConnectError::Fatal(reason))) => (reason, Some(Kind::Refused)),
                 Err(_) => {
                     // The pool then reports its own timeout, which makes a sink or relay close the idle connections too.
                     sqlstate = CANNOT_CONNECT_NOW;
-                    (format!("no response within {limit:.1?}"), false)
+                    (format!("no response within {limit:.1?}"), None)
                 }
             };
             failures.push(if self.hides_hosts {
@@ -103,11 +107,11 @@ impl Connector {
             } else {
                 format!("host {} port {}: {reason}", host.name, host.port)
             });
-            if is_final {
-                return Err(Message::error(CANNOT_CONNECT, &failures.join("; ")));
+            if let Some(kind) = final_kind {
+                return Err((kind, Message::error(CANNOT_CONNECT, &failures.join("; "))));
             }
         }
-        second_choice.ok_or_else(|| Message::error(sqlstate, &failures.join("; ")))
+        second_choice.ok_or_else(|| (kind, Message::error(sqlstate, &failures.join("; "))))
     }
 
     /// Returns a session, and whether it matches `target_session_attrs`.
@@ -183,6 +187,6 @@ fn may_depend_on_tls(error: &ConnectError) -> bool {
             "08P01" => error.error_text().contains("SSL"),
             _ => false,
         },
-        ConnectError::Unreachable(_) | ConnectError::Fatal(_) => false,
+        ConnectError::Unreachable(_) | ConnectError::MissingPassword(_) | ConnectError::Fatal(_) => false,
     }
 }

@@ -5,7 +5,7 @@ use std::io;
 
 use sqlx::PgPool;
 
-use super::{Reading, invalid, login::MISSING_PASSWORD};
+use super::{ConnectFailureKind, Reading, invalid};
 
 const ADVICE: &str = "use the keyword=value form to get psql's meaning. In a URI, write a space as %20, + as %2B, # as %23 and a / in \
                       a name as %2F, and remove any comment, service or hostaddr (also PGSERVICE or PGHOSTADDR) that should not apply";
@@ -68,7 +68,7 @@ async fn choose(current: Reading, earlier: Reading) -> sqlx::Result<Choice> {
     };
     let is_timeout = matches!(&error, sqlx::Error::Io(error) if error.kind() == io::ErrorKind::TimedOut);
     let is_about_password = has_code(&error, &[INVALID_PASSWORD, PROTOCOL_VIOLATION])
-        || error.to_string().contains(MISSING_PASSWORD);
+        || ConnectFailureKind::of(&error) == Some(ConnectFailureKind::MissingPassword);
     let may_help = differs || (uses_file && is_about_password) || has_code(&error, &[INVALID_VALUE]);
     if may_help && !is_timeout && !is_weaker { retry(earlier, error).await } else { Err(error) }
 }
@@ -94,7 +94,7 @@ async fn choose_existing(current: Reading, earlier: Reading, is_weaker: bool) ->
     };
     // The server authenticates before it looks for the database, and does not reveal whether a user exists.
     let is_refused = has_code(&error, &[INVALID_AUTHORIZATION, INVALID_PASSWORD])
-        || error.to_string().contains(MISSING_PASSWORD);
+        || ConnectFailureKind::of(&error) == Some(ConnectFailureKind::MissingPassword);
     if is_missing_database(&error) || (is_refused && is_absent_from_catalog(&pool, &other).await?) {
         Ok((pool, reason))
     } else {

@@ -24,7 +24,7 @@ const SASL: u32 = 10;
 const SASL_CONTINUE: u32 = 11;
 const SASL_FINAL: u32 = 12;
 
-pub(super) const MISSING_PASSWORD: &str = "the server requires a password, but none was given";
+const MISSING_PASSWORD: &str = "the server requires a password, but none was given";
 /// The names in `require_auth`.
 const METHODS: [&str; 7] = ["none", "password", "md5", "scram-sha-256", "gss", "sspi", "oauth"];
 /// PostgreSQL's `scram_iterations` has no limit, but a timeout cannot interrupt the hashing.
@@ -143,7 +143,10 @@ impl LoginOptions {
         {
             return Ok(password.clone().into());
         }
-        let path = self.password_file.clone().ok_or_else(|| ConnectError::fatal(MISSING_PASSWORD))?;
+        let path = self
+            .password_file
+            .clone()
+            .ok_or_else(|| ConnectError::MissingPassword(MISSING_PASSWORD.to_owned()))?;
         let key = [
             host.names_in_password_file(),
             vec![host.port.to_string()],
@@ -156,7 +159,7 @@ impl LoginOptions {
                 .or_else(|error| password_file::find(&second.ok_or(error)?, &key, rules))
                 .map_err(|error| format!("{MISSING_PASSWORD}; password file {}: {error}", path.display()))
         });
-        found.await.map_err(ConnectError::fatal)?.map_err(ConnectError::Fatal)
+        found.await.map_err(ConnectError::fatal)?.map_err(ConnectError::MissingPassword)
     }
 
     async fn scram(

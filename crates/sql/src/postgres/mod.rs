@@ -7,6 +7,7 @@ mod channel_binding;
 mod connection;
 mod connector;
 mod direct;
+mod failure;
 mod hosts;
 mod legacy;
 mod login;
@@ -30,6 +31,7 @@ use sqlx::{
 };
 use tokio::task::spawn_blocking;
 
+pub use self::failure::ConnectFailureKind;
 use self::{
     connector::{CANNOT_CONNECT, Connector},
     parameters::{Parameters, Rules},
@@ -166,15 +168,14 @@ impl Reading {
                 pool.connect_with(options.socket(tunnel.directory())).await.map_err(|error| {
                     match (error, tunnel.last_error()) {
                         (sqlx::Error::PoolTimedOut, None) => session::no_answer(timeout),
-                        (sqlx::Error::PoolTimedOut, Some(last)) => io::Error::new(
+                        (sqlx::Error::PoolTimedOut, Some((kind, last))) => kind.error(
                             io::ErrorKind::TimedOut,
                             format!("no response within {timeout:?}: {last}"),
-                        )
-                        .into(),
-                        (sqlx::Error::Database(said), _)
+                        ),
+                        (sqlx::Error::Database(said), Some((kind, _)))
                             if said.code().as_deref() == Some(CANNOT_CONNECT) =>
                         {
-                            io::Error::other(said.message()).into()
+                            kind.error(io::ErrorKind::Other, said.message().to_owned())
                         }
                         (error, _) => error,
                     }

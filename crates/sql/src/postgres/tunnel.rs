@@ -22,6 +22,7 @@ use tokio::{
 };
 
 use super::{
+    ConnectFailureKind,
     connector::Connector,
     hosts::socket_name,
     login::{self, Startup},
@@ -46,7 +47,7 @@ pub(super) struct Tunnel {
 struct Target {
     connector: Connector,
     overrides: StartupOverrides,
-    last_error: Mutex<Option<String>>,
+    last_error: Mutex<Option<(ConnectFailureKind, String)>>,
 }
 
 impl Tunnel {
@@ -78,7 +79,7 @@ impl Tunnel {
     }
 
     /// Why the latest failed attempt failed. sqlx discards the errors that it retries.
-    pub(super) fn last_error(&self) -> Option<String> {
+    pub(super) fn last_error(&self) -> Option<(ConnectFailureKind, String)> {
         self.target.last_error.lock().clone()
     }
 
@@ -124,8 +125,8 @@ async fn forward(mut client: UnixStream, target: Arc<Target>) -> io::Result<()> 
     let password = message::strings(&Message::read(&mut client).await?.body).next().unwrap_or_default();
     let server = match target.connector.connect(&Startup { parameters, password }).await {
         Ok(server) => server,
-        Err(error) => {
-            *target.last_error.lock() = Some(error.error_text());
+        Err((kind, error)) => {
+            *target.last_error.lock() = Some((kind, error.error_text()));
             return error.write(&mut client).await;
         }
     };

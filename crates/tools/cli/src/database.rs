@@ -96,23 +96,29 @@ impl Database {
 
 /// None if the server has answered: it says why itself.
 fn hint(error: &semel_sql::Error, what: &str) -> Option<&'static str> {
-    use semel_sql::{Error::Database, sqlx::Error};
+    use semel_sql::{ConnectFailureKind as Kind, Error::Database, sqlx::Error};
+    const TLS: &str = "sslmode, sslrootcert, sslcert and sslkey set up TLS, like --database 'postgres://user@host/database?sslmode=require'";
+    const UNREACHABLE: &str =
+        "is it running? use the form --database postgres://user@host/database, or sqlite://file";
+    if let Database(error) = error
+        && let Some(kind) = Kind::of(error)
+    {
+        return match kind {
+            Kind::Unreachable => Some(UNREACHABLE),
+            Kind::Tls => Some(TLS),
+            Kind::MissingPassword | Kind::Refused => None,
+        };
+    }
+    // The server's errors, and those about the connection string, name a parameter only in their text.
+    let mentions = |words: &[&str]| words.iter().any(|word| what.contains(word));
     match error {
-        // A failed handshake is an I/O error to sqlx, and only its text tells.
-        _ if ["ssl", "TLS", "certificate", "encryption"].iter().any(|word| what.contains(word)) => Some(
-            "sslmode, sslrootcert, sslcert and sslkey set up TLS, like --database 'postgres://user@host/database?sslmode=require'",
-        ),
+        _ if mentions(&["ssl", "TLS", "certificate", "encryption"]) => Some(TLS),
         Database(Error::Database(said)) if said.try_downcast_ref::<PgDatabaseError>().is_some() => None,
-        _ if ["password", "authentication", "target_session_attrs"]
-            .iter()
-            .any(|word| what.contains(word)) =>
-        {
-            None
-        }
+        _ if mentions(&["password", "authentication", "target_session_attrs"]) => None,
         Database(Error::Configuration(_)) => {
             Some("use the form --database postgres://user@host/database, or sqlite://file")
         }
-        _ => Some("is it running? use the form --database postgres://user@host/database, or sqlite://file"),
+        _ => Some(UNREACHABLE),
     }
 }
 
