@@ -5,6 +5,7 @@
 //!
 //! Start with [`Credential`], what is kept of a password; then [`Greeting`], the server's side of the exchange.
 
+mod compat;
 mod credential;
 mod exchange;
 #[cfg(feature = "server")]

@@ -29,6 +29,26 @@ pub struct Secrets {
     also_accepted: Vec<Hmac<Sha256>>,
 }
 
+/// What a proof grants. One that was made for one purpose is refused for the other.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// All that a node may do.
+    Node,
+    /// Reading schemas from a registry, which may be another vendor's.
+    SchemaReader,
+}
+
+impl Purpose {
+    /// The header's `SECONDS`. The released format has no field for the purpose, so their sign encodes it.
+    const fn seconds(self, now: Timestamp) -> i64 {
+        match self {
+            Self::Node => now.0.div_euclid(1000),
+            Self::SchemaReader => (-now.0).div_euclid(1000),
+        }
+    }
+}
+
 /// Why a file is no list of secrets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -66,16 +86,18 @@ impl Secrets {
     }
 
     /// The header's value for a call at `now`.
+    #[doc(hidden)]
     #[must_use]
-    pub fn proof(&self, now: Timestamp) -> String {
-        sign(&self.used, now.0.div_euclid(1000))
+    pub fn prove(&self, purpose: Purpose, now: Timestamp) -> String {
+        sign(&self.used, purpose.seconds(now))
     }
 
-    /// Whether a header was made with one of the secrets, within 15 minutes of `now` either way.
+    /// Whether a header was made for `purpose` with one of the secrets, within 15 minutes of `now` either way.
+    #[doc(hidden)]
     #[must_use]
-    pub fn accepts(&self, header: &str, now: Timestamp) -> bool {
+    pub fn verify(&self, purpose: Purpose, header: &str, now: Timestamp) -> bool {
         let seconds = header.split_once('.').and_then(|(seconds, _)| seconds.parse::<i64>().ok());
-        let is_recent = |seconds: &i64| seconds.abs_diff(now.0.div_euclid(1000)) <= SKEW_SECONDS_MAX;
+        let is_recent = |seconds: &i64| seconds.abs_diff(purpose.seconds(now)) <= SKEW_SECONDS_MAX;
         let Some(seconds) = seconds.filter(is_recent) else { return false };
         let mut keys = std::iter::once(&self.used).chain(&self.also_accepted);
         // Stopping early reveals which key matched only to a caller who already has a valid header.
@@ -136,6 +158,16 @@ mod tests {
     fn the_header_is_what_openssl_computes() {
         let expected = "1800000000.dbc0b814d6f521966eb6b64fdd478667b811c8cec0b3e2289520cbd578822c7a";
         assert_eq!(secrets("\u{feff}\r\n 0123456789abcdef \r\n").proof(NOW), expected);
+    }
+
+    #[test]
+    fn a_proof_counts_only_for_its_purpose() {
+        let secrets = secrets("0123456789abcdef");
+        let purposes = [Purpose::Node, Purpose::SchemaReader];
+        let proofs = purposes.map(|purpose| secrets.prove(purpose, NOW));
+        assert_eq!(proofs[1], "-1800000001.a8ecc1d23aa936599d848ee5cccbf56e6a2c0efbf2a6751e004571b5a84602f8");
+        let accepted = proofs.map(|proof| purposes.map(|purpose| secrets.verify(purpose, &proof, NOW)));
+        assert_eq!(accepted, [[true, false], [false, true]]);
     }
 
     #[test]

@@ -6,7 +6,11 @@ use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use semel_env::{Entropy as _, RealEntropy};
 use semel_model::causes;
 use semel_proto::v1::{self, ErrorCode, authentication_service_client::AuthenticationServiceClient};
-use semel_sasl::{Mechanism, node::Secrets, scram_client::ScramClient};
+use semel_sasl::{
+    ITERATIONS, Mechanism,
+    node::{Purpose, Secrets},
+    scram_client::ScramClient,
+};
 use tonic::codegen::http::{HeaderName, HeaderValue, header::AUTHORIZATION};
 
 use super::credentials::{Credentials, Kind};
@@ -75,7 +79,7 @@ impl LoginHeader {
             Kind::NodeSecret(secrets) => {
                 let secrets = Secrets::parse(secrets)
                     .map_err(|error| unusable(&format!("the node secret cannot be used: {error}")))?;
-                (NODE, secrets.proof(cluster.now()), NODE_PROOF_LIFETIME)
+                (NODE, secrets.prove(Purpose::Node, cluster.now()), NODE_PROOF_LIFETIME)
             }
         };
         let mut value = HeaderValue::try_from(value)
@@ -114,7 +118,8 @@ async fn scram(
     };
     let lifetime = Duration::from_millis(challenge.lifetime_ms.try_into().unwrap_or(0));
     let password = Arc::clone(password);
-    let last = tokio::task::spawn_blocking(move || client.client_final(&password, &challenge.server_first))
+    let respond = move || client.final_messages(&password, &challenge.server_first, ITERATIONS);
+    let (last, _) = tokio::task::spawn_blocking(respond)
         .await
         .map_err(|error| refused(broker, &error.to_string()))?
         .map_err(|error| refused(broker, &error.to_string()))?;

@@ -187,7 +187,8 @@ pub(crate) fn log_in(registry: &Registry, secret: &Secret, io: &mut Io) -> Resul
         Secret::Node(file) => {
             let secrets = node::Secrets::parse(file).map_err(|error| Failure::chain(&error))?;
             registry.with_header(node::HEADER, move || {
-                Some(secrets.proof(Timestamp(clock_gettime(ClockId::Realtime).tv_sec * 1000)))
+                let now = Timestamp(clock_gettime(ClockId::Realtime).tv_sec * 1000);
+                Some(secrets.prove(node::Purpose::Node, now))
             })
         }
     })

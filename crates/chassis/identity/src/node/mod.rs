@@ -16,7 +16,7 @@ use semel_metadata::{
     config::{InvalidConfig, Key, Role, StaticConfigs, broker::*, broker_setting, suggestion},
     listeners::Override,
 };
-use semel_sasl::node::InvalidSecrets;
+use semel_sasl::node::{InvalidSecrets, Purpose};
 
 use self::secret_file::SecretFile;
 use crate::tls::{self, Tls};
@@ -228,29 +228,32 @@ impl Identity {
     #[doc(hidden)]
     #[must_use]
     pub fn header(&self) -> Option<String> {
-        self.is_closed()
-            .then(|| self.secrets.as_ref().map(|file| file.now().proof(CLOCK.now())).unwrap_or_default())
+        self.is_closed().then(|| {
+            self.secrets.as_ref().map(|file| file.now().prove(Purpose::Node, CLOCK.now())).unwrap_or_default()
+        })
     }
 
     /// Whether a caller's `semel-node` header was made with a secret of this node's.
     #[doc(hidden)]
     #[must_use]
     pub fn accepts(&self, header: &str) -> bool {
-        self.secrets.as_ref().is_some_and(|file| file.now().accepts(header, CLOCK.now()))
+        self.secrets.as_ref().is_some_and(|file| file.now().verify(Purpose::Node, header, CLOCK.now()))
     }
 
     /// The value of [`SCHEMA_READER_HEADER`]; `None` without a secret.
     #[doc(hidden)]
     #[must_use]
     pub fn schema_reader_header(&self) -> Option<String> {
-        self.secrets.as_ref().map(|file| file.now().proof(schema_reader_time()))
+        self.secrets.as_ref().map(|file| file.now().prove(Purpose::SchemaReader, CLOCK.now()))
     }
 
     /// Whether a caller's [`SCHEMA_READER_HEADER`] was made with a secret of this node's.
     #[doc(hidden)]
     #[must_use]
     pub fn accepts_schema_reader(&self, header: &str) -> bool {
-        self.secrets.as_ref().is_some_and(|file| file.now().accepts(header, schema_reader_time()))
+        self.secrets
+            .as_ref()
+            .is_some_and(|file| file.now().verify(Purpose::SchemaReader, header, CLOCK.now()))
     }
 
     /// Whether a certificate with this subject is a node's.
@@ -285,11 +288,6 @@ pub fn needed_by(role: Role, settings: &StaticConfigs) -> Option<&'static str> {
     let lists = settings.iter().filter(|(name, _)| role == Role::Broker && is_list(name));
     let mut mechanisms = lists.flat_map(|(_, list)| semel_input::list(list));
     mechanisms.find_map(|one| ["PLAIN", "OAUTHBEARER"].into_iter().find(|new| new.eq_ignore_ascii_case(one)))
-}
-
-/// A schema reader signs the negated time, so no gRPC server accepts its proof as a node's.
-fn schema_reader_time() -> semel_model::Timestamp {
-    semel_model::Timestamp(-CLOCK.now().0)
 }
 
 fn is_given(settings: &StaticConfigs, key: Key<String>) -> bool {
