@@ -7,6 +7,7 @@
 //!
 //! Start with [`Letters`], then [`Progress`] and [`Replay`].
 
+mod compat;
 mod filter;
 mod letters;
 mod names;

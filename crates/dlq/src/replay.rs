@@ -8,7 +8,7 @@ use std::{
 use futures::future::BoxFuture;
 use semel_client::{
     Aborted, Cluster, Error, Fatal, Forwarder, ProducerRecord, Reason, Transaction, TransactionError,
-    Transactional, TransactionalConfig, v1,
+    Transactional, TransactionalConfig,
 };
 use semel_model::Backoff;
 use tokio::time::Instant;
@@ -124,27 +124,7 @@ fn stopped(error: TransactionError) -> Stopped {
 
 impl Replay {
     /// Puts back the chosen letters of `spans`. `tally` counts what was done, also if it fails. `is_cancelled` is asked before each
-    /// transaction. Letters whose source cannot be verified are left out, and reported at the end as `POLICY_VIOLATION`.
-    pub async fn run(
-        &self,
-        cluster: &Cluster,
-        spans: &[Span],
-        is_cancelled: &(dyn Fn() -> bool + Sync),
-        tally: &mut Tally,
-    ) -> Result<(), ReplayError> {
-        let Some(letters) = self.run_verified(cluster, spans, is_cancelled, tally).await? else {
-            return Ok(());
-        };
-        Err(ReplayError::Client(Error::Call {
-            doing: "replay all dead letters".to_owned(),
-            address: "this process".to_owned(),
-            attempts: 1,
-            uncertain: false,
-            cause: Box::new(v1::Error::new(v1::ErrorCode::PolicyViolation, letters.to_string())),
-        }))
-    }
-
-    /// As [`run`](Self::run), but returns the letters that were left out. They need [`Replay::to`].
+    /// transaction. Letters whose source cannot be verified are left out, and returned: they need [`Replay::to`].
     #[doc(hidden)]
     pub fn run_verified<'a>(
         &'a self,

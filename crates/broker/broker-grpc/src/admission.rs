@@ -10,7 +10,6 @@ use semel_broker_ops::{Operations, QuotaKind, RequestContext};
 use semel_budget::Budget;
 use semel_proto::v1::log_service_server::LogServiceServer;
 use semel_transport::grpc::{MESSAGE_BYTES_MAX, admit_messages};
-use tokio::sync::Semaphore;
 use tonic::{
     body::Body,
     codegen::{Service, http},
@@ -22,7 +21,6 @@ use crate::{
     gate::{Gate, OperationsGate},
     log::LogApi,
     produce::Grant,
-    tickets::Tickets,
 };
 
 /// The calls whose messages are counted. The server counts the others.
@@ -102,21 +100,4 @@ pub(crate) async fn grant(
     }
     let announced = quotas.and_then(|quotas| quotas.announce(context, length as u64));
     Grant { announced, memory: room.of(context).acquire(length).await }
-}
-
-/// Lets each message of a call in when the `room` for its length has a permit for each of its bytes; the call's [`Tickets`] have
-/// the permits.
-///
-/// A message of more than `bytes_max` takes no room: the service is to refuse it by its length.
-#[deprecated = "a semaphore has no share for each principal"]
-pub fn admit(
-    mut request: http::Request<Body>,
-    room: impl Fn(usize) -> Arc<Semaphore> + Send + 'static,
-    bytes_max: usize,
-) -> http::Request<Body> {
-    let acquire =
-        move |length: usize| room(length).acquire_many_owned(length.max(1) as u32).map(Result::ok).boxed();
-    let tickets = Tickets(Some(admit_messages(request.body_mut(), bytes_max, acquire)));
-    request.extensions_mut().insert(tickets);
-    request
 }

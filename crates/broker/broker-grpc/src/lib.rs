@@ -9,6 +9,7 @@ mod admission;
 mod api;
 mod authentication;
 mod cluster;
+mod compat;
 mod context;
 mod fetch;
 mod fetch_many;
@@ -22,16 +23,15 @@ mod produce;
 mod recovery;
 mod service;
 mod shard_log;
-mod tickets;
 
-#[allow(deprecated)]
-pub use admission::{ENVELOPE_BYTES, admit};
+pub use admission::ENVELOPE_BYTES;
 pub use api::GrpcApi;
 pub use authentication::AuthenticationApi;
+#[allow(deprecated)]
+pub use compat::{Tickets, admit};
 #[doc(hidden)]
 pub use context::of_head as context_of_head;
 pub use context::{CLIENT_ID, context};
 pub use gate::{Gate, InFlight, stopping};
 #[doc(hidden)]
 pub use local::LocalLog;
-pub use tickets::Tickets;

@@ -77,11 +77,7 @@ impl MessagingApi {
     }
 
     /// Begins to serve. Must be called once, within a runtime.
-    pub fn open(&self, operations: Operations) {
-        self.open_with(operations, None);
-    }
-
-    /// As [`open`](Self::open). With `log`, the partitions that this broker leads are reached without a connection.
+    /// With `log`, the partitions that this broker leads are reached without a connection.
     #[doc(hidden)]
     pub fn open_with(&self, operations: Operations, log: Option<LocalLog>) {
         let node = Arc::new(Node::new(operations, log));

@@ -19,6 +19,7 @@ mod api;
 mod append;
 mod call;
 mod codec;
+mod compat;
 mod deadline;
 mod direct;
 mod error;

@@ -11,6 +11,7 @@
 //! - no `OTEL_` variable and no collector keeps a process from starting, and no request waits for a collector;
 //! - headers, keys, and whatever follows the port in an endpoint are never logged.
 
+mod compat;
 mod destination;
 mod directives;
 mod endpoint;

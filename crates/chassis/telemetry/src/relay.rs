@@ -51,13 +51,7 @@ impl MetricRelay {
         OWN.get_or_init(|| self);
     }
 
-    /// Queues what [`relabel`](super::relabel) has made, without waiting. Returns false if the queue is full.
-    #[must_use]
-    pub fn offer(&self, request: Vec<u8>) -> bool {
-        self.offer_as(Principal::Node, request)
-    }
-
-    /// As [`offer`](Self::offer), within a principal's share of the queue.
+    /// Queues what [`relabel`](super::relabel) has made, without waiting. Returns false if the principal's share of the queue is full.
     #[doc(hidden)]
     #[must_use]
     pub fn offer_as(&self, principal: Principal, request: Vec<u8>) -> bool {

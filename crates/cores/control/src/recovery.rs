@@ -86,14 +86,10 @@ impl<S: LogStore> Recovery<S> {
         self.commit_with(codec, &[id], Some(joined))
     }
 
-    /// As [`commit`](Self::commit), for one of several voters that all start from the same metadata and time. Their first leader records
-    /// their addresses.
+    /// Makes `voters` the quorum, in one durable step. Several voters must all start from the same metadata and time. Without a
+    /// `joined` record, their first leader records their addresses.
     #[doc(hidden)]
-    pub fn commit_among(self, codec: &impl Codec, voters: &[ControllerId]) -> Result<(), NodeError> {
-        self.commit_with(codec, voters, None)
-    }
-
-    fn commit_with(
+    pub fn commit_with(
         mut self,
         codec: &impl Codec,
         voters: &[ControllerId],

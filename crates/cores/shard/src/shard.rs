@@ -444,14 +444,9 @@ impl<R: Role, T> Shard<R, T> {
         Ok(())
     }
 
-    /// What the log has next: whole batches.
+    /// What the log has next: whole batches, which must end at or before `high_watermark`.
     ///
     /// Errors: it can't be read; the state is empty again, and the log has to be read anew.
-    pub fn read(&mut self, at: Moment, batches: Bytes) -> Result<(), codec::ReadError> {
-        self.read_below(at, batches, Offset(i64::MAX))
-    }
-
-    /// As [`read`](Self::read), of batches that must end at or before `high_watermark`.
     pub(crate) fn read_below(
         &mut self,
         at: Moment,

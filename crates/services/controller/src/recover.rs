@@ -53,7 +53,7 @@ pub fn found_among(
     image: ClusterImage,
     now: Timestamp,
 ) -> Result<(), StartError> {
-    Ok(Recovery::of_image(open(data_dir, 0)?, image)?.at(now).commit_among(&ProtoCodec, voters)?)
+    Ok(Recovery::of_image(open(data_dir, 0)?, image)?.at(now).commit_with(&ProtoCodec, voters, None)?)
 }
 
 /// Errors: `semel backup restore` has not finished this directory, so the controller would create an empty cluster.

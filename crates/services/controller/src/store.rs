@@ -182,12 +182,7 @@ fn open_log<D: Disk>(
         tracing::info!(directory = %dir.display(), values = values.len(), "migrating the store to format version 2");
         RaftStore::create(disk.clone(), dir, values)?
     } else if is_marked || has(semel_raft_store::FILE_NAME) {
-        let opened = if on_damage == OnDamage::TakeIfShort {
-            RaftStore::open_to_recover(disk.clone(), dir)
-        } else {
-            RaftStore::open(disk.clone(), dir)
-        };
-        match opened {
+        match RaftStore::open_with(disk.clone(), dir, on_damage == OnDamage::TakeIfShort) {
             Err(error) if on_damage == OnDamage::SetAside && is_damage(&error) => {
                 let aside = set_aside(disk, dir, has).map_err(in_directory(dir))?;
                 tracing::error!(

@@ -13,6 +13,7 @@
 //! It knows nothing of what the values mean, and takes no lock: its caller owns the directory. Start with [`RaftStore`];
 //! `format.rs` draws the bytes.
 
+mod compat;
 mod format;
 mod synced;
 #[cfg(test)]
@@ -115,19 +116,11 @@ pub struct RaftStore<D: Disk> {
 
 impl<D: Disk> RaftStore<D> {
     /// Opens the store in `dir`. All that it holds is on stable storage when this returns.
+    /// `may_be_short` accepts a file that has lost its end, for a recovery. It counts as short until the next write.
     ///
     /// Errors: [`Error::Io`], also if there is none; [`Error::Damaged`]; [`Error::Version`].
-    pub fn open(disk: D, dir: &Path) -> Result<Self, Error> {
-        Self::open_with(disk, dir, false)
-    }
-
-    /// As [`open`](Self::open), but takes a file that has lost its end. Until the next write, `open` still refuses it.
     #[doc(hidden)]
-    pub fn open_to_recover(disk: D, dir: &Path) -> Result<Self, Error> {
-        Self::open_with(disk, dir, true)
-    }
-
-    fn open_with(disk: D, dir: &Path, may_be_short: bool) -> Result<Self, Error> {
+    pub fn open_with(disk: D, dir: &Path, may_be_short: bool) -> Result<Self, Error> {
         let path = dir.join(FILE_NAME);
         let bytes = disk.read(&path, u64::MAX).map_err(failed("read", &path))?;
         let Replayed { values, number, end } = replay(&bytes, &path)?;

@@ -11,7 +11,7 @@
 //! - a reader that goes away (`| head`) ends the command quietly;
 //! - text from clients cannot begin a line or move the cursor: tables and errors escape it, messages use `Io::tell_line`.
 //!
-//! Start with [`Command`] and [`run`]; each subcommand has its file. The binary that joins these subcommands to its
+//! Start with [`Command`] and `run_any`; each subcommand has its file. The binary that joins these subcommands to its
 //! own does so with `#[command(flatten)]`, [`parse`] and [`run_with_options`].
 
 mod acl;
@@ -19,6 +19,7 @@ mod apply;
 mod balance;
 mod bench;
 mod cluster;
+mod compat;
 mod completion;
 mod config;
 mod confirm;
@@ -84,6 +85,7 @@ pub use acl::{AclCommand, AclResources, ExplainArgs, GrantArgs};
 pub use apply::ApplyArgs;
 pub use bench::BenchCommand;
 pub use cluster::ClusterCommand;
+pub use compat::{run, run_with_options};
 pub use completion::CompletionArgs;
 pub use config::{ConfigCommand, ConfigTarget};
 pub use consume::ConsumeArgs;
@@ -265,20 +267,6 @@ pub fn command() -> clap::Command {
 /// Does what `command` says with the process's own standard streams.
 ///
 /// Returns 0, or 1 after the reason was printed to standard error.
-pub fn run(command: Command, global: Global) -> Pin<Box<dyn Future<Output = ExitCode>>> {
-    run_with_options(command, global, Options::default())
-}
-
-/// [`run`] with the options that [`parse`] found: a profile, `--dry-run`, and questions at a terminal.
-pub fn run_with_options(
-    command: Command,
-    global: Global,
-    options: Options,
-) -> Pin<Box<dyn Future<Output = ExitCode>>> {
-    run_any(AnyCommand::Released(Box::new(command)), global, options)
-}
-
-/// [`run_with_options`] for all subcommands.
 #[doc(hidden)]
 pub fn run_any(
     command: AnyCommand,

@@ -1,7 +1,7 @@
 //! Incremental fetch sessions (KIP-227), without I/O: a client names its partitions once, then only changes, and gets
 //! back only partitions with news.
 //!
-//! For each Fetch: [`SessionCache::begin`] turns the request into the whole list of partitions to fetch;
+//! For each Fetch: `SessionCache::begin_watched` turns the request into the partitions to fetch;
 //! [`SessionCache::finish`] takes from the response what the client knows already, and fills in the session's id.
 //!
 //! ```text
@@ -12,6 +12,7 @@
 //! ```
 
 mod cache;
+mod compat;
 mod session;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,7 +22,7 @@ use semel_kafka_wire::{
     ErrorCode,
     messages::{FetchRequest, FetchResponse, fetch::FetchTopic},
 };
-use semel_model::{ANONYMOUS, MetadataIndex, Millis, Timestamp};
+use semel_model::{MetadataIndex, Millis, Timestamp};
 use semel_runtime::changes::ChangeSet;
 
 use self::{
@@ -138,20 +139,8 @@ impl SessionCache {
     /// Errors: [`ErrorCode::FetchSessionIdNotFound`], [`ErrorCode::InvalidFetchSessionEpoch`],
     /// [`ErrorCode::FetchSessionTopicIdError`]; the answer is then a response of that error with session id 0 and no
     /// partitions, and the client begins a new session. Source: KIP-227, KIP-516.
-    pub fn begin(
-        &self,
-        request: &mut FetchRequest,
-        version: i16,
-        now: Timestamp,
-    ) -> Result<SessionFetch, ErrorCode> {
-        let mut fetch = self.begin_watched(Principal::User(ANONYMOUS.into()), request, version, now)?;
-        if let Kind::Incremental { session, changes: changes @ Some(_), .. } = &mut fetch.kind {
-            (fetch.topics, *changes) = (lock(session).topics(), None);
-        }
-        Ok(fetch)
-    }
-
-    /// As [`begin`](Self::begin), for a caller that follows the session's [changes](SessionFetch::changes).
+    ///
+    /// The caller must follow the session's [changes](SessionFetch::changes).
     /// A session id is a claim: for any principal but the one that opened it, the session does not exist.
     #[doc(hidden)]
     pub fn begin_watched(

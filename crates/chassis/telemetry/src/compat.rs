@@ -1,0 +1,13 @@
+//! Released items that the product no longer uses.
+
+use semel_budget::Principal;
+
+use crate::MetricRelay;
+
+impl MetricRelay {
+    /// Queues what [`relabel`](super::relabel) has made, without waiting. Returns false if the queue is full.
+    #[must_use]
+    pub fn offer(&self, request: Vec<u8>) -> bool {
+        self.offer_as(Principal::Node, request)
+    }
+}
