@@ -95,3 +95,27 @@ fn a_list_of_revoked_certificates_is_refused_where_libpq_would_read_it() {
         assert_eq!(error.map(|text| text.contains("root.crl")), is_refused.then_some(true), "{query}");
     }
 }
+
+#[tokio::test]
+async fn the_kind_of_a_failure_survives_the_tunnel() {
+    use tokio::io::AsyncWriteExt as _;
+
+    let password_request = message::Message::new(message::AUTHENTICATION, &[&login::CLEARTEXT.to_be_bytes()]);
+    for (sslmode, response, kind) in [
+        ("require", b"N".to_vec(), ConnectFailureKind::Tls),
+        ("require", b"?".to_vec(), ConnectFailureKind::Unreachable),
+        ("disable", password_request.encode(), ConnectFailureKind::MissingPassword),
+    ] {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let server = async {
+            let (mut socket, _) = listener.accept().await.unwrap();
+            socket.write_all(&response).await.unwrap();
+            socket
+        };
+        let text = format!("host=127.0.0.1 port={port} user=app password='' passfile=none sslmode={sslmode}");
+        let reading = Reading::new(&syntax::parse(&text).unwrap(), Rules::Libpq, Duration::from_secs(30));
+        let (opened, _socket) = tokio::join!(reading.unwrap().open(), server);
+        assert_eq!(ConnectFailureKind::of(&opened.unwrap_err()), Some(kind), "{text}");
+    }
+}

@@ -425,7 +425,8 @@ async fn log_dirs(
         truncated.extend(kept.iter().flatten().map(|path| [id.to_string(), path.clone()]));
         for directory in directories {
             let bytes = directory.replicas.iter().map(|one| one.size_bytes).fold(0, i64::saturating_add);
-            let causes = causes_at(checked.as_ref().ok(), &format!("broker {id} {}", directory.path));
+            let subject = format!("{} {}", HealthSubject::Broker(id), directory.path);
+            let causes = causes_at(checked.as_ref().ok(), &subject);
             let state = match &directory.error {
                 None if causes.is_empty() => "ok".to_owned(),
                 None => causes.join(", "),
