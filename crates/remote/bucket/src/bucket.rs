@@ -27,8 +27,6 @@ use crate::{
 const DELETE_BATCH: usize = 256;
 /// A recursive listing has many pages, so it may take this many request timeouts.
 const LIST_TIMEOUTS: u32 = 20;
-/// A copy passes through memory.
-const COPY_BYTES_MAX: u64 = 1 << 31;
 
 /// It is never shut down, so a mount or name server that hangs cannot delay the process's exit.
 static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
@@ -204,12 +202,6 @@ impl Bucket {
                 .await?;
         }
         Ok(())
-    }
-
-    /// Downloads an object, and stores it under the same key in `target`.
-    pub async fn copy_to(&self, key: &str, target: &Self) -> Result<(), Error> {
-        let bytes = self.get(key, COPY_BYTES_MAX).await?;
-        target.put(key, vec![bytes]).await
     }
 
     fn key(&self, key: &str) -> Result<String, Error> {

@@ -65,7 +65,7 @@ async fn a_directory_stores_lists_and_deletes() {
     for key in ["", "../c/b", "/b", "a//x"] {
         assert!(bucket.get(key, 9).await.unwrap_err().to_string().contains("not a valid"), "{key}");
     }
-    bucket.copy_to("b", &root.under("d")).await.unwrap();
+    root.under("d").put("b", vec![bucket.get("b", 6).await.unwrap()]).await.unwrap();
     assert_eq!(root.get("d/b", 6).await.unwrap(), "abcdef");
     for _ in 0..2 {
         bucket.delete(&keys).await.unwrap();

@@ -474,6 +474,12 @@ pub fn topic_id(bytes: &[u8]) -> Result<TopicId, MalformedMetadata> {
     sixteen("topic_id", bytes).map(TopicId::from_bytes)
 }
 
+/// A partition by its topic's id and its index. Errors: as [`topic_id`].
+#[doc(hidden)]
+pub fn partition_id(topic: &[u8], index: i32) -> Result<TopicPartition, MalformedMetadata> {
+    Ok(TopicPartition { topic: topic_id(topic)?, partition: PartitionIndex(index) })
+}
+
 /// An incarnation id from a message.
 pub fn incarnation_id(bytes: &[u8]) -> Result<IncarnationId, MalformedMetadata> {
     sixteen("incarnation_id", bytes).map(IncarnationId)

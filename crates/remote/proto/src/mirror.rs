@@ -9,16 +9,14 @@ use semel_metadata::{
         ChangeMirror, Mirror, MirrorChange, MirrorSpec, MirroredTopic, Phase, Position, Progress, SourceTopic,
     },
 };
-use semel_model::{
-    LeaderEpoch, MetadataIndex, Millis, Offset, PartitionIndex, Timestamp, TopicId, TopicPartition,
-};
+use semel_model::{LeaderEpoch, MetadataIndex, Millis, Offset, Timestamp, TopicId};
 
 use crate::{
     internal::v1::{
         self as pb,
         change_mirror_request::{self as request, Change},
     },
-    metadata::{MalformedMetadata, topic_id, topic_id_bytes},
+    metadata::{MalformedMetadata, partition_id, topic_id, topic_id_bytes},
     mirror_v1 as public, v1,
 };
 
@@ -238,7 +236,7 @@ impl TryFrom<pb::ChangeMirrorRequest> for ChangeMirror {
             }
             Change::SyncAcls(all) => MirrorChange::SyncAcls(acls(&all.acls)?),
             Change::Stop(stop) => MirrorChange::Stop(
-                partition(&stop.topic_id, stop.partition)?,
+                partition_id(&stop.topic_id, stop.partition)?,
                 LeaderEpoch(stop.leader_epoch),
                 stop.reason,
             ),
@@ -257,7 +255,7 @@ impl TryFrom<pb::ChangeMirrorRequest> for ChangeMirror {
 fn positions(sent: &request::Positions) -> Result<Vec<Position>, MalformedMetadata> {
     let position = |one: &request::Position| {
         Ok(Position {
-            partition: partition(&one.topic_id, one.partition)?,
+            partition: partition_id(&one.topic_id, one.partition)?,
             leader_epoch: LeaderEpoch(one.leader_epoch),
             source_leader_epoch: LeaderEpoch(one.source_leader_epoch),
             end: Offset(one.end_offset),
@@ -265,10 +263,6 @@ fn positions(sent: &request::Positions) -> Result<Vec<Position>, MalformedMetada
         })
     };
     sent.positions.iter().map(position).collect()
-}
-
-fn partition(topic: &[u8], index: i32) -> Result<TopicPartition, MalformedMetadata> {
-    Ok(TopicPartition { topic: topic_id(topic)?, partition: PartitionIndex(index) })
 }
 
 fn acls(sent: &[v1::Acl]) -> Result<Vec<Acl>, MalformedMetadata> {

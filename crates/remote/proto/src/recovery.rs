@@ -5,13 +5,12 @@ use semel_metadata::{
     recovery::{EPOCHS_MAX, LogReport, Objection, PartitionRecovery, ReplicaLog},
 };
 use semel_model::{
-    BrokerEpoch, BrokerId, Completeness, EpochEnd, LeaderEpoch, Offset, PartitionIndex, Timestamp,
-    TopicPartition,
+    BrokerEpoch, BrokerId, Completeness, EpochEnd, LeaderEpoch, Offset, Timestamp, TopicPartition,
 };
 
 use crate::{
     internal::v1::{self as pb, log_report},
-    metadata::{MalformedMetadata, topic_id, topic_id_bytes},
+    metadata::{MalformedMetadata, partition_id, topic_id_bytes},
 };
 
 pub(crate) fn to_record(id: TopicPartition, recovery: &PartitionRecovery) -> pb::PartitionRecovery {
@@ -36,10 +35,7 @@ pub(crate) fn from_record(record: pb::PartitionRecovery) -> Result<Record, Malfo
     let reports =
         record.reports.into_iter().map(|(broker, report)| Ok((BrokerId(broker), report.try_into()?)));
     Ok(Record::PartitionRecovery {
-        partition: TopicPartition {
-            topic: topic_id(&record.topic_id)?,
-            partition: PartitionIndex(record.partition),
-        },
+        partition: partition_id(&record.topic_id, record.partition)?,
         recovery: PartitionRecovery {
             reports: reports.collect::<Result<_, MalformedMetadata>>()?,
             objections: record

@@ -4,14 +4,14 @@ use semel_metadata::{
     Record,
     tier::{ChangeTiers, TierChange, TierPointer},
 };
-use semel_model::{BrokerId, LeaderEpoch, MetadataIndex, Offset, PartitionIndex, Timestamp, TopicPartition};
+use semel_model::{BrokerId, LeaderEpoch, MetadataIndex, Offset, Timestamp, TopicPartition};
 
 use crate::{
     internal::v1::{
         self as pb,
         change_tiers_request::{Partition, partition::Change},
     },
-    metadata::{MalformedMetadata, topic_id, topic_id_bytes},
+    metadata::{MalformedMetadata, partition_id, topic_id_bytes},
 };
 
 impl From<&TierPointer> for pb::TierPointer {
@@ -55,11 +55,7 @@ pub(crate) fn encode(id: TopicPartition, pointer: Option<&TierPointer>) -> pb::T
 }
 
 pub(crate) fn decode(record: pb::TierRecord) -> Result<Record, MalformedMetadata> {
-    Ok(Record::Tier(partition(&record.topic_id, record.partition)?, record.pointer.map(Into::into)))
-}
-
-fn partition(topic: &[u8], index: i32) -> Result<TopicPartition, MalformedMetadata> {
-    Ok(TopicPartition { topic: topic_id(topic)?, partition: PartitionIndex(index) })
+    Ok(Record::Tier(partition_id(&record.topic_id, record.partition)?, record.pointer.map(Into::into)))
 }
 
 impl From<ChangeTiers> for pb::ChangeTiersRequest {
@@ -96,7 +92,11 @@ impl TryFrom<pb::ChangeTiersRequest> for ChangeTiers {
                 Change::DeleteBefore(offset) => TierChange::DeleteBefore(Offset(offset)),
                 Change::Forget(_) => TierChange::Forget,
             };
-            changes.push((partition(&one.topic_id, one.partition)?, LeaderEpoch(one.leader_epoch), change));
+            changes.push((
+                partition_id(&one.topic_id, one.partition)?,
+                LeaderEpoch(one.leader_epoch),
+                change,
+            ));
         }
         Ok(Self { broker: BrokerId(request.broker), changes })
     }

@@ -178,11 +178,6 @@ impl Registry {
         Err(Error { kind: ErrorKind::NotFound, message, ..error })
     }
 
-    /// The ids of the schemas that reference a version.
-    pub async fn referenced_by(&self, subject: &str, version: Version) -> Result<Vec<i32>, Error> {
-        self.get(&format!("/subjects/{}/versions/{version}/referencedby", segment(subject)?)).await
-    }
-
     /// The subject's version that has this schema.
     pub fn lookup<'a>(
         &'a self,

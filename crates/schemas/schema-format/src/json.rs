@@ -71,11 +71,6 @@ impl Json {
         if let Self::String(text) = self { Some(text) } else { None }
     }
 
-    /// The value of a boolean.
-    pub fn as_bool(&self) -> Option<bool> {
-        if let Self::Bool(value) = self { Some(*value) } else { None }
-    }
-
     /// The items of an array.
     pub fn as_array(&self) -> Option<&[Self]> {
         if let Self::Array(items) = self { Some(items) } else { None }

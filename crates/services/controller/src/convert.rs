@@ -28,13 +28,13 @@ use semel_control::{
 use semel_metadata::{Configs, NodeVersion};
 use semel_model::{
     BrokerEpoch, BrokerId, ControllerEpoch, ControllerId, CoordinatorEpoch, LeaderEpoch, MetadataIndex,
-    Millis, PartitionEpoch, PartitionIndex, Timestamp, TopicPartition,
+    Millis, PartitionEpoch, PartitionIndex, Timestamp,
 };
 use semel_proto::{
     internal::v1 as pb,
     metadata::{
-        MalformedMetadata, coordinator_id, coordinator_kind, directory_ids, incarnation_id, port, topic_id,
-        topic_id_bytes,
+        MalformedMetadata, coordinator_id, coordinator_kind, directory_ids, incarnation_id, partition_id,
+        port, topic_id, topic_id_bytes,
     },
     v1::{self, ErrorCode},
     version,
@@ -584,10 +584,6 @@ pub(crate) fn updated_features(
         error: result.err().as_ref().map(error),
     });
     Ok(pb::UpdateFeaturesResponse { results: results.collect(), metadata_index: updated.index.0 })
-}
-
-pub(crate) fn partition_id(topic: &[u8], partition: i32) -> Result<TopicPartition, MalformedMetadata> {
-    Ok(TopicPartition { topic: topic_id(topic)?, partition: PartitionIndex(partition) })
 }
 
 /// What became of each partition, by one message's form, and the metadata index that has it.

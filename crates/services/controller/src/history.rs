@@ -13,12 +13,10 @@ use semel_model::{BrokerEpoch, BrokerId, LeaderEpoch, MetadataIndex, Timestamp};
 use semel_proto::internal::v1::{
     self as pb, check_history_response::Lineage as Verdict, history_service_server::HistoryService,
 };
+use semel_proto::metadata::{partition_id, topic_id};
 use tonic::{Request as Rpc, Response, Status};
 
-use crate::{
-    convert::{malformed, partition_id},
-    rpc::ControllerRpc,
-};
+use crate::{convert::malformed, rpc::ControllerRpc};
 
 #[tonic::async_trait]
 impl HistoryService for ControllerRpc {
@@ -59,11 +57,11 @@ impl HistoryService for ControllerRpc {
         let request = request.into_inner();
         let logs = request.logs.iter().map(|log| partition_id(&log.topic_id, log.partition));
         let settings = request.settings.iter().map(|one| {
-            let topic = partition_id(&one.topic_id, 0).map_err(malformed)?.topic;
+            let topic = topic_id(&one.topic_id).map_err(malformed)?;
             Ok((topic, one.name.clone(), one.value.clone()))
         });
         let lacking = request.logs.iter().filter_map(|log| {
-            Some((CoordinatorKind::of_topic(&log.topic_name)?, partition_id(&log.topic_id, 0).ok()?.topic))
+            Some((CoordinatorKind::of_topic(&log.topic_name)?, topic_id(&log.topic_id).ok()?))
         });
         let mut elections = ForcedElections::default();
         for one in &request.elections {
