@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
+use sha2::{Sha256, Sha512};
 
 use crate::credential::{ITERATIONS, Mechanism};
 
@@ -62,8 +63,12 @@ impl ScramClient {
         format!("{}{}", self.header, self.bare)
     }
 
+    /// The client-final-message. The password counts as its bytes are, as in Kafka's clients. Takes milliseconds.
+    pub fn client_final(&self, password: &[u8], server_first: &[u8]) -> Result<String, InvalidChallenge> {
+        self.final_messages(password, server_first, ITERATIONS).map(|(client_final, _)| client_final)
+    }
+
     /// The client-final-message, and the server-final-message that a server with this password's credential returns.
-    /// The password counts as its bytes are, as in Kafka's clients. Takes milliseconds.
     #[doc(hidden)]
     pub fn final_messages(
         &self,
@@ -87,7 +92,14 @@ impl ScramClient {
             return Err(InvalidChallenge::Iterations(iterations));
         }
         let mechanism = self.mechanism;
-        let salted = mechanism.salt_password(password, &salt, iterations);
+        let salted = match mechanism {
+            Mechanism::Sha256 => {
+                pbkdf2::pbkdf2_hmac_array::<Sha256, 32>(password, &salt, iterations).to_vec()
+            }
+            Mechanism::Sha512 => {
+                pbkdf2::pbkdf2_hmac_array::<Sha512, 64>(password, &salt, iterations).to_vec()
+            }
+        };
         let binding = BASE64.encode([self.header.as_bytes(), &self.channel_binding].concat());
         let without_proof = format!("c={binding},r={nonce}");
         let client_key = mechanism.sign(&salted, "Client Key");

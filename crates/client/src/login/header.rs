@@ -7,7 +7,7 @@ use semel_env::{Entropy as _, RealEntropy};
 use semel_model::causes;
 use semel_proto::v1::{self, ErrorCode, authentication_service_client::AuthenticationServiceClient};
 use semel_sasl::{
-    ITERATIONS, Mechanism,
+    Mechanism,
     node::{Purpose, Secrets},
     scram_client::ScramClient,
 };
@@ -118,8 +118,7 @@ async fn scram(
     };
     let lifetime = Duration::from_millis(challenge.lifetime_ms.try_into().unwrap_or(0));
     let password = Arc::clone(password);
-    let respond = move || client.final_messages(&password, &challenge.server_first, ITERATIONS);
-    let (last, _) = tokio::task::spawn_blocking(respond)
+    let last = tokio::task::spawn_blocking(move || client.client_final(&password, &challenge.server_first))
         .await
         .map_err(|error| refused(broker, &error.to_string()))?
         .map_err(|error| refused(broker, &error.to_string()))?;

@@ -82,6 +82,16 @@ pub enum InvalidToken {
 
 impl Validator {
     /// Verifies a token at `now`, by the issuer's keys as far as they are known. Takes up to a millisecond for each key that is tried.
+    pub fn verify(
+        &self,
+        token: &str,
+        keys: Option<&KeySet>,
+        now: Timestamp,
+    ) -> Result<Verified, InvalidToken> {
+        self.verify_with(&ClaimRules::default(), token, keys, now)
+    }
+
+    /// Like [`verify`](Self::verify), with additional rules.
     #[doc(hidden)]
     pub fn verify_with(
         &self,
