@@ -15,6 +15,7 @@ use semel_backup::{
     write_pages,
 };
 use semel_broker_bucket::Bucket;
+use semel_broker_replicas::Integrity;
 use semel_budget::{Permit, Principal};
 use semel_env::{Entropy as _, RealEntropy};
 use semel_metadata::Record;
@@ -112,7 +113,7 @@ impl<'a> Upload<'a> {
             offsets: held.copy.end..held.end,
             epochs: &held.epochs,
             must_be_dense: held.is_compacted && !held.copy.is_of(&held.log),
-            scrub: &|segment| held.partition.scrub_segment(segment).unwrap_or(false),
+            scrub: &|segment| Integrity(&held.partition).scrub_segment(segment).unwrap_or(false),
         };
         let is_own = held.copy.takes_own_objects(reader.bytes_left() as u64);
         // An error takes its turn behind the objects that are being written, so that those count.

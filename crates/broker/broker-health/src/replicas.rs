@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use semel_broker_replicas::Partition;
+use semel_broker_replicas::{Partition, ReplicaFaults};
 use semel_metadata::Partition as Assignment;
 use semel_model::{BrokerId, LeaderEpoch, Offset};
 use semel_proto::internal::v1::probe_broker_response::Faults;
@@ -71,7 +71,7 @@ impl ReplicaState {
                 log_end_offset,
                 lagging: lagging.map(|(id, _)| id).collect(),
                 min_insync_replicas: partition.min_insync_replicas(),
-                failure: partition.recent_failure(log_end_offset),
+                failure: ReplicaFaults(partition).recent_failure(log_end_offset),
             }
         })
     }

@@ -72,7 +72,7 @@ pub(crate) fn fetch(
                 let slots = session.select(cluster.image(&call.context).index());
                 let fetch = begin(&records, &call, &request, &session.topics);
                 fetch.watch(&changes, &slots);
-                if let Some(results) = fetch.long_poll_once(&changes, deadline - wait, deadline).await {
+                if let Some(results) = fetch.read_or_wait(changes.reader(), deadline - wait, deadline).await {
                     return respond(&cluster, &sessions, &call, session, isolation, &fetch, results);
                 }
             }

@@ -7,6 +7,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use semel_broker_replicas::MirroredLog;
 use semel_env::blocking;
 use semel_kafka_client::{Cluster, Metadata, Target};
 use semel_kafka_wire::ErrorCode;
@@ -124,7 +125,7 @@ impl Worker {
             totals.uncompared += uncompared;
             totals.failing += i64::from(report.error.is_some());
             if mirror.phase == Phase::Forcing
-                && let Err(error) = lane.partition.append_mirrored(
+                && let Err(error) = MirroredLog(&lane.partition).append(
                     (lane.leader_epoch, Phase::Forcing),
                     &report.local.abort_markers(node.clock.now()),
                 )

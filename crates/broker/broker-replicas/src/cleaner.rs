@@ -21,6 +21,7 @@ use semel_model::{Millis, Timestamp, TopicPartition, causes::one_line};
 
 use crate::{
     directory::Call,
+    flusher::Flush as _,
     partition::Partition,
     partitions::Partitions,
     relocations::{Relocations, relocate_one},
@@ -123,7 +124,7 @@ fn plan(
     let has_new =
         partition.tend(|_, log| log.segments().last().is_some_and(|active| active > log.cleaned_to()))?;
     // Only what is on stable storage is cleaned, whatever the topic's durability.
-    if !has_new || partition.flush().is_err() {
+    if !has_new || partition.sync().is_err() {
         return None;
     }
     let hash_seed = [partitions.entropy.next_u64(), partitions.entropy.next_u64()];

@@ -7,7 +7,7 @@ use semel_broker_membership::Membership;
 use semel_metadata::config::broker::SEMEL_IDEMPOTENCY_DISK_BYTES;
 use semel_metrics::Registry;
 
-use crate::partitions::Partitions;
+use crate::{partition::Upkeep, partitions::Partitions};
 
 /// Values that are cheaper to read when somebody asks than to keep current.
 pub fn register_gauges(registry: &Registry, membership: &Membership, replicas: &Arc<Partitions>) {
@@ -83,7 +83,7 @@ pub fn register_gauges(registry: &Registry, membership: &Membership, replicas: &
             if let Some(state) = image.partition(partition.id).filter(|state| state.leader == Some(me)) {
                 leads += 1;
                 lacks += i64::from(state.isr.len() < state.replicas.len());
-                refuses += i64::from(partition.refuses_all());
+                refuses += i64::from(Upkeep(partition).refuses_all());
             }
             let watermarks = partition.watermarks();
             let index = partition.id.partition.to_string();
@@ -94,7 +94,7 @@ pub fn register_gauges(registry: &Registry, membership: &Membership, replicas: &
             end.with_label_values(labels).set(watermarks.log_end_offset.get());
             size.with_label_values(labels).set(i64::try_from(partition.size_in_bytes()).unwrap_or(i64::MAX));
         }
-        let indexes: usize = partitions.iter().map(|partition| partition.index_memory_bytes()).sum();
+        let indexes: usize = partitions.iter().map(|partition| Upkeep(partition).index_memory_bytes()).sum();
         index_memory.set(i64::try_from(indexes).unwrap_or(i64::MAX));
         let signed = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
         keys.set(signed(replicas.keyed().iter().map(|(_, index)| index.stats().keys).sum()));

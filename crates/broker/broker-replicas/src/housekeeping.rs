@@ -19,7 +19,7 @@ use crate::{
     flusher::Flush as _,
     key_upkeep::KeyUpkeep,
     metrics::PartitionMetrics,
-    partition::Partition,
+    partition::{LogStart, Partition, Upkeep},
     partitions::Partitions,
     topic_settings::Durability,
 };
@@ -136,7 +136,7 @@ fn run(partitions: &Partitions) {
             }
         }
         if removal.due(spaced(REMOVAL, partitions), now) {
-            let count = |is_full| partitions.all().into_iter().map(|one| one.recount(is_full)).sum();
+            let count = |is_full| partitions.all().into_iter().map(|one| Upkeep(&one).recount(is_full)).sum();
             metrics.producers.recount(count);
             partitions.remove_doomed();
         }
@@ -169,7 +169,7 @@ fn run_directory(partitions: &Partitions, directory: &Arc<Directory>) {
             // Whatever the durability: a closed segment is synced some time, so that a crash never costs the reading
             // of more than the last one.
             for partition in partitions.all_in(directory) {
-                partition.age_appends(now);
+                Upkeep(&partition).age_appends(now);
                 let behind = partition
                     .tend(|_, log| log.segments().last().is_some_and(|active| log.flushed_end() < active));
                 if behind == Some(true) {
@@ -231,7 +231,8 @@ fn free_index_memory(partitions: &Partitions, directory: &Arc<Directory>, now: T
     let budget = usize::try_from(partitions.settings.value(SEMEL_INDEX_MEMORY_BYTES)).unwrap_or(usize::MAX);
     let share = budget / partitions.directories().len();
     let online = partitions.all_in(directory).into_iter().filter(|partition| !partition.is_offline());
-    let mut sizes: Vec<_> = online.map(|partition| (partition.index_memory_bytes(), partition)).collect();
+    let mut sizes: Vec<_> =
+        online.map(|partition| (Upkeep(&partition).index_memory_bytes(), partition)).collect();
     let mut used: usize = sizes.iter().map(|(bytes, _)| bytes).sum();
     if used <= share {
         return;
@@ -256,7 +257,9 @@ fn free_index_memory(partitions: &Partitions, directory: &Arc<Directory>, now: T
 /// `flush.ms` under `semel.durability=interval`.
 fn flush_by_time(partition: &Arc<Partition>, now: Timestamp) {
     let settings = partition.settings();
-    if settings.durability == Durability::Interval && partition.unflushed_since(now, settings.flush_ms) {
+    if settings.durability == Durability::Interval
+        && Upkeep(partition).unflushed_since(now, settings.flush_ms)
+    {
         partition.directory().flusher.enqueue(partition);
     }
 }
@@ -301,7 +304,7 @@ fn enforce_retention(
                 );
             }
             if deleted.segments > 0 || log_start_offset > start {
-                partition.log_start_moved();
+                LogStart(partition).moved();
             }
         }
         Err(RetentionError::Storage(error)) => directory.trouble(&error),

@@ -18,7 +18,7 @@ use semel_runtime::critical;
 
 use crate::{
     directory::Directory,
-    partition::{KeyIndex, Partition},
+    partition::{KeyIndex, Keys, Partition},
     partitions::Partitions,
 };
 
@@ -143,7 +143,7 @@ impl Worker {
         };
         partition.directory().trouble(&error);
         if index.is_damaged() {
-            partition.found_damaged_keys();
+            Keys(partition).found_damage();
         }
         None
     }

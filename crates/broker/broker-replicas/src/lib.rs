@@ -13,6 +13,7 @@
 //! Start with [`Partitions`], then [`Partition`].
 
 mod cleaner;
+mod compat;
 mod directory;
 mod disk_monitor;
 mod disk_space;
@@ -67,9 +68,11 @@ pub use waiters::{AckWait, Waiters};
 pub use wakeups::DeferredWakeups;
 #[doc(hidden)]
 pub use {
-    partition::admission::Writer,
-    partition::holes::{AtHoles, Splice},
-    partition::tiered::{TierStatus, TieredPartition, TieredReads},
+    partition::{
+        AppendOptions, Appender, AtHoles, Holes, Integrity, KeyFence, LogStart, Markers, MirroredLog,
+        ProducerTransfer, RecordCounter, ReplicaFaults, Resync, Splice, TierCatchUp, TierStatus, TieredLog,
+        TieredPartition, TieredReads, TieredScanner,
+    },
     refused_producers::RefusedProducers,
     semel_log::TimestampOffset,
     semel_partition::tiered::TierMode,

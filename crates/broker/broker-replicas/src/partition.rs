@@ -3,18 +3,18 @@
 //! The lock is held for a header's check and one write to the page cache, never across an await. Where it is held while the disk works (a
 //! roll, a cut, a cold index), holder and waiters make `blocking` calls. Checks that need no state (structure, CRC, compression) happen before it is taken.
 //!
-//! Here are reads and roles; [`append`] has what producers send, [`durable`] syncs, [`coordinated`] what coordinators do,
-//! [`deleted`] DeleteRecords, [`replicated`] what goes from leader to follower, [`relocated`] the move to another directory.
+//! [`Partition`] has what every partition does: roles and reads here, and [`offsets`], [`replicated`], [`coordinated`] and [`durable`].
+//! Each feature is a type that borrows the partition, as in `Appender(&partition).append(…)` for what producers send. State that must
+//! change together with the log is a field of [`State`], so that a feature needs no second lock.
 
-pub(crate) mod admission;
+mod admission;
 mod append;
 mod coordinated;
 mod deleted;
 mod deleted_batches;
 mod durable;
 mod failures;
-mod held;
-pub(crate) mod holes;
+mod holes;
 mod key_snapshot;
 mod keys;
 mod mirrored;
@@ -23,32 +23,31 @@ mod offsets;
 mod readable;
 mod relocated;
 mod replicated;
-pub(crate) mod tiered;
+mod retrying;
+mod tiered;
 mod tiered_scans;
+mod upkeep;
 mod validation;
 mod verified;
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
+use std::sync::{Arc, atomic::Ordering};
 
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::{Mutex, MutexGuard};
 use semel_env::{Clock, DiskFile as _, RealDisk};
 use semel_kafka_wire::ErrorCode;
-use semel_log::{PartitionLog, ReadError, StorageError, TimestampOffset};
+use semel_log::{PartitionLog, PartitionName, StorageError, TimestampOffset};
 use semel_model::{
     BrokerId, EpochEnd, LeaderEpoch, Offset, OffsetRange, Timestamp, TopicName, TopicPartition,
     causes::one_line,
 };
 use semel_partition::{Replica, Verifications, acks::WaitError, role::RoleChange};
 use semel_record::ProducerSnapshotEntry;
-use semel_store::{Health, Store, produced::Work, read::FetchError, read_error_code};
+use semel_store::{Store, produced::Work, read::FetchError};
 
 use self::append::Waiter;
 use crate::{
-    directory::{Call, Directory},
+    directory::Directory,
     failure::{Failure, partition_failure},
     metrics::PartitionMetrics,
     news::Subscribers,
@@ -62,11 +61,27 @@ pub use semel_log::AbortedTransaction as Aborted;
 pub use semel_partition::{Acks, Isolation, ServedBy};
 pub use semel_store::read::ReadSpec;
 
-pub use self::append::{Append, Appended, Asked, Claim, Demands, Duplicate, Protocol, Stored, appended};
-pub use self::coordinated::{Coordinated, Ending, Written};
-pub(crate) use self::keys::KeyIndex;
+pub use self::append::{
+    Append, AppendOptions, Appended, Appender, Asked, Claim, Demands, Duplicate, Protocol, Stored, appended,
+};
+pub use self::coordinated::{Coordinated, Ending, Markers, Written};
+pub use self::deleted::LogStart;
+pub use self::deleted_batches::ProducerTransfer;
+pub use self::failures::ReplicaFaults;
+pub use self::holes::{AtHoles, Holes, Splice};
+pub use self::mirrored::MirroredLog;
+pub use self::moved_keys::KeyFence;
 pub use self::offsets::{Found, Position};
-pub use self::readable::ReadableRecords;
+pub use self::readable::{ReadableRecords, RecordCounter};
+pub use self::replicated::Resync;
+pub use self::tiered::{TierCatchUp, TierStatus, TieredLog, TieredPartition, TieredReads};
+pub use self::tiered_scans::TieredScanner;
+pub use self::verified::Integrity;
+pub(crate) use self::{
+    keys::{KeyIndex, Keys},
+    relocated::switch_directory,
+    upkeep::Upkeep,
+};
 
 /// Whole batches in a file, for `sendfile`.
 pub type Slice = semel_log::Slice<RealDisk>;
@@ -95,12 +110,8 @@ pub struct Partition {
     /// Held from a flush ticket to the note of its end. The system reports a lost page to one sync only: a second
     /// sync beside it would come back with success.
     flushing: Mutex<()>,
-    last_fed: Mutex<Option<replicated::LastFed>>,
-    failures: Mutex<Option<failures::FailureRun>>,
-    /// Whether housekeeping was called for damage in this log.
-    is_damage_told: AtomicBool,
-    /// Whether the replica is offline for a broken invariant; readable without the lock.
-    is_broken: AtomicBool,
+    pub(crate) feed_cache: replicated::FeedCache,
+    faults: failures::FaultState,
     /// Where its refusals to truncate go.
     pub(crate) reports: Arc<crate::LogReports>,
     metrics: Arc<PartitionMetrics>,
@@ -114,12 +125,9 @@ struct State {
     verifications: Verifications<Work<Waiter>>,
     /// Records that were dropped for their idempotency keys since the replica was opened.
     duplicates_dropped: u64,
-    /// When a batch was last refused with KAFKA_STORAGE_ERROR, on the monotonic clock.
-    disk_refused_at: Option<std::time::Duration>,
-    retrying: validation::RetryingProducers,
+    retrying: retrying::RetryingProducers,
     starts: deleted::DurableStarts,
-    /// The log start offset of a mirror's source, as this leadership has seen it.
-    source_start: (LeaderEpoch, Offset),
+    source_start: mirrored::SourceStart,
     lowest_fetch: verified::LowestFetch,
     recent: verified::RecentAppends,
     holes: holes::KnownHoles,
@@ -128,10 +136,7 @@ struct State {
     moved_keys: moved_keys::MovedKeys,
     /// Whether a leader has told of producers that are in no snapshot yet.
     has_unstored_producers: bool,
-    /// Whether it is elected, and has to replay tiered records before it leads.
-    awaits_tier: bool,
-    /// The leader epoch for which it has compared its log with the object store.
-    caught_up_for: Option<semel_model::LeaderEpoch>,
+    catch_up: tiered::CatchUpState,
     /// When something was first seen that is not synced yet; for `flush.ms`.
     unflushed_from: Option<Timestamp>,
     /// The partition is no longer this broker's: its directory has another name or another owner by now, and nothing
@@ -171,10 +176,8 @@ impl Partition {
             waiters: Arc::default(),
             subscribers: Subscribers::default(),
             flushing: Mutex::new(()),
-            last_fed: Mutex::default(),
-            failures: Mutex::default(),
-            is_damage_told: AtomicBool::new(false),
-            is_broken: AtomicBool::new(false),
+            feed_cache: replicated::FeedCache::default(),
+            faults: failures::FaultState::default(),
             reports: Arc::default(),
             metrics,
             state: Mutex::new(State {
@@ -187,15 +190,13 @@ impl Partition {
                 store,
                 verifications: Verifications::default(),
                 duplicates_dropped: 0,
-                source_start: (LeaderEpoch::NONE, Offset::ZERO),
-                disk_refused_at: None,
-                retrying: validation::RetryingProducers::default(),
+                source_start: mirrored::SourceStart::default(),
+                retrying: retrying::RetryingProducers::default(),
                 lowest_fetch: verified::LowestFetch::default(),
                 unflushed_from: None,
                 retired: false,
                 has_unstored_producers: false,
-                awaits_tier: false,
-                caught_up_for: None,
+                catch_up: tiered::CatchUpState::default(),
             }),
             clock,
         }
@@ -216,6 +217,11 @@ impl Partition {
     /// As messages name it: `topic-partition`.
     pub fn name(&self) -> String {
         format!("{}-{}", self.topic, self.id.partition)
+    }
+
+    /// As its directory and the checkpoints name it.
+    pub(crate) fn log_name(&self) -> PartitionName {
+        PartitionName { topic: self.topic.clone(), partition: self.id.partition }
     }
 
     /// Where its log is now.
@@ -258,29 +264,22 @@ impl Partition {
         // Each round but the last notes damage, before which the next one ends.
         loop {
             let mut state = self.lock_untimed();
-            let (replica, (epoch, source_start)) = (&state.store.replica, state.source_start);
-            if (replica.log_start_offset()..source_start).contains(&spec.offset)
-                && replica.leader_epoch() == epoch
-            {
-                return Err(Failure::new(
-                    ErrorCode::OffsetNotAvailable,
-                    "the mirror's source has deleted this offset",
-                ));
-            }
+            state.source_start.check_read(&state.store.replica, spec.offset)?;
             let (read, loaded) = match state.store.read_and_load(spec, load_bytes) {
                 Err(FetchError::Tiered(_)) => {
-                    let read = self.read_tiered(&state.store.replica, *spec);
+                    let read = TieredLog(self).read(&state.store.replica, *spec);
                     drop(state);
                     return Ok((read()?, None));
                 }
-                read => read.map_err(|error| self.fetch_failed(&state.store, &error))?,
+                read => read.map_err(|error| ReplicaFaults(self).fetch_failed(&state.store, &error))?,
             };
             let (Some(slice), None) = (&read.slice, &loaded) else { return Ok((read, loaded)) };
-            let (check, digests) = (self.check_due(&mut state, slice), state.store.log.digest_check(slice));
+            let (check, digests) =
+                (Integrity(self).check_due(&mut state, slice), state.store.log.digest_check(slice));
             drop(state);
             page_in(slice);
-            if check.map_or(Ok(true), |check| self.is_intact(&check, slice.len))?
-                && self.matches_digests(digests, slice.len)?
+            if check.map_or(Ok(true), |check| Integrity(self).is_intact(&check, slice.len))?
+                && Integrity(self).matches_digests(digests, slice.len)?
             {
                 return Ok((read, None));
             }
@@ -292,56 +291,9 @@ impl Partition {
         self.metrics.bytes_out.inc_by(bytes.into());
     }
 
-    fn fetch_failed(&self, store: &DiskStore, error: &FetchError) -> Failure {
-        self.note_if_broken(store);
-        let message =
-            error.read_error().map_or_else(|| error.to_string(), |error| self.read_failed(error).message);
-        Failure::new(error.code(), message)
-    }
-
-    fn read_failed(&self, error: &ReadError) -> Failure {
-        match error {
-            ReadError::Storage(cause) => {
-                self.note_storage_failure(None, cause);
-                self.directory().trouble(cause);
-            }
-            ReadError::Corrupt { .. } => self.found_damage(),
-            _ => {}
-        }
-        Failure::new(read_error_code(error), one_line(error))
-    }
-
-    /// After an operation that checks the invariants: if the store has gone offline, ends all waits and has the controllers told.
-    fn note_if_broken(&self, store: &DiskStore) {
-        if store.replica.broken_invariant().is_some() && !self.is_broken.swap(true, Ordering::Relaxed) {
-            self.waiters.fail(WaitError::Storage);
-            self.directory().attention.call(Call::Heal);
-        }
-    }
-
-    /// See [`Store::check_health`]; `None` if the partition is no longer this broker's.
-    pub(crate) fn check_health(&self) -> Option<Health> {
-        let health = self.with_store(|store| {
-            let health = store.check_health(self.directory().dir.has_failed());
-            self.note_if_broken(store);
-            health
-        })?;
-        if health == Health::Offline {
-            self.waiters.fail(WaitError::Storage);
-        }
-        Some(health)
-    }
-
     /// Whether it serves nothing until the broker restarts: its directory has failed, or an invariant is broken.
     pub(crate) fn is_offline(&self) -> bool {
-        self.is_broken.load(Ordering::Relaxed) || self.directory().dir.has_failed()
-    }
-
-    /// Has housekeeping look at this replica now, and not at its next round.
-    pub(crate) fn found_damage(&self) {
-        if !self.is_damage_told.swap(true, Ordering::Relaxed) {
-            self.directory().attention.call(Call::Heal);
-        }
+        self.faults.is_broken.load(Ordering::Relaxed) || self.directory().dir.has_failed()
     }
 
     /// The offsets of its log that are known to be damaged.
@@ -363,14 +315,15 @@ impl Partition {
         }
     }
 
+    /// Where its log on this broker starts.
+    #[doc(hidden)]
+    pub fn local_start(&self) -> Offset {
+        self.lock_untimed().store.replica.log_start_offset()
+    }
+
     /// Of its batches.
     pub fn size_in_bytes(&self) -> u64 {
         self.lock_untimed().store.log.size_in_bytes()
-    }
-
-    /// Of its active segment.
-    pub(crate) fn index_memory_bytes(&self) -> usize {
-        self.lock_untimed().store.log.index_memory_bytes()
     }
 
     /// Runs `look` on the leader's state; `leader_epoch` is the leadership the client believes in.
@@ -386,6 +339,13 @@ impl Partition {
             .validate_fetch_epoch(leader_epoch, ServedBy::Leader)
             .map_err(|error| partition_failure(&error))?;
         look(&state.store.replica, &state.store.log)
+    }
+
+    /// Errors: POLICY_VIOLATION if it is a read-only mirror.
+    #[doc(hidden)]
+    pub fn check_writable(&self) -> Result<(), Failure> {
+        let checked = self.lock_untimed().store.replica.check_writable();
+        checked.map_err(|error| Failure { code: ErrorCode::PolicyViolation, ..partition_failure(&error) })
     }
 
     /// Under which this replica leads. Errors: NOT_LEADER_OR_FOLLOWER.
@@ -423,16 +383,7 @@ impl Partition {
         isolation: Isolation,
         leader_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<TimestampOffset>, Failure> {
-        self.search(Some(time), isolation, leader_epoch)
-    }
-
-    /// The record with the greatest time, if a reader of that isolation may see it.
-    pub(crate) fn max_timestamp(
-        &self,
-        isolation: Isolation,
-        leader_epoch: Option<LeaderEpoch>,
-    ) -> Result<Option<TimestampOffset>, Failure> {
-        self.search(None, isolation, leader_epoch)
+        TieredLog(self).search(Some(time), isolation, leader_epoch)
     }
 
     /// Where `wanted` ended in this log (KIP-101).

@@ -23,7 +23,8 @@ use semel_partition::throttle::Quota;
 use crate::{
     directory::{Attention, Call, Directory},
     failure::Failure,
-    partition::Partition,
+    flusher::Flush as _,
+    partition::{Partition, switch_directory},
     partitions::Partitions,
 };
 
@@ -115,7 +116,7 @@ impl Relocations {
     }
 
     fn want(&self, partition: &Partition, to: &Arc<Directory>) -> Result<(), StorageError> {
-        let (_noting, name) = (self.noting.lock(), name_of(partition));
+        let (_noting, name) = (self.noting.lock(), partition.log_name());
         if !Arc::ptr_eq(to, &partition.directory()) {
             Relocation::new(&to.dir, name.clone()).check()?;
             to.dir.await_log(&name)?;
@@ -141,10 +142,6 @@ fn forget(Move { name, to }: &Move) {
     {
         to.trouble(&error);
     }
-}
-
-fn name_of(partition: &Partition) -> PartitionName {
-    PartitionName { topic: partition.topic.clone(), partition: partition.id.partition }
 }
 
 /// Does the next move, to its end or until `stop`, and calls `meanwhile` now and then; whether there was one.
@@ -211,7 +208,7 @@ fn relocate(
     to: &Arc<Directory>,
     pace: &mut dyn FnMut(u64) -> bool,
 ) -> Result<bool, anyhow::Error> {
-    let name = name_of(partition);
+    let name = partition.log_name();
     partitions.forget_name(to, &name)?;
     let (from, mut relocation) = (Arc::clone(&partition.directory()), Relocation::new(&to.dir, name.clone()));
     // Until little is left. That is never, if the partition is written to faster than it may be copied.
@@ -221,13 +218,13 @@ fn relocate(
             return Ok(None);
         }
         // So that there is little to sync while the partition stands still.
-        partition.flush().map_err(SwitchError::Stayed)?;
+        partition.sync().map_err(SwitchError::Stayed)?;
         // Only the directory's checkpoint says where a log starts: deleted records must not come back with a crash.
         let mut written = to.checkpoints.lock();
         written.write_log_start(&to.dir, &name, partition.local_start()).map_err(SwitchError::Stayed)?;
         let (unique, now) = (partitions.entropy.uuid().as_u128(), partitions.clock.now());
         // A move is a way to free space.
-        from.reserve().cover(|| partition.switch(&mut relocation, to, unique, now))
+        from.reserve().cover(|| switch_directory(partition, &mut relocation, to, unique, now))
     };
     let mut switched = Ok(None);
     while matches!(switched, Ok(None)) && pace(0) {

@@ -11,7 +11,7 @@ use semel_model::{Offset, causes::one_line};
 
 use crate::{
     directory::{Attention, Call},
-    partition::Partition,
+    partition::{Keys, Partition, ReplicaFaults},
     partitions::Partitions,
 };
 
@@ -126,7 +126,7 @@ fn pass(partitions: &Partitions, seed: u64, pace: &mut Pace) {
 /// Checks a partition's log and its idempotency keys; whether both could be read.
 fn scrub_replica(partition: &Partition, go_on: &mut dyn FnMut(usize) -> bool) -> bool {
     let is_read = scrub_log(partition, go_on);
-    let keys = partition.keys().map(|keys| keys.scrub(go_on)).transpose();
+    let keys = Keys(partition).index().map(|keys| keys.scrub(go_on)).transpose();
     keys.inspect_err(|error| partition.directory().trouble(error)).is_ok() && is_read
 }
 
@@ -169,7 +169,7 @@ fn scrub_segment(
             return partition.tend(|_, log| log.repair_indexes(&scrub)).unwrap_or(Ok(()));
         }
         if partition.tend(|_, log| log.scrubbed(&scrub, damaged)) == Some(true) {
-            partition.found_damage();
+            ReplicaFaults(partition).found_damage();
         }
     }
     Ok(())

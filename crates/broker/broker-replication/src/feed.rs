@@ -12,7 +12,8 @@ use std::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 use semel_broker_replicas::{
-    DeferredWakeups, Failure, Fed, Inbox, KeyExport, Partition, Subscription, Update, storage_failure,
+    DeferredWakeups, Failure, Fed, Inbox, Integrity, KeyExport, Partition, ProducerTransfer, Subscription,
+    Update, storage_failure,
 };
 use semel_kafka_wire::ErrorCode;
 use semel_model::{
@@ -161,15 +162,16 @@ impl Feed {
             Some(last) => {
                 let partition = self.leader.partitions.by_id(id)?;
                 let tip = EpochEnd { leader_epoch: LeaderEpoch(last), end_offset: at.log_end_offset };
+                let damaged_end = Offset(position.damaged_end);
                 let producers =
-                    partition.producers_for(self.follower, Offset(position.damaged_end), at.log_end_offset);
+                    ProducerTransfer(&partition).export(self.follower, damaged_end, at.log_end_offset);
                 let core =
                     feed::Flow::new(position.flow, &at).with_keys(keys_end(position)).lacking_producers(
                         position.lacks_producers
                             && !producers.is_empty()
                             && !partition.waits_for(self.follower),
                     );
-                match partition.begin_flow_of(self.follower, at.leader_epoch, tip)? {
+                match partition.start_flow(Some(self.follower), at.leader_epoch, tip)? {
                     FlowStart::Agrees => self.begin(id, core, &partition, position.take_max, producers),
                     FlowStart::Diverges(end) => {
                         let end = Divergence {
@@ -406,7 +408,8 @@ impl Feed {
             None => (Default::default(), next),
             Some(slice) => {
                 let is_large = slice.len > READ_IN_PLACE;
-                let read = move || partition.read_fed_checked(leader_epoch, &slice, is_large, is_first);
+                let read =
+                    move || Integrity(&partition).read_for_follower(leader_epoch, &slice, is_large, is_first);
                 let read = if is_large {
                     let read = tokio::task::spawn_blocking(read).await;
                     read.unwrap_or_else(|panic| Err(storage_failure(&std::io::Error::from(panic))))

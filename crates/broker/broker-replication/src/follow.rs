@@ -12,8 +12,8 @@ use std::{
 use parking_lot::Mutex;
 use semel_broker_membership::{Membership, MetadataCache, Registration};
 use semel_broker_replicas::{
-    DeferredWakeups, Failure, Inbox, KeyImport, Partition, ReplicaFetchers, Subscription, Update,
-    storage_failure,
+    DeferredWakeups, Failure, Inbox, KeyImport, Partition, ProducerTransfer, ReplicaFaults, ReplicaFetchers,
+    Resync, Subscription, Update, storage_failure,
 };
 use semel_env::Clock;
 use semel_metadata::{
@@ -458,12 +458,14 @@ impl Fetcher {
             let known = followed.core.in_flow(id, part.flow)?;
             (known.handle.partition.upgrade()?, known.leader_epoch())
         };
-        if partition.is_outdated_by(&part.batches) {
+        if Resync(&partition).is_outdated_by(&part.batches) {
             return None;
         }
-        match partition.learn_producers(leader_epoch, &part.producers, self.common.clock.now()) {
+        match ProducerTransfer(&partition).import(leader_epoch, &part.producers, self.common.clock.now()) {
             Ok(false) => {}
-            Ok(true) => self.change(partition, move |partition| partition.store_producers(leader_epoch)),
+            Ok(true) => {
+                self.change(partition, move |partition| ProducerTransfer(partition).store(leader_epoch))
+            }
             Err(failure) => self.failed(id, &partition, &failure),
         }
         let core = &mut self.followed.lock().core;
@@ -509,8 +511,8 @@ impl Fetcher {
         let Some((partition, leader_epoch)) = self.arrived(&part) else { return };
         let (id, now) = (partition.id, self.common.clock.now());
         match part.end {
-            None if partition.is_outdated_by(&part.batches) => {
-                self.change(partition, move |partition| partition.copy_again(leader_epoch, now));
+            None if Resync(&partition).is_outdated_by(&part.batches) => {
+                self.change(partition, move |partition| Resync(partition).copy_again(leader_epoch, now));
             }
             None => {
                 let leader = LeaderOffsets {
@@ -561,7 +563,7 @@ impl Fetcher {
     fn failed(&self, id: TopicPartition, partition: &Partition, failure: &Failure) {
         let pause = backoff_after(failure.code).unwrap_or_else(|| {
             tracing::warn!(partition = partition.name(), leader = %self.leader, %failure, "cannot fetch from the leader");
-            partition.note_fetch_failure(failure.to_string());
+            ReplicaFaults(partition).note_fetch_failure(failure.to_string());
             self.common.backoff
         });
         tracing::debug!(partition = partition.name(), leader = %self.leader, %failure, "following again");

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use semel_broker_replicas::{Partition, TierMode};
+use semel_broker_replicas::{Partition, TierCatchUp, TierMode, TieredLog};
 use semel_metadata::tier::TierPointer;
 use semel_model::{LeaderEpoch, Millis};
 use semel_tier::{Entry, Replay};
@@ -35,8 +35,9 @@ pub(crate) async fn replay(
         stored.iter().filter_map(|object| Some((Entry::parse(&object.key)?, object.modified))).collect();
     let found: Vec<_> = uploaded.keys().copied().collect();
     if is_stale {
-        pointer = semel_tier::last_upload(&found, &pointer, partition.last_batch_epoch()).unwrap_or(pointer);
-        if !partition.is_behind(&pointer) {
+        pointer = semel_tier::last_upload(&found, &pointer, TieredLog(partition).last_batch_epoch())
+            .unwrap_or(pointer);
+        if !TierCatchUp(partition).is_behind(&pointer) {
             return Ok(pointer);
         }
     }
@@ -45,7 +46,7 @@ pub(crate) async fn replay(
         &pointer,
         // Either the store's clock or the producers' may be behind.
         |entry| now.since(uploaded[entry].max(entry.aged_from)) >= span,
-        |epoch, end| partition.has_batch(epoch, end),
+        |epoch, end| TieredLog(partition).has_batch(epoch, end),
     )?;
     for entry in objects {
         let bytes =
@@ -56,12 +57,9 @@ pub(crate) async fn replay(
                 let (key, end) = (entry.key(id), entry.end);
                 format!("{key} is damaged ({why}): put it back, or delete the records before offset {end}")
             })?;
-            partition.replay_tiered(
-                epoch,
-                &bytes.slice(..bytes.len().min(entry.bytes as usize)),
-                continues,
-                earliest,
-            )
+            TierCatchUp(&partition)
+                .replay(epoch, &bytes.slice(..bytes.len().min(entry.bytes as usize)), continues, earliest)
+                .map_err(|failure| failure.message)
         };
         blocking(replay).await?;
         continues = true;

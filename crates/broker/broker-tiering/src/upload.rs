@@ -6,7 +6,9 @@ use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
 use semel_broker_bucket::Bucket;
-use semel_broker_replicas::{Failure, Isolation, Partition, ReadSpec, ServedBy, TierMode, TierStatus};
+use semel_broker_replicas::{
+    Failure, Isolation, Markers, Partition, ReadSpec, ServedBy, TierMode, TierStatus, TieredLog,
+};
 use semel_budget::{Budget, Permit, Principal};
 use semel_metadata::{
     ClusterImage,
@@ -119,7 +121,7 @@ impl Uploader {
                     (stored(&bucket, partition.id).await?, (status.leader_epoch, image.incarnation()));
                 let log = LocalLog {
                     start: status.local_start,
-                    last_epoch: partition.last_batch_epoch(),
+                    last_epoch: TieredLog(partition).last_batch_epoch(),
                     forced_epoch: image.recovery(partition.id).and_then(|one| one.forced_epoch),
                 };
                 let Adopted { list, pointer } = semel_tier::adopt(
@@ -128,7 +130,7 @@ impl Uploader {
                     under,
                     log,
                     self.may_have_been_tiered(&image, partition.id.topic),
-                    |epoch, end| partition.has_batch(epoch, end),
+                    |epoch, end| TieredLog(partition).has_batch(epoch, end),
                 )?;
                 step.commit(&bucket, list, &pointer).await
             }
@@ -205,18 +207,20 @@ impl Step<'_> {
     }
 
     async fn list(&self, pointer: &TierPointer, entry: &Entry) -> Result<Arc<List>, String> {
-        let of = self.partition.with_pointer(pointer.clone());
-        let loaded =
-            self.partition.until_loaded(DOWNLOAD_TIMEOUT, || self.uploader.downloads.list(&of, entry)).await;
+        let of = TieredLog(self.partition).with_pointer(pointer.clone());
+        let loaded = TieredLog(self.partition)
+            .until_loaded(DOWNLOAD_TIMEOUT, || self.uploader.downloads.list(&of, entry))
+            .await;
         loaded.map_err(|failure| failure.message)
     }
 
     async fn end_transactions(&self, pointer: &TierPointer) -> Result<(), Failure> {
         let (of, reads) =
-            (self.partition.with_pointer(pointer.clone()), Reads(self.uploader.downloads.clone()));
-        let aborted = self.partition.until_loaded(DOWNLOAD_TIMEOUT, || reads.aborted_at_end(&of)).await?;
+            (TieredLog(self.partition).with_pointer(pointer.clone()), Reads(self.uploader.downloads.clone()));
+        let aborted =
+            TieredLog(self.partition).until_loaded(DOWNLOAD_TIMEOUT, || reads.aborted_at_end(&of)).await?;
         let (partition, now) = (self.partition.clone(), self.uploader.node.clock.now());
-        blocking(move || partition.end_uploaded_transactions(&aborted, now)).await
+        blocking(move || Markers(&partition).end_uploaded_transactions(&aborted, now)).await
     }
 
     /// Uploads what is due, and adds it to `list`.
@@ -304,7 +308,11 @@ impl Step<'_> {
             bucket.put(&entry.key(self.partition.id), vec![text]).await.map_err(|error| error.to_string())?;
         }
         if let Some(manifest) = Entry::manifest_of(&pointer)? {
-            self.uploader.downloads.insert(&self.partition.with_pointer(pointer.clone()), manifest, list);
+            self.uploader.downloads.insert(
+                &TieredLog(self.partition).with_pointer(pointer.clone()),
+                manifest,
+                list,
+            );
         }
         self.propose(pointer).await
     }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use semel_broker_bucket::Trouble;
-use semel_broker_replicas::{Partition, Partitions, TierMode, TierStatus};
+use semel_broker_replicas::{Partition, Partitions, TierCatchUp, TierMode, TierStatus};
 use semel_metadata::config::broker::TRANSACTION_MAX_TIMEOUT_MS;
 use semel_model::{Offset, TopicPartition};
 use semel_runtime::critical;
@@ -92,7 +92,7 @@ impl Worker {
         for partition in self.partitions.all() {
             let id = partition.id;
             let is_tiered = partition.settings().tier.mode != TierMode::Off
-                || image.recovery(id).is_some() && partition.awaited_tier(&image).is_some()
+                || image.recovery(id).is_some() && TierCatchUp(&partition).awaited(&image).is_some()
                 || image
                     .tier(id)
                     .is_some_and(|pointer| !pointer.is_empty() || is_discard_unrecorded(pointer));
@@ -145,7 +145,7 @@ async fn step(
     partition: Arc<Partition>,
 ) -> (TopicPartition, Outcome) {
     let (node, id, looked_at) = (&uploader.node, partition.id, partition.clone());
-    if let Some((epoch, pointer)) = partition.awaited_tier(&node.image()) {
+    if let Some((epoch, pointer)) = TierCatchUp(&partition).awaited(&node.image()) {
         let name = partition.name();
         let result = match Box::pin(catch_up::replay(node, &partition, epoch, pointer)).await {
             Ok(found) => {
@@ -161,7 +161,7 @@ async fn step(
     let Some(now) = node.membership.metadata.expiry_time(node.clock.now()) else {
         return (id, (None, Ok(false)));
     };
-    let (status, moved) = match blocking(move || looked_at.tier_status(now)).await {
+    let (status, moved) = match blocking(move || TierStatus::of(&looked_at, now)).await {
         Ok(status) => (Some(status.clone()), uploader.step(&partition, &status, now).await),
         Err(failure) => (None, Err(failure.message)),
     };

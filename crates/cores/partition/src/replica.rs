@@ -99,7 +99,7 @@ pub struct Replica {
     // What the log's batches determine.
     pub(crate) producers: ProducerTable,
     pub(crate) transactions: Transactions,
-    /// See [`Replica::doubt_open_transactions`].
+    /// See [`Replica::doubt_transactions_before`].
     pub(crate) doubted_before: Offset,
     /// See [`Replica::mark_broken`].
     pub(crate) broken: Option<BrokenInvariant>,
@@ -207,13 +207,8 @@ impl Replica {
         self.follows(leader_epoch) && self.producers.learn(rows, self.time(now))
     }
 
-    /// The transactions that are open now may have ended without a marker, as while their topic was deleted. They take no more
+    /// Open transactions from before `offset` may have ended without a marker, as while their topic was deleted. They take no more
     /// batches: a producer's next transaction would commit the records of an aborted one.
-    pub fn doubt_open_transactions(&mut self) {
-        self.doubt_transactions_before(self.log_end_offset);
-    }
-
-    /// As [`doubt_open_transactions`](Self::doubt_open_transactions), for those that began before `offset`.
     #[doc(hidden)]
     pub fn doubt_transactions_before(&mut self, offset: Offset) {
         self.doubted_before = self.doubted_before.max(offset);

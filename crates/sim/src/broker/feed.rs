@@ -138,7 +138,7 @@ impl Running {
             flushed_end,
         };
         if begins {
-            let mut start = hosted.store.begin_flow_of(feed.follower, leader_epoch, tip)?;
+            let mut start = hosted.store.start_flow(Some(feed.follower), leader_epoch, tip)?;
             if world.has(Flaw::CutByLength) {
                 let own = hosted.store.tip();
                 start = if tip.end_offset <= own.end_offset {

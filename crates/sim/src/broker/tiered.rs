@@ -173,7 +173,8 @@ impl Running {
         }
         hosted.finish_flush(&self.dir, world);
         let replayed = replay(&mut hosted.store, id, now, world);
-        let yielded = hosted.store.must_yield_to_tier(id, image).then(|| hosted.store.yield_to_tier(now));
+        let pointer = image.tier(id).filter(|_| hosted.store.must_yield_to_tier(id, image));
+        let yielded = pointer.map(|pointer| hosted.store.yield_to(pointer, now));
         let seen = format!("elected at {tip:?}, replayed {replayed:?}, started over {yielded:?}");
         if replayed.as_ref().map_or_else(
             |error| error.storage().is_none() && !hosted.store.log.has_failed(),

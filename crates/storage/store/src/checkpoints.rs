@@ -53,15 +53,7 @@ impl Checkpoints {
         self.listed.insert(name.clone(), log.listed());
     }
 
-    /// Adds a log that is open.
-    #[deprecated(
-        note = "a start does not notice that such a log is missing; the broker lists its logs with their topic ids"
-    )]
-    pub fn add_open<D: Disk>(&mut self, name: &PartitionName, store: &Store<D>) {
-        self.add_closed(name, &store.after_failure());
-    }
-
-    /// As [`add_open`](Self::add_open), with the id by which a start notices that the log is missing.
+    /// Adds a log that is open, with the id by which a start notices that the log is missing.
     #[doc(hidden)]
     pub fn add_replica<D: Disk>(&mut self, name: &PartitionName, topic_id: TopicId, store: &Store<D>) {
         self.add_closed(name, &ClosedLog { topic_id: Some(topic_id), ..store.after_failure() });

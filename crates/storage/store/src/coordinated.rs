@@ -12,7 +12,7 @@ use semel_record::{
     control::end_txn_marker, idempotency::KeyedRecord,
 };
 
-use crate::{Store, WriteError, Written};
+use crate::Store;
 
 /// A control batch has one record of a few bytes.
 pub(crate) const CONTROL: DecodeLimits = DecodeLimits { decompressed_bytes_max: 64 << 10 };
@@ -117,15 +117,6 @@ pub struct Ending {
 }
 
 impl<D: Disk> Store<D> {
-    /// [`Store::write`] for a shell's [`Put`].
-    pub fn write_checked(&mut self, to: ToWrite<'_>) -> Result<Written, WriteError> {
-        let ToWrite { batch, marker, keys, base_offset, leader_epoch, now } = to;
-        match keys {
-            Some(keys) => self.write_keyed(batch, keys, base_offset, leader_epoch, now),
-            None => self.write(batch, marker, base_offset, leader_epoch, now),
-        }
-    }
-
     /// Begins a lease of this partition: appends its markers, unless they stand in the log. Gives where it begins: whatever
     /// earlier owners wrote lies before.
     ///

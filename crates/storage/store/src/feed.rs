@@ -2,7 +2,7 @@
 
 use semel_env::Disk;
 use semel_log::{ReadError, Slice};
-use semel_model::{EpochEnd, LeaderEpoch, Offset};
+use semel_model::{BrokerId, EpochEnd, LeaderEpoch, Offset};
 use semel_partition::{Error, FlowStart, ServedBy, feed::LeaderOffsets};
 
 use crate::{Store, invariants::check_after_read, read::FetchError};
@@ -20,24 +20,20 @@ pub struct Fed<D: Disk> {
 }
 
 impl<D: Disk> Store<D> {
-    /// What the leader of `leader_epoch` answers to a follower that begins to follow from `tip`.
+    /// What the leader of `leader_epoch` answers to a follower that begins to follow from `tip`. An unnamed one counts as in sync.
     ///
     /// Errors: those of a leader's epoch check.
-    pub fn begin_flow(&self, leader_epoch: LeaderEpoch, tip: EpochEnd) -> Result<FlowStart, Error> {
-        self.replica.validate_fetch_epoch(Some(leader_epoch), ServedBy::Leader)?;
-        Ok(self.compare(tip))
-    }
-
-    /// As [`begin_flow`](Self::begin_flow), for a follower that is known.
     #[doc(hidden)]
-    pub fn begin_flow_of(
+    pub fn start_flow(
         &self,
-        follower: semel_model::BrokerId,
+        follower: Option<BrokerId>,
         leader_epoch: LeaderEpoch,
         tip: EpochEnd,
     ) -> Result<FlowStart, Error> {
-        let start = self.begin_flow(leader_epoch, tip)?;
-        if start != FlowStart::Agrees || self.replica.isr().is_none_or(|isr| isr.contains(&follower)) {
+        self.replica.validate_fetch_epoch(Some(leader_epoch), ServedBy::Leader)?;
+        let start = self.compare(tip);
+        let is_in_sync = self.replica.isr().zip(follower).is_none_or(|(isr, id)| isr.contains(&id));
+        if start != FlowStart::Agrees || is_in_sync {
             return Ok(start);
         }
         let (log_start, rules) = (self.log.log_start_offset(), self.replica.truncation_rules);

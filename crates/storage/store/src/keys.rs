@@ -15,17 +15,7 @@ use crate::Store;
 
 impl<D: Disk> Store<D> {
     /// Keeps idempotency keys for `window`: after each opening of a topic that checks them, and when its settings change. `now` is the
-    /// wall clock's time. After an error the log refuses everything.
-    pub fn keep_keys(
-        &mut self,
-        window: Millis,
-        budget: &Arc<KeyBudget>,
-        now: Timestamp,
-    ) -> Result<(), ReadError> {
-        self.keep_keys_among(1, window, budget, now)
-    }
-
-    /// As [`keep_keys`](Self::keep_keys), for a broker that begins so many `indexes` in one step.
+    /// wall clock's time. The broker begins so many `indexes` in this step. After an error the log refuses everything.
     pub fn keep_keys_among(
         &mut self,
         indexes: usize,

@@ -11,13 +11,14 @@
 //! - what readers of committed records must be told of an aborted transaction is noted before anybody can read it;
 //! - a follower's log is its leader's up to its end, or is cut until it is, before a batch is taken.
 //!
-//! Start with [`ClosedLog::open`], then [`Store::write`] (a leader's) and [`follow`] (a follower's). What leads to a write is in
+//! Start with [`ClosedLog::open`], then [`Store::write_checked`] (a leader's) and [`follow`] (a follower's). What leads to a write is in
 //! [`produced`] (clients' batches) and [`coordinated`] (those of coordinators); [`read`] is a consumer's fetch. Reads and writes check
 //! the [`invariants`] of offsets, in production too.
 
 mod checkpoints;
 mod closed;
 mod compaction;
+mod compat;
 pub mod coordinated;
 mod delete_records;
 mod error_code;
@@ -49,9 +50,9 @@ use semel_log::{
     ReadError, StorageError,
 };
 use semel_metadata::mirror::MirrorRole;
-use semel_model::{BrokerId, LeaderEpoch, Offset, Timestamp};
+use semel_model::{BrokerId, Offset, Timestamp};
 use semel_partition::{Applied, Config, RecoveredLog, Replica, acks::WaitError};
-use semel_record::{Batch, ControlRecord, EndTransactionMarker, idempotency::KeyedRecord};
+use semel_record::ControlRecord;
 
 pub use checkpoints::Checkpoints;
 #[doc(hidden)]
@@ -136,20 +137,7 @@ impl WriteError {
 }
 
 impl<D: Disk> Store<D> {
-    /// The replica on `broker` of a log that was just opened and recovered, not yet told its role.
-    ///
-    /// `high_watermark` is that of the last checkpoint.
-    /// Errors: the log can't be read.
-    pub fn open(
-        broker: BrokerId,
-        config: Config,
-        log: PartitionLog<D>,
-        high_watermark: Offset,
-        now: Timestamp,
-    ) -> Result<Self, ReadError> {
-        Self::open_as(MirrorRole::NONE, broker, config, log, high_watermark, now)
-    }
-
+    /// The replica of a log that was just opened and recovered, without a role yet. `high_watermark` is that of the last checkpoint.
     fn open_as(
         mirror: MirrorRole,
         broker: BrokerId,
@@ -198,39 +186,10 @@ impl<D: Disk> Store<D> {
 
     /// Appends a batch that the replica has just checked, where and under the leadership that it said.
     ///
-    /// `marker` is what `batch` holds if it ends a transaction. A broken invariant is told as [`AppendError::LogFailed`].
-    pub fn write(
-        &mut self,
-        batch: &Batch,
-        marker: Option<&EndTransactionMarker>,
-        base_offset: Offset,
-        leader_epoch: LeaderEpoch,
-        now: Timestamp,
-    ) -> Result<Written, WriteError> {
-        self.append(batch, None, marker, base_offset, leader_epoch, now)
-    }
-
-    /// As [`write`](Self::write), for a batch of records whose idempotency `keys` the caller has hashed already.
-    pub fn write_keyed(
-        &mut self,
-        batch: &Batch,
-        keys: &[KeyedRecord],
-        base_offset: Offset,
-        leader_epoch: LeaderEpoch,
-        now: Timestamp,
-    ) -> Result<Written, WriteError> {
-        self.append(batch, Some(keys), None, base_offset, leader_epoch, now)
-    }
-
-    fn append(
-        &mut self,
-        batch: &Batch,
-        keys: Option<&[KeyedRecord]>,
-        marker: Option<&EndTransactionMarker>,
-        base_offset: Offset,
-        leader_epoch: LeaderEpoch,
-        now: Timestamp,
-    ) -> Result<Written, WriteError> {
+    /// A broken invariant is reported as [`AppendError::LogFailed`].
+    pub fn write_checked(&mut self, to: ToWrite<'_>) -> Result<Written, WriteError> {
+        let ToWrite { batch, marker, keys, base_offset, leader_epoch, now } = to;
+        let marker = marker.filter(|_| keys.is_none());
         self.enforce(self.check_before_write(base_offset)).map_err(|_| AppendError::LogFailed)?;
         self.align_keys().map_err(AppendError::from)?;
         let Self { replica, log } = self;

@@ -28,6 +28,16 @@ pub struct ReadSpec {
     pub is_proven: bool,
 }
 
+impl ReadSpec {
+    /// A read of at least one batch from the leader, in any leader epoch and without a read index.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn new(offset: Offset, max_bytes: u32, isolation: Isolation) -> Self {
+        let (leader_epoch, served_by) = (None, ServedBy::Leader);
+        Self { offset, max_bytes, isolation, at_least_one: true, leader_epoch, served_by, is_proven: false }
+    }
+}
+
 /// The result of a fetch.
 pub struct Read<D: Disk> {
     /// `None` if there is nothing at the offset yet.
@@ -94,12 +104,7 @@ impl FetchError {
 }
 
 impl<D: Disk> Store<D> {
-    /// Finds what a reader may see at an offset. Reads no records.
-    pub fn read(&mut self, spec: &ReadSpec) -> Result<Read<D>, FetchError> {
-        self.read_and_load(spec, 0).map(|(read, _)| read)
-    }
-
-    /// As [`read`](Self::read), with the slice's verified bytes if it is in the log's tail and has at most `load_bytes`.
+    /// Finds what a reader may see at an offset, with the slice's verified bytes if it is in the log's tail and has at most `load_bytes`.
     #[doc(hidden)]
     pub fn read_and_load(
         &mut self,

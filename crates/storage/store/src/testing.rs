@@ -4,7 +4,7 @@ use semel_env::{Disk as _, sim::SimDisk};
 use semel_log::{Known, PartitionLog};
 use semel_metadata::Partition;
 use semel_model::{BrokerId, LeaderEpoch, Offset, PartitionEpoch, Timestamp};
-use semel_partition::{Config, Isolation, ServedBy, Verifications};
+use semel_partition::{Config, Isolation, Verifications};
 use semel_record::{Batch, BatchBuilder};
 
 use crate::{Store, read::ReadSpec};
@@ -49,13 +49,5 @@ pub(crate) fn leader() -> Store<SimDisk> {
 }
 
 pub(crate) const fn spec(offset: i64) -> ReadSpec {
-    ReadSpec {
-        offset: Offset(offset),
-        max_bytes: 1 << 20,
-        isolation: Isolation::ReadUncommitted,
-        at_least_one: true,
-        leader_epoch: None,
-        served_by: ServedBy::Leader,
-        is_proven: false,
-    }
+    ReadSpec::new(Offset(offset), 1 << 20, Isolation::ReadUncommitted)
 }

@@ -19,7 +19,7 @@ impl<D: Disk> Store<D> {
     }
 
     /// Whether `image` elects this replica although its log lacks uploaded records, or has others in their place. It then
-    /// has to follow nobody until it has [replayed](Self::replay_tiered) them or [started over](Self::yield_to_tier).
+    /// has to follow nobody until it has [replayed](Self::replay_tiered) them or [started over](Self::yield_to).
     #[must_use]
     pub fn must_yield_to_tier(&self, id: TopicPartition, image: &ClusterImage) -> bool {
         let me = self.replica.broker();
@@ -113,11 +113,6 @@ impl<D: Disk> Store<D> {
     }
 
     /// Continues at the pointer's end, so that no uploaded offset is given twice. After an error the replica is offline.
-    pub fn yield_to_tier(&mut self, now: Timestamp) -> Result<(), FollowError> {
-        self.replica.tier.pointer.clone().map_or(Ok(()), |pointer| self.yield_to(&pointer, now))
-    }
-
-    /// As [`yield_to_tier`](Self::yield_to_tier), for a pointer that the metadata may lack.
     pub fn yield_to(&mut self, pointer: &TierPointer, now: Timestamp) -> Result<(), FollowError> {
         let epoch = pointer.last_epoch.max(self.log.latest_epoch()).max(LeaderEpoch::FIRST);
         let mut attempt = || {

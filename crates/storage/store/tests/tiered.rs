@@ -198,7 +198,7 @@ fn a_leader_without_the_uploaded_records_goes_on_behind_them() {
         }
         store.follow_tier(ID, &image);
         if store.must_yield_to_tier(ID, &image) {
-            store.yield_to_tier(NOW).unwrap();
+            store.yield_to(image.tier(ID).unwrap(), NOW).unwrap();
         }
         assert_eq!(
             store.log.log_start_offset().0..store.log.log_end_offset().0,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use semel_broker_replicas::{AckWait, Isolation};
+use semel_broker_replicas::{AckWait, Isolation, MirroredLog};
 use semel_kafka_client::{Connection, Error, Position};
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::mirror::Phase;
@@ -46,11 +46,11 @@ pub(super) async fn round(
         let Some(Step { start, batches }) = core.fetched(topic, local, last.as_ref(), read, now)? else {
             return Ok(None);
         };
-        lane.partition.follow_source_start(lane.leader_epoch, start).map_err(retry)?;
+        MirroredLog(&lane.partition).follow_source_start(lane.leader_epoch, start).map_err(retry)?;
         if !batches.is_empty() {
             unreplicated.extend(
-                lane.partition
-                    .append_mirrored((lane.leader_epoch, Phase::Copying), &batches)
+                MirroredLog(&lane.partition)
+                    .append((lane.leader_epoch, Phase::Copying), &batches)
                     .map_err(retry)?
                     .ack,
             );

@@ -5,7 +5,7 @@ use semel_acl::Operation;
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use semel_broker_replicas::{
-    AtHoles, Failure, Isolation, Partition, Read, ReadSpec, ServedBy, Splice, Watermarks,
+    AtHoles, Failure, Holes, Isolation, Partition, Read, ReadSpec, ServedBy, Splice, Watermarks,
 };
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::config::broker::REMOTE_FETCH_MAX_WAIT_MS;
@@ -165,13 +165,13 @@ impl Fetch {
 
     /// Looks again each time one of the partitions moves, until there is enough or `deadline` has come.
     pub async fn long_poll(&self, deadline: Instant) -> Vec<Result<Fetched, Failure>> {
+        if self.targets.is_empty() {
+            return self.read().await;
+        }
         let began = Instant::now();
         loop {
-            let changed = self.subscribe();
-            let attempt = self.attempt(false);
-            let deadline = self.extended(deadline, began, &attempt);
-            if attempt.is_complete || tokio::time::timeout_at(deadline, changed.notified()).await.is_err() {
-                return self.settled(attempt).await;
+            if let Some(results) = self.read_or_wait(&self.subscribe(), began, deadline).await {
+                return results;
             }
             // Usually this is it, and nothing has to be registered again.
             let attempt = self.attempt(false);
@@ -179,14 +179,6 @@ impl Fetch {
                 return self.settled(attempt).await;
             }
         }
-    }
-
-    /// A reader with a short wait would spin during a download.
-    fn extended(&self, deadline: Instant, began: Instant, attempt: &Attempt) -> Instant {
-        if !attempt.is_loading {
-            return deadline;
-        }
-        deadline.max(began + self.records.membership.settings.duration(REMOTE_FETCH_MAX_WAIT_MS))
     }
 
     /// Has each partition mark its slot at its next change. To be called before a read.
@@ -200,21 +192,26 @@ impl Fetch {
         }
     }
 
-    /// As [`long_poll`](Self::long_poll), for the partitions of a session that may have news. `None` once the session has another change.
+    /// One round of a long poll: the results if there is enough or `deadline` comes, or `None` once `changed` is notified. A fetch session
+    /// chooses its partitions anew for each round, and also waits if it has chosen none.
     #[doc(hidden)]
-    pub async fn long_poll_once(
+    pub async fn read_or_wait(
         &self,
-        changes: &ChangeSet,
+        changed: &Notify,
         began: Instant,
-        deadline: Instant,
+        mut deadline: Instant,
     ) -> Option<Vec<Result<Fetched, Failure>>> {
         let attempt = self.attempt(false);
-        let deadline = self.extended(deadline, began, &attempt);
+        // A reader with a short wait would spin during a download.
+        if attempt.is_loading {
+            let download_wait = self.records.membership.settings.duration(REMOTE_FETCH_MAX_WAIT_MS);
+            deadline = deadline.max(began + download_wait);
+        }
         let is_complete =
             if self.targets.is_empty() { self.options.min_bytes == 0 } else { attempt.is_complete };
         if is_complete
             || Instant::now() >= deadline
-            || tokio::time::timeout_at(deadline, changes.reader().notified()).await.is_err()
+            || tokio::time::timeout_at(deadline, changed.notified()).await.is_err()
         {
             return Some(self.settled(attempt).await);
         }
@@ -334,7 +331,7 @@ impl Fetch {
             rack.and_then(|rack| self.records.preferred_replica(partition, spec.offset, rack));
         if preferred_replica.is_none() {
             let (read, splice) = match self.at_holes {
-                Some(at_holes) => partition.read_around_holes(spec, at_holes, load_bytes)?,
+                Some(at_holes) => Holes(partition).read(spec, at_holes, load_bytes)?,
                 None => (partition.read(spec)?, None),
             };
             return Ok((Fetched { read, preferred_replica }, splice));

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
-use semel_broker_replicas::{Isolation, Partition};
+use semel_broker_replicas::{Holes, Isolation, TieredScanner};
 use semel_kafka_wire::messages::offset_fetch::OffsetFetchResponseGroup;
 use semel_model::{Offset, PartitionIndex, TopicPartition};
 use semel_proto::{
@@ -64,11 +64,11 @@ impl Records {
         let hosted: Vec<_> =
             positions.iter().map(|(id, offset)| (self.partitions.by_id(*id).ok(), *offset)).collect();
         let scans = hosted.iter().filter_map(|(partition, offset)| Some((partition.as_deref()?, *offset)));
-        Partition::scan_tiered(scans.collect(), Isolation::ReadUncommitted);
+        TieredScanner::scan(scans.collect(), Isolation::ReadUncommitted);
         hosted
             .into_iter()
             .map(|(partition, offset)| {
-                partition.and_then(|one| one.skip_final_holes(offset).ok()).unwrap_or(offset)
+                partition.and_then(|one| Holes(&one).skip_final(offset).ok()).unwrap_or(offset)
             })
             .collect()
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use semel_acl::{Operation, Resource};
-use semel_broker_replicas::{Failure, Isolation, Partition};
+use semel_broker_replicas::{Failure, Isolation, Partition, RecordCounter, TieredScanner};
 use semel_kafka_wire::ErrorCode;
 use semel_model::{Offset, Timestamp};
 use semel_proto::v1::{self, partition_inspection::OpenTransaction};
@@ -62,7 +62,7 @@ impl Records {
         }
         // Waiting for the object store does not count against the quota.
         drop(timed);
-        Partition::scan_tiered(positions, isolation);
+        TieredScanner::scan(positions, isolation);
         let _timed = self.quotas.time(context);
         let results = queries.iter().zip(inspected).map(|(query, inspected)| {
             let counted = inspected.and_then(|(seen, partition)| {
@@ -137,7 +137,7 @@ fn readable(
     batches_max: usize,
 ) -> Result<v1::ReadableRecords, Failure> {
     let (from, end) = (Offset(from.max(seen.log_start_offset)), Offset(end(seen, isolation)));
-    let counted = partition.count_visible(from, end, batches_max, isolation)?;
+    let counted = RecordCounter(partition).count(from, end, batches_max, isolation)?;
     Ok(v1::ReadableRecords {
         records: counted.records,
         exact: !counted.is_estimate,

@@ -4,7 +4,7 @@ use semel_acl::{CLUSTER, Operation};
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use semel_broker_replicas::{Coordinated, Ending, Failure, Partition, Written};
+use semel_broker_replicas::{Coordinated, Ending, Failure, Markers, Partition, Written};
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::CoordinatorKind;
 use semel_model::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
@@ -101,8 +101,8 @@ impl Records {
         self.access.require_on_cluster(context, Operation::Alter)?;
         let partition = self.hosted(TopicRef::Name(CoordinatorKind::Group.topic()), index)?;
         let found_at = Some(self.clock.now());
-        self.end_in_group(context, index, &partition.hanging_abort(producer_id, open_from)?, found_at)
-            .await?;
+        let ending = Markers(&partition).hanging_abort(producer_id, open_from)?;
+        self.end_in_group(context, index, &ending, found_at).await?;
         context.audit("abort_transaction", format_args!("producer {producer_id} in {}", partition.name()));
         Ok(())
     }

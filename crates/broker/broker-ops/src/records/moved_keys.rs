@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::try_join_all;
 use semel_acl::{Operation, Resource};
-use semel_broker_replicas::{Failure, Partition};
+use semel_broker_replicas::{Failure, KeyFence};
 use semel_budget::Principal;
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{
@@ -38,7 +38,7 @@ impl Records {
         if !counts.is_empty() {
             let (window, now) = (self.key_window(image, topic), self.clock.now());
             counts.retain(|(_, until)| {
-                window.is_some_and(|window| now.since(until.plus(Partition::STRAGGLING)) < window)
+                window.is_some_and(|window| now.since(until.plus(KeyFence::STRAGGLING)) < window)
             });
         }
         counts
@@ -76,7 +76,7 @@ impl Records {
                 asked.entry(before).or_default().push(index);
             }
         }
-        let fence = former.iter().any(|(_, until)| self.clock.now() < until.plus(Partition::STRAGGLING));
+        let fence = former.iter().any(|(_, until)| self.clock.now() < until.plus(KeyFence::STRAGGLING));
         let mut lookups = Vec::new();
         for (&partition, indexes) in &asked {
             let leader = topic
@@ -132,7 +132,7 @@ impl Records {
         let image = self.membership.metadata.image();
         let found = tokio::task::spawn_blocking(move || {
             let _permit = permit;
-            partition.has_keys_of(&digests, fence.map(|partitions| (&*image, partitions)))
+            KeyFence(&partition).has_keys_of(&digests, fence.map(|partitions| (&*image, partitions)))
         })
         .await;
         found.map_err(|error| Failure::new(ErrorCode::UnknownServerError, error.to_string()))?
@@ -145,6 +145,6 @@ impl Records {
         let image = self.membership.metadata.image();
         let ids = image.topic(topic).into_iter().flat_map(|topic| topic.iter());
         let hosted = ids.filter_map(|(id, _)| self.partitions.by_id(id).ok());
-        hosted.fold(false, |is_due, partition| partition.take_key_warning() | is_due)
+        hosted.fold(false, |is_due, partition| KeyFence(&partition).take_key_warning() | is_due)
     }
 }

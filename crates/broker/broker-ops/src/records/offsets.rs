@@ -4,7 +4,7 @@ use semel_acl::{Operation, Resource};
 use std::{sync::Arc, time::Duration};
 
 use semel_broker_membership::Membership;
-use semel_broker_replicas::{Failure, Found, Isolation, Partition, Position};
+use semel_broker_replicas::{Failure, Found, Isolation, LogStart, Partition, Position};
 use semel_budget::Principal;
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{config::broker::REMOTE_LIST_OFFSETS_REQUEST_TIMEOUT_MS, tier::TierChange};
@@ -105,7 +105,7 @@ impl Records {
         before: Offset,
     ) -> Result<Deletion, Failure> {
         let partition = self.partition(context, Operation::Delete, TopicRef::Name(topic), index)?;
-        let (log_start_offset, tiered) = partition.begin_deletion(before)?;
+        let (log_start_offset, tiered) = LogStart(&partition).delete_records(before)?;
         context
             .audit("delete_records", format_args!("{} before offset {log_start_offset}", partition.name()));
         Ok(Deletion {
@@ -128,7 +128,7 @@ impl Deletion {
                 ));
             }
         } else {
-            self.partition.until_start_is_durable(self.log_start_offset, deadline).await?;
+            LogStart(&self.partition).until_durable(self.log_start_offset, deadline).await?;
         }
         Ok(self.log_start_offset)
     }

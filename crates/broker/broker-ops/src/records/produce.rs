@@ -16,7 +16,8 @@ use bytes::Bytes;
 use semel_access::Rights;
 use semel_broker_membership::Membership;
 use semel_broker_replicas::{
-    Acks, Append, Appended, Asked, Claim, DeferredWakeups, Demands, Failure, Watermarks, Writer, appended,
+    Acks, Append, AppendOptions, Appended, Appender, Asked, Claim, DeferredWakeups, Demands, Failure,
+    Watermarks, appended,
 };
 use semel_budget::Principal;
 use semel_kafka_wire::ErrorCode;
@@ -233,14 +234,16 @@ impl Produce<'_> {
             )),
             _ => None,
         };
-        let append = partition.append_as(
-            Writer { principal: &self.principal, connection, is_slow: self.began.elapsed() > SLOW_REQUEST },
-            &batch,
-            self.acks,
-            self.transaction.as_ref(),
-            self.demands,
-            self.now,
-        );
+        let options = AppendOptions {
+            principal: &self.principal,
+            connection,
+            is_slow: self.began.elapsed() > SLOW_REQUEST,
+            acks: self.acks,
+            claim: self.transaction.as_ref(),
+            demands: self.demands,
+            now: self.now,
+        };
+        let append = Appender(&partition).append(&batch, options);
         if let Err(failure) | Ok(Append::Done(Appended { answer: Err(failure), .. })) = &append {
             self.note_refusal(header, failure);
         }

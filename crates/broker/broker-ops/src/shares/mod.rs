@@ -13,7 +13,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use semel_broker_membership::Membership;
 use semel_broker_replicas::{
-    Failure, Isolation, Partition, Partitions, Read, ReadSpec, ServedBy, Slice, Waiters, storage_failure,
+    Failure, Holes, Isolation, Partition, Partitions, Read, ReadSpec, ServedBy, Slice, Waiters,
+    storage_failure,
 };
 use semel_budget::{Budget, Permit, Principal};
 use semel_env::Clock;
@@ -315,7 +316,7 @@ impl Shared {
                 let is_acquired =
                     |offset| acquired.iter().any(|one| (one.first..=one.last).contains(&offset));
                 let mut with_records = seen.iter().filter_map(|(.., batch)| batch.as_ref());
-                if !with_records.any(|batch| self.partition.has_record_at(&slice, batch, is_acquired))
+                if !with_records.any(|batch| Holes(&self.partition).has_record_at(&slice, batch, is_acquired))
                     && queue.acknowledge(member, now, &done.collect::<Vec<_>>()).is_ok()
                 {
                     continue;

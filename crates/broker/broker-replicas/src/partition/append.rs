@@ -14,30 +14,22 @@ use semel_kafka_wire::ErrorCode;
 use semel_log::ReadError;
 use semel_model::{LeaderEpoch, Offset, ProducerId, Timestamp};
 use semel_partition::Acks;
-use semel_record::{
-    Batch, BatchError, BatchHeader, Limits, RecordView,
-    idempotency::{Inspected, inspect_produced, inspect_visiting},
-    refused_records,
-};
+use semel_record::{BatchHeader, idempotency::Inspected};
 use semel_store::{
     Refusal, ToWrite,
     produced::{self, Conditions, Produced, Taken, Verified},
 };
 use tokio::sync::oneshot;
 
-use super::{DiskStore, Partition, State, admission::Writer};
+use super::{DiskStore, Partition, ReplicaFaults, State, admission::Admission, validation::BatchCheck};
 use crate::{
     failure::Failure,
-    reserve::anonymous,
     topic_settings::{Durability, TopicSettings},
     waiters::AckWait,
 };
 
 pub use semel_partition::idempotency::Duplicate;
 pub use semel_store::{Claim, Protocol};
-
-/// How long batches may still come that a producer had sent before it heard of a refusal.
-pub(super) const IN_FLIGHT: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// What a request demands of its batch's append, beside what the records' headers do.
 #[derive(Clone, Copy, Debug, Default)]
@@ -46,6 +38,25 @@ pub struct Demands {
     pub expected_offset: Option<Offset>,
     /// Refuse it if its topic does not check idempotency keys.
     pub requires_keys: bool,
+}
+
+/// Who sends a batch, and what its request says of the append.
+#[derive(Clone, Copy)]
+pub struct AppendOptions<'a> {
+    /// Whose shares it takes.
+    pub principal: &'a Principal,
+    /// A Kafka client's connection, and whether the client is librdkafka. The store recognizes resent batches by them.
+    pub connection: Option<(u64, bool)>,
+    /// Whether the request has kept a worker for long already.
+    pub is_slow: bool,
+    /// What the response waits for.
+    pub acks: Acks,
+    /// The transaction that the request names. Without it no coordinator can be asked, and a batch that would open one is refused.
+    pub claim: Option<&'a Arc<Claim>>,
+    /// The request's conditions.
+    pub demands: Demands,
+    /// When the request came.
+    pub now: Timestamp,
 }
 
 /// Where a batch stands in the log.
@@ -147,7 +158,7 @@ impl Asked {
     /// question, if there is one.
     pub fn answer(mut self, answer: Result<(), Failure>) -> Option<Self> {
         self.answered = true;
-        self.partition.settle(&self, answer)
+        Appender(&self.partition).settle(&self, answer)
     }
 }
 
@@ -162,68 +173,32 @@ impl Drop for Asked {
                 "the transaction was not verified with its coordinator",
             )
         };
-        let mut next = self.partition.settle(self, Err(gone()));
+        let mut next = Appender(&self.partition).settle(self, Err(gone()));
         while let Some(asked) = next {
             next = asked.answer(Err(gone()));
         }
     }
 }
 
-impl Partition {
+/// Appends producers' batches to a partition.
+pub struct Appender<'a>(pub &'a Arc<Partition>);
+
+impl Appender<'_> {
     /// Checks what a producer sent and appends it. The order of calls is the order in the log, per producer also while a
     /// transaction's coordinator is asked.
-    ///
-    /// `claim` is the transaction that the request names; without it nobody can be asked, and a batch that would open a
-    /// transaction is refused.
-    pub fn append(
-        self: &Arc<Self>,
-        records: Bytes,
-        acks: Acks,
-        claim: Option<&Arc<Claim>>,
-        demands: Demands,
-        now: Timestamp,
-    ) -> Result<Append, Failure> {
-        self.append_from(None, records, acks, claim, demands, now)
-    }
-
-    /// As [`append`](Self::append). A Kafka client has a `connection`, and is librdkafka or not: see
-    /// [`semel_store::Store::produce_for_kafka`].
-    #[doc(hidden)]
-    pub fn append_from(
-        self: &Arc<Self>,
-        connection: Option<(u64, bool)>,
-        records: Bytes,
-        acks: Acks,
-        claim: Option<&Arc<Claim>>,
-        demands: Demands,
-        now: Timestamp,
-    ) -> Result<Append, Failure> {
-        let writer = Writer { principal: &anonymous(), connection, is_slow: false };
-        self.append_as(writer, &records, acks, claim, demands, now)
-    }
-
-    /// As [`append`](Self::append), within the shares of `writer`.
-    #[doc(hidden)]
-    pub fn append_as(
-        self: &Arc<Self>,
-        writer: Writer<'_>,
-        records: &Bytes,
-        acks: Acks,
-        claim: Option<&Arc<Claim>>,
-        demands: Demands,
-        now: Timestamp,
-    ) -> Result<Append, Failure> {
-        let (Writer { principal, connection, .. }, settings) = (writer, self.settings.load());
+    pub fn append(&self, records: &Bytes, options: AppendOptions<'_>) -> Result<Append, Failure> {
+        let AppendOptions { principal, connection, acks, claim, demands, now, .. } = options;
+        let (settings, admission) = (self.0.settings.load(), Admission { partition: self.0, principal });
         let (Inspected { batch, keys, placement, .. }, faults) =
-            self.check_with_schemas(writer, records, &settings, now)?;
+            BatchCheck { partition: self.0, settings: &settings, records, options }.run()?;
         let placement = demands.expected_offset.map_or(placement, |offset| placement.and(offset, 0));
         let conditions = Conditions { keys, placement, requires_keys: demands.requires_keys };
         let mut produced = Produced { batch, acks, claim: claim.cloned(), now, conditions };
-        let mut state = self.lock();
-        let memory = self.admit_waiting(&state, principal, &mut produced)?;
+        let mut state = self.0.lock();
+        let memory = admission.admit_waiting(&state, &mut produced)?;
         let Produced { batch, conditions, .. } = &produced;
         let State { store, verifications, moved_keys, reserved, retrying, .. } = &mut *state;
-        let (producer_id, refused) = (batch.header.producer_id, &self.metrics.refused);
+        let (producer_id, refused) = (batch.header.producer_id, &self.0.metrics.refused);
         let is_new = batch.header.is_idempotent() && !store.replica.knows_producer(producer_id);
         // One that does not lead says that instead, so that the client looks for the leader.
         if is_new && store.replica.role() == semel_partition::RoleKind::Leader {
@@ -236,11 +211,11 @@ impl Partition {
                 );
                 return Err(Failure::new(ErrorCode::NotEnoughReplicas, why));
             }
-            self.metrics.producers.admit(principal, store.replica.active_producers().len())?;
+            self.0.metrics.producers.admit(principal, store.replica.active_producers().len())?;
         }
-        self.admit_keys(store, principal);
+        admission.admit_keys(store);
         if connection.is_some() && conditions.keys.as_ref().is_some_and(|keys| !keys.is_empty()) {
-            moved_keys.kafka_key_at = Some(self.clock.monotonic());
+            moved_keys.kafka_key_at = Some(self.0.clock.monotonic());
         }
         let mut waits = None;
         let waiter = || {
@@ -249,26 +224,25 @@ impl Partition {
             (waiter, memory)
         };
         let put = &mut |store: &mut DiskStore, to: ToWrite<'_>| {
-            moved_keys.admit(&to, self.id.partition)?;
-            Ok(self.write_charged(store, reserved, principal, to)?)
+            Ok(admission.write(store, moved_keys, reserved, to)?)
         };
         let may_resend = || {
             connection.is_some_and(|(_, is_librdkafka)| is_librdkafka)
-                || refused.was_rejected(principal, producer_id, self.clock.monotonic())
+                || refused.was_rejected(principal, producer_id, self.0.clock.monotonic())
         };
         let kafka = connection.map(|(connection, _)| (connection, &may_resend as &dyn Fn() -> bool));
         let screened = faults.map_or(Ok(()), |faults| {
             store.screen(verifications, &produced, kafka, |duplicates| {
                 let Some(refusal) = faults.refusal(duplicates) else { return Ok(()) };
-                let metrics = &self.metrics;
+                let metrics = &self.0.metrics;
                 let counter = if refusal.code.retriable() {
                     &metrics.schema_unchecked
                 } else {
                     &metrics.schema_invalid
                 };
                 counter.inc();
-                metrics.registry_outage.note(&faults, &refusal, self.clock.monotonic());
-                retrying.note(&batch.header, &refusal, self.clock.monotonic());
+                metrics.registry_outage.note(&faults, &refusal, self.0.clock.monotonic());
+                retrying.note(&batch.header, &refusal, self.0.clock.monotonic());
                 Err(NotAppended::from(refusal))
             })
         });
@@ -289,29 +263,23 @@ impl Partition {
             Err(refused) => Err(refused),
         };
         let appended = self.answer(&mut state, producer_id, outcome, acks, &settings)?;
-        self.unlock(state, &settings);
+        self.0.unlock(state, &settings);
         Ok(Append::Done(appended))
     }
 
-    /// The records that it dropped for their idempotency keys since it was opened.
-    pub fn duplicates_dropped(&self) -> u64 {
-        self.lock_untimed().duplicates_dropped
-    }
-
-    fn asked(self: &Arc<Self>, principal: &Principal, asked: produced::Asked) -> Asked {
-        Asked { partition: self.clone(), asked, principal: principal.clone(), answered: false }
+    fn asked(&self, principal: &Principal, asked: produced::Asked) -> Asked {
+        Asked { partition: self.0.clone(), asked, principal: principal.clone(), answered: false }
     }
 
     /// Goes on with what waits for an answer, which is there or will not come.
-    fn settle(self: &Arc<Self>, asked: &Asked, answer: Result<(), Failure>) -> Option<Asked> {
-        let settings = self.settings.load();
-        let mut state = self.lock();
+    fn settle(&self, asked: &Asked, answer: Result<(), Failure>) -> Option<Asked> {
+        let settings = self.0.settings.load();
+        let mut state = self.0.lock();
         let State { store, verifications, moved_keys, reserved, .. } = &mut *state;
-        let principal = &asked.principal;
-        self.admit_keys(store, principal);
+        let admission = Admission { partition: self.0, principal: &asked.principal };
+        admission.admit_keys(store);
         let put = &mut |store: &mut DiskStore, to: ToWrite<'_>| {
-            moved_keys.admit(&to, self.id.partition)?;
-            Ok(self.write_charged(store, reserved, principal, to)?)
+            Ok(admission.write(store, moved_keys, reserved, to)?)
         };
         let Verified { ended, next } =
             store.verified(verifications, &asked.asked, answer.map_err(NotAppended::from), put);
@@ -320,13 +288,13 @@ impl Partition {
             // Whoever waited may have gone; the batch is in the log all the same.
             let _ = waiter.send(outcome);
         }
-        self.unlock(state, &settings);
-        next.map(|asked| self.asked(principal, asked))
+        self.0.unlock(state, &settings);
+        next.map(|next| self.asked(&asked.principal, next))
     }
 
     /// What the producer is told, and what it waits for; under the lock.
     fn answer(
-        self: &Arc<Self>,
+        &self,
         state: &mut State,
         producer_id: ProducerId,
         outcome: Result<produced::Appended, NotAppended>,
@@ -336,16 +304,16 @@ impl Partition {
         let appended = match outcome {
             Ok(appended) => appended,
             Err(mut refused) => {
-                state.retrying.excuse(producer_id, &mut refused.failure, self.clock.monotonic());
+                state.retrying.excuse(producer_id, &mut refused.failure, self.0.clock.monotonic());
                 return self.refuse(state, refused, acks);
             }
         };
-        let ack = self.wait_for(state, appended.acknowledged_at(acks));
+        let ack = self.0.ack_at(state, appended.acknowledged_at(acks));
         let produced::Appended { base_offset, append_time, is_duplicate, duplicates, .. } = appended;
         if is_duplicate {
-            self.metrics.duplicates.inc();
+            self.0.metrics.duplicates.inc();
         } else if !duplicates.is_empty() {
-            self.metrics.duplicates_dropped.inc_by(duplicates.len() as u64);
+            self.0.metrics.duplicates_dropped.inc_by(duplicates.len() as u64);
             state.duplicates_dropped += duplicates.len() as u64;
         }
         let stored = Stored {
@@ -358,40 +326,32 @@ impl Partition {
     }
 
     /// With acks=all a refusal is held back until no other leader can answer otherwise; under the lock.
-    fn refuse(
-        self: &Arc<Self>,
-        state: &mut State,
-        refused: NotAppended,
-        acks: Acks,
-    ) -> Result<Appended, Failure> {
-        let NotAppended { mut failure, final_at, expected_offset, unread } = refused;
-        // Batches that were sent behind one which the disk refused are out of order for that reason. Told so, librdkafka begins a new
-        // epoch in all its partitions, and sends batches again that are stored and unanswered.
-        let now = self.clock.monotonic();
-        if failure.code == ErrorCode::KafkaStorageError {
-            state.disk_refused_at = Some(now);
-        } else if failure.code == ErrorCode::OutOfOrderSequenceNumber
-            && state.disk_refused_at.is_some_and(|at| now < at + IN_FLIGHT)
-        {
-            failure =
-                Failure::new(ErrorCode::KafkaStorageError, "an earlier batch could not be written to disk");
-        }
+    fn refuse(&self, state: &State, refused: NotAppended, acks: Acks) -> Result<Appended, Failure> {
+        let NotAppended { failure, final_at, expected_offset, unread } = refused;
         if let Some(error) = unread {
-            self.read_failed(&error);
+            ReplicaFaults(self.0).read_failed(&error);
         }
         if acks != Acks::All {
             return Err(failure);
         }
         let replica = &state.store.replica;
         let is_doubtful = expected_offset.is_some_and(|offset| replica.may_lie_with_a_successor(offset));
-        let unconfirmed = is_doubtful.then(|| (self.clone(), replica.leader_epoch()));
-        match (self.wait_for(state, final_at), unconfirmed) {
+        let unconfirmed = is_doubtful.then(|| (self.0.clone(), replica.leader_epoch()));
+        match (self.0.ack_at(state, final_at), unconfirmed) {
             (None, None) => Err(failure),
             (ack, unconfirmed) => Ok(Appended { answer: Err(failure), ack, unconfirmed }),
         }
     }
+}
 
-    fn wait_for(&self, state: &State, high_watermark: Offset) -> Option<AckWait> {
+impl Partition {
+    /// The records that it dropped for their idempotency keys since it was opened.
+    pub fn duplicates_dropped(&self) -> u64 {
+        self.lock_untimed().duplicates_dropped
+    }
+
+    /// The wait for that high watermark; `None` if it is reached.
+    pub(super) fn ack_at(&self, state: &State, high_watermark: Offset) -> Option<AckWait> {
         let is_behind = state.store.replica.high_watermark() < high_watermark;
         is_behind.then(|| self.waiters.until_high_watermark(high_watermark))
     }
@@ -409,11 +369,11 @@ impl Partition {
             }
             match error.storage() {
                 Some(cause) => {
-                    self.note_storage_failure(Some(store.replica.log_end_offset()), cause);
+                    ReplicaFaults(self).note_storage_failure(Some(store.replica.log_end_offset()), cause);
                     directory.append_failed(cause, to.batch.bytes.len());
                     directory.trouble(cause);
                 }
-                None => self.note_if_broken(store),
+                None => ReplicaFaults(self).note_if_broken(store),
             }
             Failure::new(error.code(), one_line(&error))
         })?;
@@ -447,56 +407,4 @@ impl Partition {
             Durability::Interval | Durability::Os => {}
         }
     }
-}
-
-/// Checks a batch and hashes its idempotency keys, which needs no lock.
-pub(super) fn inspected(
-    records: Bytes,
-    settings: &TopicSettings,
-    now: Timestamp,
-    visit: impl FnMut(&RecordView<'_>),
-) -> Result<Inspected, Failure> {
-    let limits = settings.limits(now);
-    let inspected = inspect(records.clone(), &limits, settings, visit).map_err(|refusal| {
-        let culprits = refused_records(records, &limits, &refusal).into_iter();
-        Failure { records: culprits.map(|(index, why)| (index, why.to_string())).collect(), ..refusal.into() }
-    })?;
-    Failure::of_headers(&inspected.invalid).map_or(Ok(inspected), Err)
-}
-
-/// Topics without schema validation use the loop that is compiled, and inlined, within `record`.
-pub(super) fn inspect(
-    records: Bytes,
-    limits: &Limits,
-    settings: &TopicSettings,
-    visit: impl FnMut(&RecordView<'_>),
-) -> Result<Inspected, BatchError> {
-    let with_keys = settings.idempotency_window.is_some();
-    match settings.schemas {
-        None => inspect_produced(records, limits, settings.compressed, with_keys),
-        Some(_) => inspect_visiting(records, limits, settings.compressed, with_keys, visit),
-    }
-}
-
-/// What the topic does to a batch before it is stored: another codec, the broker's time.
-pub(super) fn prepared(batch: Batch, settings: &TopicSettings, now: Timestamp) -> Result<Batch, Failure> {
-    let batch = match settings.compression {
-        Some(to) if batch.header.attributes.codec()? != to.codec => {
-            let limits = settings.limits(now);
-            let batch = batch.recompress(to, &limits.decode)?;
-            if batch.bytes.len() > limits.message_bytes_max {
-                return Err(Failure::new(
-                    ErrorCode::MessageTooLarge,
-                    format!(
-                        "batch of {} bytes after recompression exceeds max.message.bytes {}",
-                        batch.bytes.len(),
-                        limits.message_bytes_max
-                    ),
-                ));
-            }
-            batch
-        }
-        _ => batch,
-    };
-    Ok(if settings.append_time { batch.with_append_time(now) } else { batch })
 }

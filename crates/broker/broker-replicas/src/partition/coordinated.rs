@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use parking_lot::MutexGuard;
 use semel_kafka_wire::ErrorCode;
 use semel_model::{CoordinatorEpoch, Offset, ProducerId, Timestamp};
 use semel_partition::{Lease, TransactionVersion};
@@ -9,7 +10,7 @@ use semel_record::{EndTransactionMarker, Outcome};
 
 use semel_store::{Refusal, ToWrite};
 
-use super::{DiskStore, Partition, State, tiered::is_uploaded};
+use super::{DiskStore, Partition, ReplicaFaults, State, tiered::is_uploaded};
 use crate::{failure::Failure, waiters::AckWait};
 
 pub use semel_store::{Coordinated, Ending};
@@ -45,12 +46,9 @@ impl Partition {
         markers: &[Coordinated],
         now: Timestamp,
     ) -> Result<(Written, Offset), Failure> {
-        let settings = self.settings.load();
         let mut state = self.lock();
         let at = state.store.begin_lease(markers, now, &mut |store, to| self.write(store, to))?;
-        let written = self.until_replicated(&state, state.store.replica.log_end_offset());
-        self.unlock(state, &settings);
-        Ok((written, at))
+        Ok((self.finish_write(state, None), at))
     }
 
     /// Appends batches of the partition's owner, the first at `place`; those that stand there already are not appended
@@ -65,19 +63,16 @@ impl Partition {
         batches: &[Coordinated],
         now: Timestamp,
     ) -> Result<Written, Failure> {
-        let settings = self.settings.load();
         let mut state = self.lock();
         let put =
             &mut |store: &mut DiskStore, to: ToWrite<'_>| self.write(store, to).map_err(NotWritten::Failed);
         let end_offset =
             state.store.append_leased(lease, place, batches, now, put).map_err(|why| match why {
-                NotWritten::Refused(Refusal::Read(error)) => self.read_failed(&error),
+                NotWritten::Refused(Refusal::Read(error)) => ReplicaFaults(self).read_failed(&error),
                 NotWritten::Refused(refusal) => refusal.into(),
                 NotWritten::Failed(failure) => failure,
             })?;
-        let written = self.until_replicated(&state, end_offset);
-        self.unlock(state, &settings);
-        Ok(written)
+        Ok(self.finish_write(state, Some(end_offset)))
     }
 
     /// Ends a transaction in this partition, unless its marker stands in the log.
@@ -85,12 +80,9 @@ impl Partition {
     /// Errors: INVALID_PRODUCER_EPOCH, TRANSACTION_COORDINATOR_FENCED, those of a partition that this broker does not lead,
     /// or not in that epoch.
     pub fn end_transaction(self: &Arc<Self>, ending: &Ending, now: Timestamp) -> Result<Written, Failure> {
-        let settings = self.settings.load();
         let mut state = self.lock();
-        self.put_marker(&mut state, ending, now)?;
-        let written = self.until_replicated(&state, state.store.replica.log_end_offset());
-        self.unlock(state, &settings);
-        Ok(written)
+        Markers(self).put(&mut state, ending, now)?;
+        Ok(self.finish_write(state, None))
     }
 
     /// Aborts the transaction of `producer_id` that began at `open_from`, for an operator who knows that no coordinator
@@ -103,29 +95,37 @@ impl Partition {
         open_from: Offset,
         now: Timestamp,
     ) -> Result<Written, Failure> {
-        let settings = self.settings.load();
         let mut state = self.lock();
         let ending = abort_of(&state.store, producer_id, open_from)?;
-        self.put_marker(&mut state, &ending, now)?;
-        let written = self.until_replicated(&state, state.store.replica.log_end_offset());
-        self.unlock(state, &settings);
-        Ok(written)
+        Markers(self).put(&mut state, &ending, now)?;
+        Ok(self.finish_write(state, None))
     }
 
-    /// The marker that [`abort_hanging`](Self::abort_hanging) would write, for a partition that only its coordinator writes.
-    #[doc(hidden)]
+    /// Unlocks after a write that ends at `end_offset`, or else at the log's end.
+    pub(super) fn finish_write(
+        self: &Arc<Self>,
+        state: MutexGuard<'_, State>,
+        end_offset: Option<Offset>,
+    ) -> Written {
+        let end_offset = end_offset.unwrap_or_else(|| state.store.replica.log_end_offset());
+        let ack = self.ack_at(&state, end_offset);
+        self.unlock(state, &self.settings.load());
+        Written { end_offset, ack }
+    }
+}
+
+/// Decides on a partition's transaction markers, and writes them.
+pub struct Markers<'a>(pub &'a Arc<Partition>);
+
+impl Markers<'_> {
+    /// The marker that [`Partition::abort_hanging`] would write, for a partition that only its coordinator writes.
     pub fn hanging_abort(&self, producer_id: ProducerId, open_from: Offset) -> Result<Ending, Failure> {
-        abort_of(&self.lock().store, producer_id, open_from)
+        abort_of(&self.0.lock().store, producer_id, open_from)
     }
 
     /// Ends the open transactions that have uploaded records, as the object store says that they ended: an election has lost their markers.
-    #[doc(hidden)]
-    pub fn end_uploaded_transactions(
-        self: &Arc<Self>,
-        aborted: &[ProducerId],
-        now: Timestamp,
-    ) -> Result<(), Failure> {
-        let (settings, mut state) = (self.settings.load(), self.lock());
+    pub fn end_uploaded_transactions(&self, aborted: &[ProducerId], now: Timestamp) -> Result<(), Failure> {
+        let (settings, mut state) = (self.0.settings.load(), self.0.lock());
         let ended = state.store.replica.snapshot_producers().into_iter().try_for_each(|row| {
             let Some(first) =
                 row.current_txn_first_offset.filter(|first| is_uploaded(&state.store.replica, *first))
@@ -136,13 +136,13 @@ impl Partition {
             if !aborted.contains(&row.producer_id) {
                 ending.marker.outcome = semel_record::Outcome::Commit;
             }
-            self.write_marker(&mut state, &ending, now)
+            self.write(&mut state, &ending, now)
         });
-        self.unlock(state, &settings);
+        self.0.unlock(state, &settings);
         ended
     }
 
-    fn put_marker(&self, state: &mut State, ending: &Ending, now: Timestamp) -> Result<(), Failure> {
+    fn put(&self, state: &mut State, ending: &Ending, now: Timestamp) -> Result<(), Failure> {
         let replica = &state.store.replica;
         if replica.role() == semel_partition::RoleKind::Leader
             && replica
@@ -152,28 +152,22 @@ impl Partition {
             let why = "the transaction has tiered records, so the leader will end it with the outcome that is stored with them";
             return Err(Failure::new(ErrorCode::KafkaStorageError, why));
         }
-        self.write_marker(state, ending, now)
+        self.write(state, ending, now)
     }
 
-    fn write_marker(&self, state: &mut State, ending: &Ending, now: Timestamp) -> Result<(), Failure> {
+    fn write(&self, state: &mut State, ending: &Ending, now: Timestamp) -> Result<(), Failure> {
         let State { store, verifications, .. } = state;
         store.end_transaction(verifications, ending, now, &mut |store, to| {
-            self.write(store, to)?;
+            self.0.write(store, to)?;
             if to.marker != Some(&ending.marker) {
                 tracing::error!(
-                    partition = self.name(), producer_id = %ending.producer_id, offset = %to.base_offset,
+                    partition = self.0.name(), producer_id = %ending.producer_id, offset = %to.base_offset,
                     "writing an abort marker instead of a commit marker: the open transaction is an earlier transaction whose \
                      marker was lost"
                 );
             }
             Ok(())
         })
-    }
-
-    pub(super) fn until_replicated(&self, state: &State, end_offset: Offset) -> Written {
-        let replicated = state.store.replica.high_watermark() >= end_offset;
-        let ack = (!replicated).then(|| self.waiters.until_high_watermark(end_offset));
-        Written { end_offset, ack }
     }
 }
 

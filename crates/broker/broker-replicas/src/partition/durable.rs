@@ -5,21 +5,14 @@ use std::sync::Arc;
 
 use parking_lot::MutexGuard;
 use semel_env::RealDisk;
-use semel_log::{FlushTicket, Journal, JournalTicket, PartitionName, StorageError};
-use semel_model::{Millis, Offset, Timestamp};
+use semel_log::{FlushTicket, Journal, JournalTicket, StorageError};
+use semel_model::Offset;
 use semel_store::Commit;
 
-use super::{Partition, State};
+use super::{Partition, ReplicaFaults, State};
 use crate::{directory::Call, flusher::Flush};
 
 impl Partition {
-    /// Syncs what was appended and lets the high watermark follow; appends go on meanwhile.
-    ///
-    /// Errors: as [`semel_store::Store::synced`].
-    pub(crate) fn flush(&self) -> Result<(), StorageError> {
-        self.sync().map(drop)
-    }
-
     fn on_disk<T>(&self, operation: impl FnOnce() -> T) -> T {
         let directory = self.directory.load_full();
         directory.health.timed(|| directory.reserve().cover_with_half(operation))
@@ -41,7 +34,7 @@ impl Partition {
     }
 
     fn became_durable(&self, state: MutexGuard<'_, State>, high_watermark: Option<Offset>) {
-        self.note_if_broken(&state.store);
+        ReplicaFaults(self).note_if_broken(&state.store);
         let leads = state.store.replica.role() == RoleKind::Leader;
         drop(state);
         if let Some(high_watermark) = high_watermark {
@@ -54,20 +47,10 @@ impl Partition {
             self.subscribers.tell_high_watermark();
         }
     }
-
-    /// Whether something is not synced yet and was first seen so at least `span` ago.
-    pub(crate) fn unflushed_since(&self, now: Timestamp, span: Millis) -> bool {
-        let mut state = self.lock_untimed();
-        if !state.store.log.needs_flush() {
-            state.unflushed_from = None;
-            return false;
-        }
-        let from = *state.unflushed_from.get_or_insert(now);
-        now.since(from) >= span
-    }
 }
 
 impl Flush for Partition {
+    /// Lets the high watermark follow; appends go on meanwhile. Errors: as [`semel_store::Store::synced`].
     fn sync(&self) -> Result<bool, StorageError> {
         let _flushing = self.flushing.lock();
         let Some(ticket) = self.lock_untimed().store.flush_ticket() else { return Ok(false) };
@@ -101,8 +84,7 @@ impl Flush for Partition {
         if self.tend(|_, log| log.has_failed()) != Some(true) {
             return Ok(was_synced);
         }
-        let name = PartitionName { topic: self.topic.clone(), partition: self.id.partition };
-        self.directory.load_full().dir.journal().forget(&name).map(|()| was_synced)
+        self.directory.load_full().dir.journal().forget(&self.log_name()).map(|()| was_synced)
     }
 
     fn commit(&self, journal: &Arc<Journal<RealDisk>>) -> Commit<RealDisk> {

@@ -13,7 +13,9 @@ use semel_record::{
     Batch, BatchHeader, DecodeLimits, EndTransactionMarker, Outcome, RecordView, control::end_txn_marker,
 };
 
-use super::{Aborted, Isolation, Partition, Read, ReadSpec, ServedBy, Slice, storage_failure};
+use super::{
+    Aborted, Isolation, Partition, Read, ReadSpec, ReplicaFaults, Slice, TieredScanner, storage_failure,
+};
 use crate::{failure::Failure, wakeups::blocking};
 
 /// The bytes of log that one step through holes reads.
@@ -120,11 +122,13 @@ impl KnownHoles {
     }
 }
 
-impl Partition {
-    /// As [`read`](Self::read), with what to send in place of the slice if that has holes, or if it was loaded.
+/// Reads a partition around its offsets without records.
+pub struct Holes<'a>(pub &'a Partition);
+
+impl Holes<'_> {
+    /// As [`Partition::read`], with what to send in place of the slice if that has holes, or if it was loaded.
     /// At most `load_bytes` are loaded.
-    #[doc(hidden)]
-    pub fn read_around_holes(
+    pub fn read(
         &self,
         spec: &ReadSpec,
         at_holes: AtHoles,
@@ -135,7 +139,7 @@ impl Partition {
             spec.offset = self.behind_tiered_holes(spec.offset);
         }
         loop {
-            let (mut read, loaded) = self.read_and_load(&spec, load_bytes)?;
+            let (mut read, loaded) = self.0.read_and_load(&spec, load_bytes)?;
             let whole = loaded.map(|bytes| Splice::of(&[], bytes));
             let Some(slice) = read.slice.as_ref().filter(|slice| self.may_have_holes(slice)) else {
                 return Ok((read, whole));
@@ -171,29 +175,21 @@ impl Partition {
     }
 
     /// The last stable offset if only holes and markers lie between `offset` and it, else `offset`. Tiered ones count if they
-    /// were [scanned](Self::scan_tiered) as `read_uncommitted`. Blocks.
-    #[doc(hidden)]
-    pub fn skip_final_holes(&self, offset: Offset) -> Result<Offset, Failure> {
-        let spec = ReadSpec {
-            offset: self.scanned(offset, Isolation::ReadUncommitted).next,
-            max_bytes: 0,
-            isolation: Isolation::ReadCommitted,
-            at_least_one: true,
-            leader_epoch: None,
-            served_by: ServedBy::Leader,
-            is_proven: false,
-        };
-        if spec.offset < self.local_start() {
+    /// were [scanned](TieredScanner::scan) as `read_uncommitted`. Blocks.
+    pub fn skip_final(&self, offset: Offset) -> Result<Offset, Failure> {
+        let next = TieredScanner(self.0).scanned(offset, Isolation::ReadUncommitted).next;
+        let spec = ReadSpec::new(next, 0, Isolation::ReadCommitted);
+        if spec.offset < self.0.local_start() {
             return Ok(offset);
         }
-        let stable = self.watermarks().last_stable_offset;
+        let stable = self.0.watermarks().last_stable_offset;
         let end = self.end_of_holes(&spec, true)?;
         Ok(if end >= stable { end } else { offset })
     }
 
     /// As far as they are known. The cache may not keep the object with the first of them while it downloads the last.
     fn behind_tiered_holes(&self, offset: Offset) -> Offset {
-        let state = self.lock_untimed();
+        let state = self.0.lock_untimed();
         let replica = &state.store.replica;
         if (replica.earliest_offset()..replica.log_start_offset()).contains(&offset) {
             state.holes.end_from(replica.leader_epoch(), offset)
@@ -204,17 +200,17 @@ impl Partition {
 
     /// Where the holes end that begin at a leader's fetch offset, as far as one call finds out.
     fn end_of_holes(&self, spec: &ReadSpec, passes_markers: bool) -> Result<Offset, Failure> {
-        let leader_epoch = self.leadership()?;
+        let leader_epoch = self.0.leadership()?;
         // The first step takes one batch, which usually has records.
         let mut step =
             ReadSpec { max_bytes: 0, at_least_one: true, leader_epoch: Some(leader_epoch), ..*spec };
         for _ in 0..STEPS_MAX {
-            step.offset = self.lock_untimed().holes.end_from(leader_epoch, step.offset);
-            let Some(slice) = self.read(&step)?.slice else { break };
+            step.offset = self.0.lock_untimed().holes.end_from(leader_epoch, step.offset);
+            let Some(slice) = self.0.read(&step)?.slice else { break };
             let (kept, _) = self.batches_with_records(&slice, step.offset)?;
             let end = kept.first().map_or(slice.next_offset, |(_, header)| header.base_offset);
             if end > step.offset {
-                self.lock_untimed().holes.insert(leader_epoch, step.offset, end);
+                self.0.lock_untimed().holes.insert(leader_epoch, step.offset, end);
             }
             if kept.iter().any(|(_, header)| !(passes_markers && header.attributes.is_control())) {
                 return Ok(end.max(step.offset));
@@ -226,7 +222,7 @@ impl Partition {
 
     /// What was appended lately is known without a look at its headers.
     fn may_have_holes(&self, slice: &Slice) -> bool {
-        let state = self.lock_untimed();
+        let state = self.0.lock_untimed();
         slice.start_offset < state.recent.start.max(state.store.replica.holes_end())
             || state.store.log.config().cleanup_policy.compact
     }
@@ -267,7 +263,6 @@ impl Partition {
     }
 
     /// Whether a batch that has one of the `wanted` offsets has a record at one, or cannot be read.
-    #[doc(hidden)]
     pub fn has_record_at(&self, slice: &Slice, batch: &Kept, wanted: impl Fn(Offset) -> bool) -> bool {
         let has_none = |batch: Batch, limits: &DecodeLimits| {
             let is_other =
@@ -286,13 +281,13 @@ impl Partition {
         (position, header): &Kept,
         look: impl FnOnce(Batch, &DecodeLimits) -> T,
     ) -> Result<T, Failure> {
-        let limits = self.settings.load().limits(self.clock.now()).decode;
+        let limits = self.0.settings.load().limits(self.0.clock.now()).decode;
         blocking(|| {
             let bytes = slice
                 .file
                 .read_vec_at(header.size_in_bytes(), *position)
                 .map_err(|error| storage_failure(&error))?;
-            let batch = Batch::parse(bytes.into()).map_err(|_| self.changed_while_read())?;
+            let batch = Batch::parse(bytes.into()).map_err(|_| ReplicaFaults(self.0).changed_while_read())?;
             Ok(look(batch, &limits))
         })
     }

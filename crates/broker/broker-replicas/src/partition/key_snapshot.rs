@@ -5,7 +5,7 @@ use semel_env::RealDisk;
 use semel_model::{LeaderEpoch, Timestamp};
 use semel_store::FollowError;
 
-use super::{Partition, storage_failure};
+use super::{Partition, ReplicaFaults, storage_failure};
 use crate::failure::{Failure, partition_failure};
 
 /// A snapshot that a leader is sending.
@@ -15,12 +15,12 @@ pub type KeyExport = semel_log::keys::KeyExport<RealDisk>;
 pub type KeyImport = semel_log::keys::KeyImport<RealDisk>;
 
 impl Partition {
-    /// Begins a snapshot of this leader's keys. Errors: as [`begin_flow`](Self::begin_flow).
+    /// Begins a snapshot of this leader's keys. Errors: as [`leads`](Self::leads).
     pub fn export_keys(&self, leader_epoch: LeaderEpoch) -> Result<KeyExport, Failure> {
         self.lock().store.export_keys(leader_epoch).map_err(|error| partition_failure(&error))
     }
 
-    /// The next chunk of about `max_bytes`; `None` after the last. Blocks. Errors: as [`begin_flow`](Self::begin_flow).
+    /// The next chunk of about `max_bytes`; `None` after the last. Blocks. Errors: as [`leads`](Self::leads).
     pub fn read_keys(
         &self,
         leader_epoch: LeaderEpoch,
@@ -49,7 +49,7 @@ impl Partition {
             import.write(chunk, now).map_err(FollowError::Keys)?;
             Ok(import)
         };
-        let import = write().map_err(|error| self.follow_failed(&error))?;
+        let import = write().map_err(|error| ReplicaFaults(self).follow_failed(&error))?;
         self.metrics.replicated_bytes.inc_by(chunk.len() as u64);
         Ok(import)
     }
@@ -65,7 +65,7 @@ impl Partition {
         self.check_follows(&state.store.replica, leader_epoch)?;
         let taken = state.store.take_keys(import, now);
         drop(state);
-        taken.map_err(|error| self.follow_failed(&error))?;
+        taken.map_err(|error| ReplicaFaults(self).follow_failed(&error))?;
         tracing::info!(partition = self.name(), %leader_epoch, "copied the leader's idempotency keys");
         Ok(())
     }

@@ -13,7 +13,7 @@ use semel_proto::error::reason::IDEMPOTENCY_KEY_MOVED;
 use semel_record::{DecodeLimits, idempotency::KeyedRecord};
 use semel_store::ToWrite;
 
-use super::Partition;
+use super::{Partition, ReplicaFaults};
 use crate::{failure::Failure, recent::Recent};
 
 /// Longer than a record that was placed before is on its way.
@@ -93,7 +93,7 @@ impl MovedKeys {
 
     /// The offset deltas of the records whose keys may have left unnoticed.
     fn misplaced(&self, to: &ToWrite<'_>, here: PartitionIndex) -> Result<Vec<i32>, Failure> {
-        let growth = self.forgotten().filter(|growth| to.now < growth.at.plus(Partition::STRAGGLING));
+        let growth = self.forgotten().filter(|growth| to.now < growth.at.plus(KeyFence::STRAGGLING));
         let Some((growth, among)) = growth.zip(hashed_among(&to.batch.header)) else { return Ok(Vec::new()) };
         let counts = &growth.counts[growth.counts.partition_point(|count| *count < among)..];
         let payload = to.batch.payload(&DecodeLimits::default())?;
@@ -105,20 +105,22 @@ impl MovedKeys {
     }
 }
 
-impl Partition {
+/// Looks up a leader's idempotency keys, and fences those that leave for another partition.
+pub struct KeyFence<'a>(pub &'a Partition);
+
+impl KeyFence<'_> {
     /// For how long after partitions were added a record may still be stored by their former number, with room for clocks that differ.
-    #[doc(hidden)]
     pub const STRAGGLING: Millis = Millis::from_secs(20 * 60);
 
     fn growth(&self, image: &ClusterImage) -> Option<Growth> {
-        let (_, at) = image.former_partition_counts(self.id.topic).last()?;
-        let former = image.former_partition_counts(self.id.topic).skip(1).map(|(count, _)| count as usize);
-        Some(Growth { counts: former.chain([image.topic(self.id.topic)?.partitions.len()]).collect(), at })
+        let (_, at) = image.former_partition_counts(self.0.id.topic).last()?;
+        let former = image.former_partition_counts(self.0.id.topic).skip(1).map(|(count, _)| count as usize);
+        Some(Growth { counts: former.chain([image.topic(self.0.id.topic)?.partitions.len()]).collect(), at })
     }
 
     /// Before it takes a role: another leader may have let keys go.
     pub(crate) fn note_missed_keys(&self, leader_epoch: LeaderEpoch, image: &ClusterImage) {
-        let keys = &mut self.lock_untimed().moved_keys;
+        let keys = &mut self.0.lock_untimed().moved_keys;
         if std::mem::replace(&mut keys.leader_epoch, leader_epoch) != leader_epoch {
             keys.missed = self.growth(image);
         }
@@ -126,21 +128,20 @@ impl Partition {
 
     /// Whether this leader has each key, also in an open transaction. With `fence`, which has the current metadata and the
     /// number of partitions that the sender goes by, it refuses the others for a while. Blocks.
-    #[doc(hidden)]
     pub fn has_keys_of(
         &self,
         digests: &[u128],
         fence: Option<(&ClusterImage, usize)>,
     ) -> Result<Vec<bool>, Failure> {
-        let leader_epoch = self.leadership()?;
+        let leader_epoch = self.0.leadership()?;
         let keys: Vec<_> =
             digests.iter().map(|&key| KeyedRecord { offset_delta: 0, key, content: 0 }).collect();
-        let (mut found, mut state) = (vec![false; keys.len()], self.lock());
-        let originals = state.store.find_keys(&keys, self.clock.now());
-        for original in originals.map_err(|cause| self.read_failed(&cause.into()))? {
+        let (mut found, mut state) = (vec![false; keys.len()], self.0.lock());
+        let originals = state.store.find_keys(&keys, self.0.clock.now());
+        for original in originals.map_err(|cause| ReplicaFaults(self.0).read_failed(&cause.into()))? {
             found[original.index] = true;
         }
-        let now = self.clock.monotonic();
+        let now = self.0.clock.monotonic();
         let (moved, growth) = (&mut state.moved_keys, fence.and_then(|(image, _)| self.growth(image)));
         let partitions = fence.map_or(0, |(_, partitions)| partitions);
         if growth > moved.fenced_for {
@@ -151,15 +152,14 @@ impl Partition {
             state.moved_keys.fenced.insert((*key, partitions), now);
         }
         drop(state);
-        self.leads(leader_epoch)?;
+        self.0.leads(leader_epoch)?;
         Ok(found)
     }
 
     /// Whether Kafka clients have sent keys within the window, unless that was asked a short time ago.
-    #[doc(hidden)]
     pub fn take_key_warning(&self) -> bool {
-        let Some(window) = self.settings.load().idempotency_window else { return false };
-        let (keys, now) = (&mut self.lock_untimed().moved_keys, self.clock.monotonic());
+        let Some(window) = self.0.settings.load().idempotency_window else { return false };
+        let (keys, now) = (&mut self.0.lock_untimed().moved_keys, self.0.clock.monotonic());
         let is_within = |at: Option<Duration>, span| at.is_some_and(|at| now.saturating_sub(at) < span);
         let is_due = is_within(keys.kafka_key_at, Duration::from_millis(window.0.unsigned_abs()))
             && !is_within(keys.warned_at, WARNING_LIFETIME);

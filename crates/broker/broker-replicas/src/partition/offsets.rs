@@ -1,8 +1,11 @@
 //! Looking offsets up.
 
+use semel_env::RealDisk;
+use semel_log::PartitionLog;
 use semel_model::{LeaderEpoch, Offset, Timestamp};
+use semel_partition::Replica;
 
-use super::{Isolation, Partition};
+use super::{Isolation, Partition, ReplicaFaults, TieredLog};
 use crate::failure::Failure;
 
 /// What is looked for.
@@ -61,40 +64,12 @@ impl Partition {
         let bare = |(offset, leader_epoch)| Found { offset, timestamp: Timestamp::NONE, leader_epoch };
         Ok(match position {
             Position::Earliest => Some(bare(self.earliest(leader_epoch)?)),
-            Position::EarliestLocal | Position::LatestTiered | Position::EarliestPendingUpload => {
-                self.tier_boundary(position, leader_epoch)?.map(bare)
-            }
+            Position::EarliestLocal | Position::LatestTiered | Position::EarliestPendingUpload => self
+                .as_leader(leader_epoch, |replica, log| Ok(tier_boundary(replica, log, position)))?
+                .map(bare),
             Position::Latest => Some(bare(self.latest(isolation, leader_epoch)?)),
-            Position::MaxTimestamp => self.max_timestamp(isolation, leader_epoch)?.map(record),
+            Position::MaxTimestamp => TieredLog(self).search(None, isolation, leader_epoch)?.map(record),
             Position::At(time) => self.at_time(time, isolation, leader_epoch)?.map(record),
-        })
-    }
-
-    fn tier_boundary(
-        &self,
-        position: Position,
-        leader_epoch: Option<LeaderEpoch>,
-    ) -> Result<Option<(Offset, LeaderEpoch)>, Failure> {
-        self.as_leader(leader_epoch, |replica, log| {
-            let local = |offset: Offset| {
-                let offset = offset.max(replica.log_start_offset());
-                (
-                    offset,
-                    if offset >= replica.log_end_offset() {
-                        replica.leader_epoch()
-                    } else {
-                        log.epoch_at(offset)
-                    },
-                )
-            };
-            let pointer = replica.tier.pointer.as_ref().filter(|pointer| !pointer.is_empty());
-            Ok(match position {
-                Position::LatestTiered => pointer.map(|pointer| (pointer.end.plus(-1), pointer.last_epoch)),
-                Position::EarliestPendingUpload => {
-                    replica.tier.is_in_use().then(|| local(replica.tier.end()))
-                }
-                _ => Some(local(replica.earliest_offset())),
-            })
         })
     }
 
@@ -106,8 +81,27 @@ impl Partition {
         leader_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<Found>, Failure> {
         self.as_leader(leader_epoch, |replica, log| {
-            let found = log.first_if_no_timestamps().map_err(|error| self.read_failed(&error))?;
+            let found =
+                log.first_if_no_timestamps().map_err(|error| ReplicaFaults(self).read_failed(&error))?;
             Ok(found.filter(|found| found.offset < replica.fetch_bound(isolation)).map(record))
         })
+    }
+}
+
+fn tier_boundary(
+    replica: &Replica,
+    log: &PartitionLog<RealDisk>,
+    position: Position,
+) -> Option<(Offset, LeaderEpoch)> {
+    let local = |offset: Offset| {
+        let offset = offset.max(replica.log_start_offset());
+        let is_unwritten = offset >= replica.log_end_offset();
+        (offset, if is_unwritten { replica.leader_epoch() } else { log.epoch_at(offset) })
+    };
+    let pointer = replica.tier.pointer.as_ref().filter(|pointer| !pointer.is_empty());
+    match position {
+        Position::LatestTiered => pointer.map(|pointer| (pointer.end.plus(-1), pointer.last_epoch)),
+        Position::EarliestPendingUpload => replica.tier.is_in_use().then(|| local(replica.tier.end())),
+        _ => Some(local(replica.earliest_offset())),
     }
 }

@@ -6,7 +6,9 @@ use semel_model::{Offset, ProducerId, Timestamp};
 use semel_record::BatchHeader;
 use semel_store::read::FetchError;
 
-use super::{Aborted, Isolation, Partition, ReadSpec, ServedBy, Slice, storage_failure};
+use super::{
+    Aborted, Holes, Isolation, Partition, ReadSpec, ReplicaFaults, Slice, TieredScanner, storage_failure,
+};
 use crate::failure::Failure;
 
 /// The bytes of log that are located under the partition's lock at a time.
@@ -25,45 +27,29 @@ pub struct ReadableRecords {
     pub first_offset: Option<Offset>,
 }
 
-impl Partition {
-    /// Counts from `from` to `end` (exclusive, at most the last stable offset), and reads at most `batches_max` headers. Blocks.
-    pub fn count_readable(
-        &self,
-        from: Offset,
-        end: Offset,
-        batches_max: usize,
-    ) -> Result<ReadableRecords, Failure> {
-        self.count_visible(from, end, batches_max, Isolation::ReadCommitted)
-    }
+/// Counts the records of a partition that a consumer would get.
+pub struct RecordCounter<'a>(pub &'a Partition);
 
-    /// As [`count_readable`](Self::count_readable), for a consumer with the given isolation level.
-    #[doc(hidden)]
-    pub fn count_visible(
+impl RecordCounter<'_> {
+    /// Counts from `from` to `end` (exclusive, at most what `isolation` may see), and reads at most `batches_max` headers. Blocks.
+    pub fn count(
         &self,
         from: Offset,
         end: Offset,
         batches_max: usize,
         isolation: Isolation,
     ) -> Result<ReadableRecords, Failure> {
-        let scan = self.scanned(from, isolation);
+        let scan = TieredScanner(self.0).scanned(from, isolation);
         let found = ReadableRecords {
             first_timestamp: scan.found.filter(|_| scan.next < end),
             ..ReadableRecords::default()
         };
         let mut count = Count { from: scan.next, next: scan.next, batches_left: batches_max, found };
         while count.next < end && count.batches_left > 0 {
-            let spec = ReadSpec {
-                offset: count.next,
-                max_bytes: SLICE_BYTES,
-                isolation,
-                at_least_one: true,
-                leader_epoch: None,
-                served_by: ServedBy::Leader,
-                is_proven: false,
-            };
-            let read = {
-                let mut state = self.lock_untimed();
-                match state.store.read(&spec) {
+            let spec = ReadSpec::new(count.next, SLICE_BYTES, isolation);
+            let (read, _) = {
+                let mut state = self.0.lock_untimed();
+                match state.store.read_and_load(&spec, 0) {
                     Err(FetchError::Tiered(_)) => {
                         // An exact count would download the whole lag.
                         let local_start = state.store.log.log_start_offset().min(end);
@@ -72,7 +58,7 @@ impl Partition {
                         (count.found.is_estimate, count.next) = (true, local_start);
                         continue;
                     }
-                    read => read.map_err(|error| self.fetch_failed(&state.store, &error))?,
+                    read => read.map_err(|error| ReplicaFaults(self.0).fetch_failed(&state.store, &error))?,
                 }
             };
             // Compaction has removed the rest.
@@ -108,7 +94,7 @@ impl Partition {
                 break;
             };
             let mut batch = header.map_err(|error| storage_failure(&error))?;
-            if !self.has_records_from(slice, &batch, count.from)? {
+            if !Holes(self.0).has_records_from(slice, &batch, count.from)? {
                 batch.1.record_count = 0;
             }
             count.add(&batch.1, end, &aborted);

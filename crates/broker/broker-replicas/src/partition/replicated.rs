@@ -10,9 +10,7 @@ use bytes::Bytes;
 use semel_env::DiskFile as _;
 use semel_kafka_wire::ErrorCode;
 use semel_log::StorageError;
-use semel_model::{
-    BrokerEpoch, BrokerId, EpochEnd, LeaderEpoch, Millis, Offset, Timestamp, causes::one_line,
-};
+use semel_model::{BrokerEpoch, BrokerId, EpochEnd, LeaderEpoch, Millis, Offset, Timestamp};
 use semel_partition::{
     FlowStart, FollowerPosition, IsrChange,
     feed::{FollowerProgress, LeaderOffsets},
@@ -21,7 +19,7 @@ use semel_partition::{
 use semel_record::BatchHeader;
 use semel_store::FollowError;
 
-use super::{Fed, Partition, Slice, page_in, storage_failure};
+use super::{Fed, Partition, ReplicaFaults, Slice, page_in, storage_failure};
 use crate::{
     failure::{Failure, partition_failure},
     news::Subscription,
@@ -29,7 +27,10 @@ use crate::{
 
 /// What was last read for a follower, as long as anybody still sends it: the others, which are told of an append at the same
 /// moment, get the same bytes. No memory is kept for it.
-pub(super) struct LastFed {
+#[derive(Default)]
+pub(crate) struct FeedCache(parking_lot::Mutex<Option<LastFed>>);
+
+struct LastFed {
     /// Under a leadership its leader's log is never cut, so that an offset means the same batches.
     leader_epoch: LeaderEpoch,
     start: Offset,
@@ -46,10 +47,10 @@ impl AsRef<[u8]> for Shared {
     }
 }
 
-impl Partition {
-    /// Reads a slice that [`feed`](Self::feed) gave under `leader_epoch`, or finds it read: the batches from its start on, and
+impl FeedCache {
+    /// Reads a slice that [`Partition::feed`] gave under `leader_epoch`, or finds it read: the batches from its start on, and
     /// the offset behind them. May block on a disk.
-    pub fn read_fed(
+    pub(crate) fn read(
         &self,
         leader_epoch: LeaderEpoch,
         slice: &Slice,
@@ -57,8 +58,7 @@ impl Partition {
     ) -> io::Result<(Bytes, Offset)> {
         // Held while reading: who comes second waits for the first instead of doing the same. Not on a network thread: the
         // first may have met a disk that hangs.
-        let Some(mut last) = (if may_wait { Some(self.last_fed.lock()) } else { self.last_fed.try_lock() })
-        else {
+        let Some(mut last) = (if may_wait { Some(self.0.lock()) } else { self.0.try_lock() }) else {
             return Ok((slice.read()?, slice.next_offset));
         };
         if let Some(last) = &*last
@@ -76,7 +76,9 @@ impl Partition {
         });
         Ok((Bytes::from_owner(Shared(bytes)), slice.next_offset))
     }
+}
 
+impl Partition {
     /// Bytes of this leader's log can't be read. A drive that fails must not go on leading: its followers would leave the
     /// in-sync replicas one after the other, though they are the ones that are well.
     pub fn feeding_failed(&self, cause: io::Error) -> Failure {
@@ -99,28 +101,18 @@ impl Partition {
         self.subscribers.remove(subscription);
     }
 
-    /// A follower begins to follow from `tip`.
-    ///
-    /// Errors: FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, NOT_LEADER_OR_FOLLOWER, KAFKA_STORAGE_ERROR.
-    pub fn begin_flow(&self, leader_epoch: LeaderEpoch, tip: EpochEnd) -> Result<FlowStart, Failure> {
-        self.lock().store.begin_flow(leader_epoch, tip).map_err(|error| partition_failure(&error))
-    }
-
-    /// See [`semel_store::Store::begin_flow_of`].
+    /// See [`semel_store::Store::start_flow`]. Errors: as [`leads`](Self::leads).
     #[doc(hidden)]
-    pub fn begin_flow_of(
+    pub fn start_flow(
         &self,
-        follower: BrokerId,
+        follower: Option<BrokerId>,
         leader_epoch: LeaderEpoch,
         tip: EpochEnd,
     ) -> Result<FlowStart, Failure> {
-        self.lock()
-            .store
-            .begin_flow_of(follower, leader_epoch, tip)
-            .map_err(|error| partition_failure(&error))
+        self.lock().store.start_flow(follower, leader_epoch, tip).map_err(|error| partition_failure(&error))
     }
 
-    /// A follower says where it is. True if the in-sync replicas should change. Errors: as [`begin_flow`](Self::begin_flow).
+    /// A follower says where it is. True if the in-sync replicas should change. Errors: as [`leads`](Self::leads).
     pub fn follower_is_at(
         &self,
         broker: BrokerId,
@@ -155,19 +147,19 @@ impl Partition {
 
     /// What follows `next` in the leader's log, as far as it goes.
     ///
-    /// Errors: as [`begin_flow`](Self::begin_flow), and OFFSET_OUT_OF_RANGE if it was deleted.
+    /// Errors: as [`leads`](Self::leads), and OFFSET_OUT_OF_RANGE if it was deleted.
     pub fn feed(&self, leader_epoch: LeaderEpoch, next: Offset, max_bytes: u32) -> Result<Fed, Failure> {
         let mut state = self.lock_untimed();
         let fed = state
             .store
             .feed(leader_epoch, next, max_bytes)
-            .map_err(|error| self.fetch_failed(&state.store, &error))?;
+            .map_err(|error| ReplicaFaults(self).fetch_failed(&state.store, &error))?;
         drop(state);
         fed.slice.iter().for_each(page_in);
         Ok(fed)
     }
 
-    /// Errors: as [`begin_flow`](Self::begin_flow).
+    /// Checks that it leads in that epoch. Errors: FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, NOT_LEADER_OR_FOLLOWER, KAFKA_STORAGE_ERROR.
     pub fn leads(&self, leader_epoch: LeaderEpoch) -> Result<(), Failure> {
         self.as_leader(Some(leader_epoch), |_, _| Ok(()))
     }
@@ -195,11 +187,6 @@ impl Partition {
     pub fn isr_change_was_refused(&self, change: &IsrChange) {
         let moved = self.lock().store.replica.isr_refused(change);
         self.high_watermark_moved(moved);
-    }
-
-    /// Whether too few replicas are in sync for acks=all.
-    pub(crate) fn refuses_all(&self) -> bool {
-        self.lock().store.replica.check_in_sync().is_err()
     }
 
     /// Where this replica is, if it follows somebody.
@@ -237,7 +224,7 @@ impl Partition {
         if let Some(cause) = taken.as_ref().err().and_then(FollowError::storage) {
             directory.append_failed(cause, batches.len());
         }
-        self.note_if_broken(&state.store);
+        ReplicaFaults(self).note_if_broken(&state.store);
         if state.store.log.log_start_offset() > start {
             self.directory().checkpoint_soon();
         }
@@ -247,7 +234,7 @@ impl Partition {
         } else {
             drop(state);
         }
-        let moved = taken.map_err(|error| self.follow_failed(&error))?;
+        let moved = taken.map_err(|error| ReplicaFaults(self).follow_failed(&error))?;
         // Its leader knows.
         moved.into_iter().for_each(|high_watermark| self.waiters.moved(high_watermark));
         if admitted.is_err() && !batches.is_empty() && !is_coordinated() {
@@ -277,64 +264,6 @@ impl Partition {
         now: Timestamp,
     ) -> Result<(), Failure> {
         self.change_log(leader_epoch, |store| store.start_over(offset, now))
-    }
-
-    /// See [`semel_store::Store::is_outdated_by`].
-    #[doc(hidden)]
-    pub fn is_outdated_by(&self, batches: &[u8]) -> bool {
-        !batches.is_empty() && self.lock_untimed().store.is_outdated_by(batches)
-    }
-
-    /// See [`semel_store::Store::copy_again`]. Blocks.
-    #[doc(hidden)]
-    pub fn copy_again(&self, leader_epoch: LeaderEpoch, now: Timestamp) -> Result<(), Failure> {
-        self.change_log(leader_epoch, |store| store.copy_again(now))?;
-        tracing::warn!(
-            partition = self.name(),
-            "the metadata was restored and the leader has compacted records that this replica does not have, so this replica's \
-             log is set aside and copied again"
-        );
-        Ok(())
-    }
-
-    /// Whether it was opened with damage, and has had no role since.
-    pub(crate) fn was_opened_damaged(&self) -> bool {
-        self.lock().store.was_opened_damaged()
-    }
-
-    /// Before its first role, if another leads and this one is not eligible: see [`semel_store::Store::drop_damage`]. Blocks.
-    pub(crate) fn drop_damage(
-        &self,
-        state: &semel_metadata::Partition,
-        now: Timestamp,
-    ) -> Result<(), Failure> {
-        if !self.lock().store.must_drop_damage(state) {
-            return Ok(());
-        }
-        let _flushing = self.flushing.lock();
-        let dropped = self.lock().store.drop_damage(state.isr.len(), now);
-        if dropped.map_err(|error| self.follow_failed(&error))? {
-            tracing::warn!(
-                partition = self.name(),
-                "dropping the damaged part of the log and copying it from the leader again"
-            );
-        }
-        Ok(())
-    }
-
-    /// After each change of its role: see [`semel_store::Store::go_on_copying`]. Blocks.
-    pub(crate) fn go_on_copying(
-        &self,
-        state: &semel_metadata::Partition,
-        now: Timestamp,
-    ) -> Result<(), Failure> {
-        let Some(standing) = self.lock().store.first_copy_due(state) else { return Ok(()) };
-        let _flushing = self.flushing.lock();
-        let dropped = self.lock().store.go_on_copying(standing, now);
-        if dropped.map_err(|error| self.follow_failed(&error))? {
-            tracing::info!(partition = self.name(), "compacted log is replicated again from its new leader");
-        }
-        Ok(())
     }
 
     fn change_log(
@@ -368,7 +297,7 @@ impl Partition {
                 );
             }
         }
-        changed.map_err(|error| self.follow_failed(&error))?;
+        changed.map_err(|error| ReplicaFaults(self).follow_failed(&error))?;
         if to < high_watermark {
             self.directory().checkpoint_soon();
         }
@@ -392,11 +321,68 @@ impl Partition {
             format!("{} does not follow the leader of epoch {leader_epoch} any more", self.name()),
         ))
     }
+}
 
-    pub(super) fn follow_failed(&self, error: &FollowError) -> Failure {
-        if let Some(cause) = error.storage() {
-            self.directory().trouble(cause);
+/// Drops what is damaged or outdated of a follower's log, so that it is replicated again.
+pub struct Resync<'a>(pub &'a Partition);
+
+impl Resync<'_> {
+    /// See [`semel_store::Store::is_outdated_by`].
+    pub fn is_outdated_by(&self, batches: &[u8]) -> bool {
+        !batches.is_empty() && self.0.lock_untimed().store.is_outdated_by(batches)
+    }
+
+    /// See [`semel_store::Store::copy_again`]. Blocks.
+    pub fn copy_again(&self, leader_epoch: LeaderEpoch, now: Timestamp) -> Result<(), Failure> {
+        self.0.change_log(leader_epoch, |store| store.copy_again(now))?;
+        tracing::warn!(
+            partition = self.0.name(),
+            "the metadata was restored and the leader has compacted records that this replica does not have, so this replica's \
+             log is set aside and copied again"
+        );
+        Ok(())
+    }
+
+    /// Whether it was opened with damage, and has had no role since.
+    pub(crate) fn was_opened_damaged(&self) -> bool {
+        self.0.lock().store.was_opened_damaged()
+    }
+
+    /// Before its first role, if another leads and this one is not eligible: see [`semel_store::Store::drop_damage`]. Blocks.
+    pub(crate) fn drop_damage(
+        &self,
+        state: &semel_metadata::Partition,
+        now: Timestamp,
+    ) -> Result<(), Failure> {
+        if !self.0.lock().store.must_drop_damage(state) {
+            return Ok(());
         }
-        Failure::new(error.code(), one_line(error))
+        let _flushing = self.0.flushing.lock();
+        let dropped = self.0.lock().store.drop_damage(state.isr.len(), now);
+        if dropped.map_err(|error| ReplicaFaults(self.0).follow_failed(&error))? {
+            tracing::warn!(
+                partition = self.0.name(),
+                "dropping the damaged part of the log and copying it from the leader again"
+            );
+        }
+        Ok(())
+    }
+
+    /// After each change of its role: see [`semel_store::Store::go_on_copying`]. Blocks.
+    pub(crate) fn go_on_copying(
+        &self,
+        state: &semel_metadata::Partition,
+        now: Timestamp,
+    ) -> Result<(), Failure> {
+        let Some(standing) = self.0.lock().store.first_copy_due(state) else { return Ok(()) };
+        let _flushing = self.0.flushing.lock();
+        let dropped = self.0.lock().store.go_on_copying(standing, now);
+        if dropped.map_err(|error| ReplicaFaults(self.0).follow_failed(&error))? {
+            tracing::info!(
+                partition = self.0.name(),
+                "compacted log is replicated again from its new leader"
+            );
+        }
+        Ok(())
     }
 }

@@ -16,7 +16,7 @@ use semel_partition::{
 use semel_record::DecodeLimits;
 use tokio::{sync::Notify, time::Instant};
 
-use super::{Aborted, Isolation, Partition, Read, ReadSpec, Slice};
+use super::{Aborted, Isolation, LogStart, Partition, Read, ReadSpec, ReplicaFaults, Slice};
 use crate::{Failure, Waiters};
 
 /// Reads from the object store without waiting. What is not cached is downloaded, and gives [`Failure::loading`] until then.
@@ -76,34 +76,11 @@ pub struct TierStatus {
     pub local_bytes: u64,
 }
 
-#[doc(hidden)]
-impl Partition {
-    /// Where its log on this broker starts.
-    pub fn local_start(&self) -> Offset {
-        self.lock_untimed().store.replica.log_start_offset()
-    }
-
-    /// Repeats `attempt` for as long as it waits for a download, or until `timeout`.
-    pub async fn until_loaded<T>(
-        &self,
-        timeout: Duration,
-        attempt: impl Fn() -> Result<T, Failure>,
-    ) -> Result<T, Failure> {
-        let (changed, deadline) = (Arc::new(Notify::new()), Instant::now() + timeout);
-        loop {
-            self.waiters.on_change(&changed);
-            match attempt() {
-                Err(failure) if failure.is_loading() && Instant::now() < deadline => {}
-                result => return result,
-            }
-            let _ = tokio::time::timeout_at(deadline, changed.notified()).await;
-        }
-    }
-
+impl TierStatus {
     /// Blocks. Errors: NOT_LEADER_OR_FOLLOWER, KAFKA_STORAGE_ERROR.
-    pub fn tier_status(self: &Arc<Self>, now: Timestamp) -> Result<TierStatus, Failure> {
-        self.follow_tier_start();
-        let (lag, mut state) = (self.settings.load().tier.copy_lag, self.lock());
+    pub fn of(partition: &Arc<Partition>, now: Timestamp) -> Result<Self, Failure> {
+        TieredLog(partition).follow_start();
+        let (lag, mut state) = (partition.settings.load().tier.copy_lag, partition.lock());
         let store = &mut state.store;
         if store.replica.role() != RoleKind::Leader || store.log.has_failed() {
             return Err(Failure::new(
@@ -114,26 +91,23 @@ impl Partition {
         let (tier, local_start) = (store.replica.tier.clone(), store.log.log_start_offset());
         let mut due = OffsetRange { start: tier.end().max(local_start), end: tier.end().max(local_start) };
         if tier.mode == TierMode::Copying {
-            due = self.directory().reserve().cover(|| store.due_for_upload(now, lag)).map_err(|error| {
-                if let RetentionError::Storage(cause) = &error {
-                    self.directory().trouble(cause);
-                }
-                Failure::new(ErrorCode::KafkaStorageError, one_line(&error))
-            })?;
+            due = partition.directory().reserve().cover(|| store.due_for_upload(now, lag)).map_err(
+                |error| {
+                    if let RetentionError::Storage(cause) = &error {
+                        partition.directory().trouble(cause);
+                    }
+                    Failure::new(ErrorCode::KafkaStorageError, one_line(&error))
+                },
+            )?;
         }
         let (local_bytes, is_unsynced) = (store.log.bytes_from(due.start), store.log.durable_end() < due.end);
-        let status = TierStatus {
+        let first_open = store.replica.first_open_transaction_offset();
+        let status = Self {
             leader_epoch: store.replica.leader_epoch(),
             due_bytes: local_bytes.saturating_sub(store.log.bytes_from(due.end)),
             bound: store.upload_bound(),
-            has_lost_marker: store
-                .replica
-                .first_open_transaction_offset()
-                .is_some_and(|first| is_uploaded(&store.replica, first)),
-            blocked_at: store
-                .replica
-                .first_open_transaction_offset()
-                .filter(|first| *first < due.end && due.start < due.end),
+            has_lost_marker: first_open.is_some_and(|first| is_uploaded(&store.replica, first)),
+            blocked_at: first_open.filter(|first| *first < due.end && due.start < due.end),
             tier,
             local_start,
             due,
@@ -141,134 +115,85 @@ impl Partition {
         };
         drop(state);
         if is_unsynced {
-            self.directory().flusher.enqueue_in_background(self);
+            partition.directory().flusher.enqueue_in_background(partition);
         }
         Ok(status)
+    }
+}
+
+/// How far a replica's [`TierCatchUp`] has come.
+#[derive(Default)]
+pub(super) struct CatchUpState {
+    /// Whether it is elected, and has to replay tiered records before it leads.
+    pub(super) is_pending: bool,
+    /// The leader epoch for which it has compared its log with the object store.
+    done_for: Option<LeaderEpoch>,
+}
+
+/// A partition's log together with its records in the object store.
+pub struct TieredLog<'a>(pub &'a Partition);
+
+impl TieredLog<'_> {
+    /// Repeats `attempt` for as long as it waits for a download, or until `timeout`.
+    pub async fn until_loaded<T>(
+        &self,
+        timeout: Duration,
+        attempt: impl Fn() -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let (changed, deadline) = (Arc::new(Notify::new()), Instant::now() + timeout);
+        loop {
+            self.0.waiters.on_change(&changed);
+            match attempt() {
+                Err(failure) if failure.is_loading() && Instant::now() < deadline => {}
+                result => return result,
+            }
+            let _ = tokio::time::timeout_at(deadline, changed.notified()).await;
+        }
     }
 
     /// Whether the log has a batch of that epoch just before `end`.
     pub fn has_batch(&self, leader_epoch: LeaderEpoch, end: Offset) -> bool {
-        let log = &self.lock_untimed().store.log;
+        let log = &self.0.lock_untimed().store.log;
         end <= log.log_end_offset() && log.epoch_at(end.plus(-1)) == leader_epoch
     }
 
     /// For downloads under `pointer`.
     pub fn with_pointer(&self, pointer: TierPointer) -> TieredPartition {
-        let directory = self.directory().dir.path().to_owned();
+        let directory = self.0.directory().dir.path().to_owned();
         TieredPartition {
-            id: self.id,
-            topic: self.topic.clone(),
+            id: self.0.id,
+            topic: self.0.topic.clone(),
             pointer,
             directory,
-            waiters: self.waiters.clone(),
+            waiters: self.0.waiters.clone(),
         }
     }
 
     /// Takes the pointer from `image`. Blocks.
-    pub(crate) fn follow_tier(&self, image: &ClusterImage) {
-        self.with_store(|store| store.follow_tier(self.id, image));
-        self.follow_tier_start();
-    }
-
-    /// If `image` elects it and it has to [catch up](semel_store::Store::must_yield_to_tier) first: the epoch in which it waits, and
-    /// the pointer.
-    pub fn awaited_tier(&self, image: &ClusterImage) -> Option<(LeaderEpoch, TierPointer)> {
-        let pointer =
-            || image.tier(self.id).cloned().unwrap_or(TierPointer::empty(Offset::ZERO, MetadataIndex::ZERO));
-        let state = self.lock_untimed();
-        let epoch = state.store.replica.leader_epoch();
-        (state.awaits_tier && state.store.replica.follows(epoch)).then(|| (epoch, pointer()))
+    pub(crate) fn follow(&self, image: &ClusterImage) {
+        self.0.with_store(|store| store.follow_tier(self.0.id, image));
+        self.follow_start();
     }
 
     /// The leader epoch of its last batch.
     pub fn last_batch_epoch(&self) -> LeaderEpoch {
-        self.lock_untimed().store.tip().leader_epoch
-    }
-
-    /// See [`semel_store::Store::is_behind`].
-    pub fn is_behind(&self, pointer: &TierPointer) -> bool {
-        self.lock_untimed().store.is_behind(pointer)
-    }
-
-    /// See [`semel_store::Store::replay_tiered`]. Blocks.
-    pub fn replay_tiered(
-        &self,
-        epoch: LeaderEpoch,
-        batches: &Bytes,
-        continues: bool,
-        earliest: Offset,
-    ) -> Result<(), String> {
-        let replayed = self.with_store_at_rest(|store| {
-            store
-                .replica
-                .follows(epoch)
-                .then(|| store.replay_tiered(batches, continues, earliest, self.clock.now()))
-        });
-        self.directory().checkpoint_soon();
-        replayed.flatten().ok_or("its role has changed")?.map_err(|error| self.follow_failed(&error).message)
-    }
-
-    /// Before it takes the role in `state`. Whether it has to catch up first, and follows nobody instead. Blocks.
-    pub(crate) fn waits_for_tier(&self, state: &semel_metadata::Partition, image: &ClusterImage) -> bool {
-        let mut locked = self.lock_untimed();
-        locked.awaits_tier = false;
-        let must_list =
-            locked.caught_up_for != Some(state.leader_epoch) && locked.store.must_list_tier(self.id, image);
-        if !must_list && !locked.store.must_yield_to_tier(self.id, image) {
-            return false;
-        }
-        let (tier, leader_epoch) = (&locked.store.replica.tier, LeaderEpoch(state.leader_epoch.0 - 1));
-        let can_replay = must_list
-            || tier.has_records()
-                && tier.pointer.as_ref().is_some_and(|pointer| pointer.last_epoch <= leader_epoch);
-        locked.awaits_tier = can_replay;
-        drop(locked);
-        tracing::warn!(
-            partition = self.name(),
-            "elected at a possible loss: the log continues behind the records in the object store"
-        );
-        self.take_role(
-            &semel_metadata::Partition { leader: None, leader_epoch, ..state.clone() },
-            self.clock.now(),
-        );
-        if !can_replay {
-            self.yield_to_tier(image, None);
-        }
-        can_replay
-    }
-
-    /// Starts over behind the tiered records, unless it has replayed them. `found` replaces a stale pointer. Blocks.
-    pub(crate) fn yield_to_tier(&self, image: &ClusterImage, found: Option<&TierPointer>) {
-        self.lock_untimed().caught_up_for = image.partition(self.id).map(|state| state.leader_epoch);
-        let yielded = self.with_store_at_rest(|store| {
-            let listed = image.tier(self.id).filter(|_| store.must_yield_to_tier(self.id, image));
-            let pointer = found.filter(|found| store.is_behind(found)).or(listed)?;
-            Some(store.yield_to(pointer, self.clock.now()))
-        });
-        if let Some(Err(error)) = yielded.flatten() {
-            tracing::error!(
-                partition = self.name(),
-                error = one_line(&error),
-                "cannot set the local log aside"
-            );
-        }
-        self.directory().checkpoint_soon();
+        self.0.lock_untimed().store.tip().leader_epoch
     }
 
     /// A leader deletes from its log what the pointer says is deleted.
-    fn follow_tier_start(&self) {
-        let due = self.tend(|replica, log| {
+    fn follow_start(&self) {
+        let due = self.0.tend(|replica, log| {
             Some(replica.earliest_offset())
                 .filter(|start| *start > log.log_start_offset() && replica.role() == RoleKind::Leader)
         });
         if let Some(start) = due.flatten() {
             // Readers are refused already, and the next round tries again.
-            let _ = self.delete_before(start);
+            let _ = LogStart(self.0).delete_before(start);
         }
     }
 
     /// For an offset below the local log, to be run once the lock is released.
-    pub(super) fn read_tiered(
+    pub(super) fn read(
         &self,
         replica: &Replica,
         spec: ReadSpec,
@@ -302,18 +227,18 @@ impl Partition {
         isolation: Isolation,
         leader_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<TimestampOffset>, Failure> {
-        let (mut found, bound, source) = self.as_leader(leader_epoch, |replica, log| {
+        let (mut found, bound, source) = self.0.as_leader(leader_epoch, |replica, log| {
             let found = time.map_or_else(|| log.max_timestamp(), |time| log.offset_for_timestamp(time));
             let source = (replica.earliest_offset() < log.log_start_offset()).then(|| self.source(replica));
             Ok((
-                found.map_err(|error| self.read_failed(&error))?,
+                found.map_err(|error| ReplicaFaults(self.0).read_failed(&error))?,
                 replica.fetch_bound(isolation),
                 source.transpose()?,
             ))
         })?;
         if let Some((reads, of)) = source {
             let (limits, greatest) =
-                (self.settings.load().limits(self.clock.now()).decode, of.pointer.max_timestamp.0);
+                (self.0.settings.load().limits(self.0.clock.now()).decode, of.pointer.max_timestamp.0);
             // The record with the greatest time may be deleted. Then the next one is found by bisection.
             let mut times = match time {
                 Some(time) => time.0.max(-1)..=time.0.max(-1).min(greatest),
@@ -336,7 +261,7 @@ impl Partition {
     }
 
     fn source(&self, replica: &Replica) -> Result<(Arc<dyn TieredReads>, TieredPartition), Failure> {
-        match (self.metrics.tiered.get(), &replica.tier.pointer) {
+        match (self.0.metrics.tiered.get(), &replica.tier.pointer) {
             (Some(reads), Some(pointer))
                 if !replica.tier.is_stale || pointer.end >= replica.log_start_offset() =>
             {
@@ -344,9 +269,99 @@ impl Partition {
             }
             _ => Err(Failure::new(
                 ErrorCode::KafkaStorageError,
-                format!("the tiered records of {} have not been found in the object store yet", self.name()),
+                format!(
+                    "the tiered records of {} have not been found in the object store yet",
+                    self.0.name()
+                ),
             )),
         }
+    }
+}
+
+/// Brings an elected replica up to the records in the object store before it leads.
+pub struct TierCatchUp<'a>(pub &'a Partition);
+
+impl TierCatchUp<'_> {
+    /// If `image` elects it and it has to [catch up](semel_store::Store::must_yield_to_tier) first: the epoch in which it waits, and
+    /// the pointer.
+    pub fn awaited(&self, image: &ClusterImage) -> Option<(LeaderEpoch, TierPointer)> {
+        let pointer = || {
+            image.tier(self.0.id).cloned().unwrap_or(TierPointer::empty(Offset::ZERO, MetadataIndex::ZERO))
+        };
+        let state = self.0.lock_untimed();
+        let epoch = state.store.replica.leader_epoch();
+        (state.catch_up.is_pending && state.store.replica.follows(epoch)).then(|| (epoch, pointer()))
+    }
+
+    /// See [`semel_store::Store::is_behind`].
+    pub fn is_behind(&self, pointer: &TierPointer) -> bool {
+        self.0.lock_untimed().store.is_behind(pointer)
+    }
+
+    /// See [`semel_store::Store::replay_tiered`]. Blocks. Errors: NOT_LEADER_OR_FOLLOWER if it no longer waits in `epoch`.
+    pub fn replay(
+        &self,
+        epoch: LeaderEpoch,
+        batches: &Bytes,
+        continues: bool,
+        earliest: Offset,
+    ) -> Result<(), Failure> {
+        let replayed = self.0.with_store_at_rest(|store| {
+            store
+                .replica
+                .follows(epoch)
+                .then(|| store.replay_tiered(batches, continues, earliest, self.0.clock.now()))
+        });
+        self.0.directory().checkpoint_soon();
+        let changed = || Failure::new(ErrorCode::NotLeaderOrFollower, "its role has changed");
+        replayed.flatten().ok_or_else(changed)?.map_err(|error| ReplicaFaults(self.0).follow_failed(&error))
+    }
+
+    /// Before it takes the role in `state`. Whether it has to catch up first, and follows nobody instead. Blocks.
+    pub(crate) fn begin(&self, state: &semel_metadata::Partition, image: &ClusterImage) -> bool {
+        let mut locked = self.0.lock_untimed();
+        locked.catch_up.is_pending = false;
+        let must_list = locked.catch_up.done_for != Some(state.leader_epoch)
+            && locked.store.must_list_tier(self.0.id, image);
+        if !must_list && !locked.store.must_yield_to_tier(self.0.id, image) {
+            return false;
+        }
+        let (tier, leader_epoch) = (&locked.store.replica.tier, LeaderEpoch(state.leader_epoch.0 - 1));
+        let can_replay = must_list
+            || tier.has_records()
+                && tier.pointer.as_ref().is_some_and(|pointer| pointer.last_epoch <= leader_epoch);
+        locked.catch_up.is_pending = can_replay;
+        drop(locked);
+        tracing::warn!(
+            partition = self.0.name(),
+            "elected at a possible loss: the log continues behind the records in the object store"
+        );
+        self.0.take_role(
+            &semel_metadata::Partition { leader: None, leader_epoch, ..state.clone() },
+            self.0.clock.now(),
+        );
+        if !can_replay {
+            self.finish(image, None);
+        }
+        can_replay
+    }
+
+    /// Starts over behind the tiered records, unless it has replayed them. `found` replaces a stale pointer. Blocks.
+    pub(crate) fn finish(&self, image: &ClusterImage, found: Option<&TierPointer>) {
+        self.0.lock_untimed().catch_up.done_for = image.partition(self.0.id).map(|state| state.leader_epoch);
+        let yielded = self.0.with_store_at_rest(|store| {
+            let listed = image.tier(self.0.id).filter(|_| store.must_yield_to_tier(self.0.id, image));
+            let pointer = found.filter(|found| store.is_behind(found)).or(listed)?;
+            Some(store.yield_to(pointer, self.0.clock.now()))
+        });
+        if let Some(Err(error)) = yielded.flatten() {
+            tracing::error!(
+                partition = self.0.name(),
+                error = one_line(&error),
+                "cannot set the local log aside"
+            );
+        }
+        self.0.directory().checkpoint_soon();
     }
 }
 

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use semel_model::{LeaderEpoch, Offset, Timestamp};
 
-use super::{Isolation, Partition, ReadSpec, ServedBy};
+use super::{Isolation, Partition, ReadSpec, RecordCounter};
 use crate::failure::Failure;
 
 /// A consumer that is more offsets behind is taken to lag.
@@ -49,10 +49,12 @@ impl TieredScans {
     }
 }
 
-impl Partition {
-    /// Prepares [`count_visible`](Self::count_visible) for these positions, as far as half a second allows. Blocks.
-    #[doc(hidden)]
-    pub fn scan_tiered(mut positions: Vec<(&Self, Offset)>, isolation: Isolation) {
+/// Searches a leader's tiered batches for a consumer's next record.
+pub struct TieredScanner<'a>(pub &'a Partition);
+
+impl TieredScanner<'_> {
+    /// Prepares [`RecordCounter::count`] for these positions, as far as half a second allows. Blocks.
+    pub fn scan(mut positions: Vec<(&Partition, Offset)>, isolation: Isolation) {
         let Some(clock) = positions.first().map(|&(partition, _)| &partition.clock) else { return };
         let (deadline, mut should_wait) = (clock.monotonic() + TIMEOUT, true);
         while std::mem::take(&mut should_wait) {
@@ -61,12 +63,13 @@ impl Partition {
                 if downloads >= DOWNLOADS_MAX || clock.monotonic() >= deadline {
                     return true;
                 }
-                let result = partition.continue_scan(from, isolation);
+                let result = TieredScanner(partition).continue_scan(from, isolation);
                 downloads += usize::from(result.is_err());
                 let is_done = result == Ok(true);
                 should_wait |= !is_done
                     && result.err().is_none_or(|failure| failure.is_loading())
-                    && clock.monotonic() < partition.scanned(from, isolation).moved_at + TIMEOUT;
+                    && clock.monotonic()
+                        < TieredScanner(partition).scanned(from, isolation).moved_at + TIMEOUT;
                 !is_done
             });
             if should_wait {
@@ -77,17 +80,17 @@ impl Partition {
 
     /// What is known of the tiered records from an offset on.
     pub(super) fn scanned(&self, from: Offset, isolation: Isolation) -> Scan {
-        let mut state = self.lock_untimed();
+        let mut state = self.0.lock_untimed();
         let leader_epoch = state.store.replica.leader_epoch();
         let known = state.tiered_scans.of(leader_epoch).get(&(from, isolation == Isolation::ReadCommitted));
-        known.copied().unwrap_or_else(|| Scan { next: from, found: None, moved_at: self.clock.monotonic() })
+        known.copied().unwrap_or_else(|| Scan { next: from, found: None, moved_at: self.0.clock.monotonic() })
     }
 
     /// Whether nothing is left to scan.
     fn continue_scan(&self, from: Offset, isolation: Isolation) -> Result<bool, Failure> {
-        let (watermarks, local_start) = (self.watermarks(), self.local_start());
+        let (watermarks, local_start) = (self.0.watermarks(), self.0.local_start());
         let lowest = watermarks.log_start_offset.max(watermarks.last_stable_offset.plus(-OFFSETS_MAX));
-        let (true, Ok(leader_epoch)) = ((lowest..local_start).contains(&from), self.leadership()) else {
+        let (true, Ok(leader_epoch)) = ((lowest..local_start).contains(&from), self.0.leadership()) else {
             return Ok(true);
         };
         let mut scan = self.scanned(from, isolation);
@@ -97,27 +100,20 @@ impl Partition {
                     return Ok(true);
                 }
                 // One batch at a time, for which nothing is read ahead.
-                let read = self.read(&ReadSpec {
-                    offset: scan.next,
-                    max_bytes: 0,
-                    isolation,
-                    at_least_one: true,
-                    leader_epoch: Some(leader_epoch),
-                    served_by: ServedBy::Leader,
-                    is_proven: false,
-                })?;
+                let spec = ReadSpec::new(scan.next, 0, isolation);
+                let read = self.0.read(&ReadSpec { leader_epoch: Some(leader_epoch), ..spec })?;
                 let Some(slice) = read.slice else { return Ok(true) };
-                let counted = self.count_slice(&slice, &read.aborted, scan.next)?;
+                let counted = RecordCounter(self.0).count_slice(&slice, &read.aborted, scan.next)?;
                 scan = Scan {
                     next: counted.first_offset.unwrap_or(slice.next_offset),
                     found: counted.first_timestamp,
-                    moved_at: self.clock.monotonic(),
+                    moved_at: self.0.clock.monotonic(),
                 };
             }
             Ok(false)
         };
         let (result, key) = (turn(), (from, isolation == Isolation::ReadCommitted));
-        let mut state = self.lock_untimed();
+        let mut state = self.0.lock_untimed();
         let scans = state.tiered_scans.of(leader_epoch);
         if scans.len() >= SCANS_MAX && !scans.contains_key(&key) {
             scans.pop_first();

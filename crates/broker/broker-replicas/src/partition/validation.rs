@@ -1,37 +1,47 @@
-//! Schema validation of a produced batch, before the partition is locked.
+//! The checks of a produced batch, with schema validation and recompression, before the partition is locked.
 //!
-//! A lookup blocks the request, so later requests of the connection cannot overtake it. Faults take effect only under the lock, where
+//! A schema lookup blocks the request, so later requests of the connection cannot overtake it. Faults take effect only under the lock, where
 //! a retry of a stored batch can be recognized.
-
-use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::config::broker::SEMEL_SCHEMA_REGISTRY_URL;
-use semel_model::{ProducerId, Timestamp};
-use semel_record::{BatchHeader, idempotency::Inspected};
+use semel_record::{
+    BatchError, BatchHeader, Codec, Compression, Limits, RecordView,
+    idempotency::{Inspected, inspect_produced, inspect_visiting},
+    refused_records,
+};
 use tokio::time::Instant;
 
-use super::{Partition, admission::Writer, append::IN_FLIGHT};
+use super::{AppendOptions, Partition};
 use crate::{
     Failure, TopicSettings,
-    schemas::{BatchValidation, SchemaFaults, registry_unavailable},
+    schemas::{BatchValidation, SchemaFaults, SchemaRules},
     wakeups::blocking,
 };
 
-const RETRYING_MAX: usize = 1024;
+/// On a worker a batch may decompress to so many times its size, within the two bounds.
+const QUICK_RATIO_MAX: usize = 64;
+/// Clients' default batches fit, however well they compress. A batch above the limit is decompressed twice.
+const QUICK_BYTES_MIN: usize = 1 << 20;
+const QUICK_BYTES_MAX: usize = 16 << 20;
+/// Of gzip and zstd; higher levels may take a second for a batch.
+const QUICK_LEVEL_MAX: i32 = 6;
 
-impl Partition {
+/// A batch as a producer sent it, with the settings that it is checked against.
+pub(super) struct BatchCheck<'a> {
+    pub(super) partition: &'a Partition,
+    pub(super) settings: &'a TopicSettings,
+    pub(super) records: &'a Bytes,
+    pub(super) options: AppendOptions<'a>,
+}
+
+impl BatchCheck<'_> {
     /// [`check_batch`](Self::check_batch), with the topic's schema validation in the same pass over the records.
-    pub(super) fn check_with_schemas(
-        &self,
-        writer: Writer<'_>,
-        records: &Bytes,
-        settings: &TopicSettings,
-        now: Timestamp,
-    ) -> Result<(Inspected, Option<SchemaFaults>), Failure> {
-        let Some((rules, validator)) = settings.schemas.zip(self.metrics.schemas.as_ref()) else {
-            let inspected = self.check_batch(writer, records, settings, now, |_| {})?;
+    pub(super) fn run(&self) -> Result<(Inspected, Option<SchemaFaults>), Failure> {
+        let Self { partition: Partition { metrics, topic, .. }, settings, options, .. } = self;
+        let Some((rules, validator)) = settings.schemas.zip(metrics.schemas.as_ref()) else {
+            let inspected = self.check_batch(|_| {})?;
             let faults = settings.schemas.map(|_| SchemaFaults {
                 unchecked: (0..inspected.batch.header.record_count).collect(),
                 lookup_error: Some(format!("{} is not set on this broker", SEMEL_SCHEMA_REGISTRY_URL.name())),
@@ -39,8 +49,8 @@ impl Partition {
             });
             return Ok((inspected, faults));
         };
-        let (mut validation, mut is_valid) = (validator.begin(self.topic.as_str(), rules), true);
-        let inspected = self.check_batch(writer, records, settings, now, |record| {
+        let (mut validation, mut is_valid) = (validator.begin(topic.as_str(), rules), true);
+        let inspected = self.check_batch(|record| {
             is_valid = is_valid && validation.accepts(record);
         })?;
         if is_valid {
@@ -48,42 +58,92 @@ impl Partition {
         }
         // Decompressed again for each turn, so that a batch does not hold that memory while it waits for a turn or for the registry.
         let examine = |validation: &mut dyn BatchValidation| {
-            self.metrics.slow_checks.run_in_steps(writer.principal, self.topic.as_str(), || {
+            metrics.slow_checks.run_in_steps(options.principal, topic.as_str(), || {
                 let began = Instant::now();
-                let payload = inspected.batch.payload(&settings.limits(now).decode);
+                let payload = inspected.batch.payload(&settings.limits(options.now).decode);
                 payload.map(|all| validation.examine(&all, began)).transpose()
             })
         };
         let mut faults = examine(&mut *validation)??;
         if !faults.unchecked.is_empty() {
-            let lookup = blocking(|| validation.look_up(writer.principal));
+            let lookup = blocking(|| validation.look_up(options.principal));
             faults = examine(&mut *validation)??;
             faults.lookup_error = lookup.err();
         }
         Ok((inspected, Some(faults)))
     }
-}
 
-/// When producers were last told to retry because the registry was unavailable.
-///
-/// The batches that they had sent behind that one are out of order. Told so, clients start a new epoch or fail their transaction.
-#[derive(Default)]
-pub(super) struct RetryingProducers(BTreeMap<ProducerId, Duration>);
+    /// Checks a batch and makes it what the topic stores: on this worker if that is quick, otherwise in the writer's turn. `visit` may see
+    /// a record twice.
+    fn check_batch(&self, mut visit: impl FnMut(&RecordView<'_>)) -> Result<Inspected, Failure> {
+        let Self { partition: Partition { metrics, topic, .. }, settings, records, options } = self;
+        // The cost of a payload depends on its schema, so even a small batch may be slow.
+        if settings.schemas.is_some_and(SchemaRules::checks_payloads) {
+            let step = || Some(self.check_in_full(&mut visit));
+            return metrics.slow_checks.run_in_steps(options.principal, topic.as_str(), step)?;
+        }
+        let codec =
+            BatchHeader::parse(records).and_then(|header| header.attributes.codec()).unwrap_or(Codec::None);
+        let recompression = settings.compression.filter(|to| to.codec != codec);
+        if codec == Codec::None && recompression.is_none() {
+            return self.check_in_full(visit);
+        }
+        // Records that are trusted are first decompressed for their new codec, when nothing is known of their size.
+        let is_unseen = codec != Codec::None && settings.compressed == semel_record::Compressed::Trusted;
+        let is_slow = |to: Compression| is_unseen || to.level > Some(QUICK_LEVEL_MAX);
+        if !options.is_slow && !recompression.is_some_and(is_slow) {
+            let mut limits = settings.limits(options.now);
+            limits.decode.decompressed_bytes_max =
+                records.len().saturating_mul(QUICK_RATIO_MAX).clamp(QUICK_BYTES_MIN, QUICK_BYTES_MAX);
+            match self.inspect(&limits, &mut visit) {
+                Ok(quick) if quick.invalid.is_empty() => return self.prepare(quick),
+                Err(refusal @ BatchError::TooLarge { .. }) => return Err(refusal.into()),
+                // The lower limit may be the cause, and naming the records to blame decompresses them again.
+                _ => {}
+            }
+        }
+        metrics.slow_checks.run(options.principal, || self.check_in_full(visit))?
+    }
 
-impl RetryingProducers {
-    pub(super) fn note(&mut self, header: &BatchHeader, refusal: &Failure, now: Duration) {
-        self.0.retain(|id, since| *id != header.producer_id && now < *since + IN_FLIGHT);
-        if header.is_idempotent() && refusal.code.retriable() && self.0.len() < RETRYING_MAX {
-            self.0.insert(header.producer_id, now);
+    /// Checks it within the topic's own limits, and names the records to blame.
+    fn check_in_full(&self, visit: impl FnMut(&RecordView<'_>)) -> Result<Inspected, Failure> {
+        let limits = self.settings.limits(self.options.now);
+        let inspected = self.inspect(&limits, visit).map_err(|refusal| {
+            let culprits = refused_records(self.records.clone(), &limits, &refusal).into_iter();
+            Failure {
+                records: culprits.map(|(index, why)| (index, why.to_string())).collect(),
+                ..refusal.into()
+            }
+        })?;
+        Failure::of_headers(&inspected.invalid).map_or_else(|| self.prepare(inspected), Err)
+    }
+
+    /// Also hashes idempotency keys. Topics without schema validation use the loop that is compiled, and inlined, within `record`.
+    fn inspect(&self, limits: &Limits, visit: impl FnMut(&RecordView<'_>)) -> Result<Inspected, BatchError> {
+        let (records, settings) = (self.records.clone(), self.settings);
+        let with_keys = settings.idempotency_window.is_some();
+        match settings.schemas {
+            None => inspect_produced(records, limits, settings.compressed, with_keys),
+            Some(_) => inspect_visiting(records, limits, settings.compressed, with_keys, visit),
         }
     }
 
-    /// Makes a sequence error retriable if the registry caused it.
-    pub(super) fn excuse(&self, id: ProducerId, failure: &mut Failure, now: Duration) {
-        if failure.code == ErrorCode::OutOfOrderSequenceNumber
-            && self.0.get(&id).is_some_and(|since| now < *since + IN_FLIGHT)
+    /// What the topic does to a batch before it is stored: another codec, the broker's time.
+    fn prepare(&self, mut inspected: Inspected) -> Result<Inspected, Failure> {
+        let (mut batch, settings, now) = (inspected.batch, self.settings, self.options.now);
+        if let Some(to) = settings.compression
+            && batch.header.attributes.codec()? != to.codec
         {
-            *failure = registry_unavailable("an earlier batch of this producer could not be validated");
+            let limits = settings.limits(now);
+            batch = batch.recompress(to, &limits.decode)?;
+            let (size, max) = (batch.bytes.len(), limits.message_bytes_max);
+            if size > max {
+                let why =
+                    format!("batch of {size} bytes after recompression exceeds max.message.bytes {max}");
+                return Err(Failure::new(ErrorCode::MessageTooLarge, why));
+            }
         }
+        inspected.batch = if settings.append_time { batch.with_append_time(now) } else { batch };
+        Ok(inspected)
     }
 }

@@ -15,7 +15,7 @@ use semel_log::{DigestCheck, Scrub};
 use semel_model::{LeaderEpoch, Offset};
 use semel_record::BatchHeader;
 
-use super::{Call, Partition, Slice, State};
+use super::{Partition, ReplicaFaults, Slice, State};
 use crate::{failure::Failure, wakeups::blocking};
 
 /// A larger check leaves the network's threads alone.
@@ -39,7 +39,7 @@ impl RecentAppends {
         Self { start: log_end_offset, next: (log_end_offset, now) }
     }
 
-    fn age(&mut self, log_end_offset: Offset, now: Duration) {
+    pub(super) fn age(&mut self, log_end_offset: Offset, now: Duration) {
         if now >= self.next.1 + RECENT {
             (self.start, self.next) = (self.next.0, (log_end_offset, now));
         }
@@ -61,15 +61,16 @@ impl LowestFetch {
     }
 }
 
-impl Partition {
-    /// To be called every few seconds, on a thread that may wait for the disk.
-    pub(crate) fn age_appends(&self, now: Duration) {
-        let State { recent, store, moved_keys, retired, .. } = &mut *self.lock_untimed();
-        moved_keys.fenced.age(now);
-        recent.age(store.log.log_end_offset(), now);
-        if !*retired && recent.start < store.log.log_end_offset() && store.log.rescue_unlinked() {
-            self.directory().attention.call(Call::Heal);
-        }
+/// Checks a partition's stored batches against their checksums and digests.
+pub struct Integrity<'a>(pub &'a Partition);
+
+impl Integrity<'_> {
+    /// Scrubs a segment in which a backup has met something wrong, so that damage is noted and repaired. True if the segment is still
+    /// there and intact. Blocks.
+    pub fn scrub_segment(&self, segment: Offset) -> Result<bool, Failure> {
+        let scrub = self.0.tend(|_, log| log.scrub(segment)).transpose();
+        let scrub = scrub.map_err(|cause| ReplicaFaults(self.0).read_failed(&cause.into()))?.flatten();
+        scrub.map_or(Ok(false), |scrub| self.is_intact(&scrub, u32::MAX))
     }
 
     /// Whether a slice of `bytes` has no moved or replaced batches that are not known yet. Damage is noted.
@@ -79,8 +80,9 @@ impl Partition {
         bytes: u32,
     ) -> Result<bool, Failure> {
         let Some(check) = check.filter(|check| !run_check(bytes, || check.passes())) else { return Ok(true) };
-        let scrub = blocking(|| self.tend(|_, log| log.scrub(check.segment))).transpose();
-        let Some(scrub) = scrub.map_err(|cause| self.read_failed(&cause.into()))?.flatten() else {
+        let scrub = blocking(|| self.0.tend(|_, log| log.scrub(check.segment))).transpose();
+        let Some(scrub) = scrub.map_err(|cause| ReplicaFaults(self.0).read_failed(&cause.into()))?.flatten()
+        else {
             return Ok(true);
         };
         if !self.is_intact(&scrub, u32::MAX)? {
@@ -88,21 +90,21 @@ impl Partition {
         }
         // This keeps the digests for the next checks. The batches can be sent also if an index cannot be repaired.
         if let Some(Err(error)) = blocking(|| {
-            self.tend(|_, log| {
+            self.0.tend(|_, log| {
                 log.accept_mismatch(&scrub);
                 log.repair_indexes(&scrub)
             })
         }) {
-            tracing::warn!(partition = self.name(), %error, "cannot repair the indexes of a segment");
+            tracing::warn!(partition = self.0.name(), %error, "cannot repair the indexes of a segment");
         }
         Ok(true)
     }
 
     /// The check of what a consumer is about to get, if one is due.
     pub(super) fn check_due(&self, state: &mut State, slice: &Slice) -> Option<Scrub<RealDisk>> {
-        let (now, checks) = (self.clock.monotonic(), &self.metrics.read_checks);
+        let (now, checks) = (self.0.clock.monotonic(), &self.0.metrics.read_checks);
         let is_repeated = state.lowest_fetch.is_repeated(slice.start_offset, now);
-        let is_due = self.topic.is_internal()
+        let is_due = self.0.topic.is_internal()
             || slice.start_offset < state.recent.start
             || checks.any.take(now, slice.len)
             || is_repeated && checks.repeated.take(now, slice.len)
@@ -113,39 +115,38 @@ impl Partition {
     /// Runs the check of a slice of `bytes`, which are in memory; whether they are intact. Damage is noted.
     pub(super) fn is_intact(&self, check: &Scrub<RealDisk>, bytes: u32) -> Result<bool, Failure> {
         let damaged = run_check(bytes, || check.run(&mut || true));
-        let Some(damaged) = damaged.map_err(|cause| self.feeding_failed(cause))? else { return Ok(true) };
-        if blocking(|| self.tend(|_, log| log.scrubbed(check, Some(damaged)))) != Some(true) {
-            return Err(self.changed_while_read());
+        let Some(damaged) = damaged.map_err(|cause| self.0.feeding_failed(cause))? else { return Ok(true) };
+        if blocking(|| self.0.tend(|_, log| log.scrubbed(check, Some(damaged)))) != Some(true) {
+            return Err(ReplicaFaults(self.0).changed_while_read());
         }
-        self.found_damage();
+        ReplicaFaults(self.0).found_damage();
         Ok(false)
     }
 
-    /// As [`read_fed`](Self::read_fed), and never batches that are damaged where no checksum shows it. The `first` slice of a flow is
+    /// Reads a slice for a follower, and never batches that are damaged where no checksum shows it. The `first` slice of a flow is
     /// checked in full: its follower may have begun again because it refused a batch.
     ///
     /// Errors: those of a leader's epoch check; KAFKA_STORAGE_ERROR.
-    #[doc(hidden)]
-    pub fn read_fed_checked(
+    pub fn read_for_follower(
         &self,
         leader_epoch: LeaderEpoch,
         slice: &Slice,
         may_wait: bool,
         first: bool,
     ) -> Result<(Bytes, Offset), Failure> {
-        let read = self.read_fed(leader_epoch, slice, may_wait);
+        let read = self.0.feed_cache.read(leader_epoch, slice, may_wait);
         let is_plain =
             |(bytes, next): &(Bytes, Offset)| are_contiguous(bytes, slice.start_offset, *next, leader_epoch);
         let is_due = first || !read.as_ref().is_ok_and(is_plain);
         // Who no longer leads may have cut its log and written other batches there while they were read.
-        let (check, digests) = self.as_leader(Some(leader_epoch), |_, log| {
+        let (check, digests) = self.0.as_leader(Some(leader_epoch), |_, log| {
             let is_own = read.as_ref().is_ok_and(|(bytes, _)| log.has_appended(slice.start_offset, bytes));
             let is_due = is_due || log.is_compacted(slice) || !is_own && log.is_overwritten(slice);
             Ok((is_due.then(|| log.scrub_slice(slice)), (!is_own).then(|| log.digest_check(slice)).flatten()))
         })?;
         if check.is_none() && digests.as_ref().is_none_or(|digests| run_check(slice.len, || digests.passes()))
         {
-            return read.map_err(|cause| self.feeding_failed(cause));
+            return read.map_err(|cause| self.0.feeding_failed(cause));
         }
         if !check.map_or(Ok(true), |check| self.is_intact(&check, slice.len))?
             || !self.matches_digests(digests, slice.len)?
@@ -157,8 +158,8 @@ impl Partition {
             Ok((_, next)) if next != slice.next_offset => slice.read(),
             read => read.map(|(bytes, _)| bytes),
         };
-        let checked = checked.map_err(|cause| self.feeding_failed(cause))?;
-        self.leads(leader_epoch)?;
+        let checked = checked.map_err(|cause| self.0.feeding_failed(cause))?;
+        self.0.leads(leader_epoch)?;
         Ok((checked, slice.next_offset))
     }
 }

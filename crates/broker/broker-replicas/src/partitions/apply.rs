@@ -14,7 +14,10 @@ use semel_partition::{
 };
 
 use super::{Partitions, hosted::Hosted, removal::Remains};
-use crate::{directory::Call, partition::Partition};
+use crate::{
+    directory::Call,
+    partition::{KeyFence, Keys, Partition, Resync, TierCatchUp, TieredLog},
+};
 
 /// A log that is set aside with fewer bytes is checked whole if it comes back, which spares two syncs now.
 const SMALL_LOG_BYTES: u64 = 16 << 20;
@@ -129,9 +132,9 @@ impl Partitions {
                 .retain(|name, found| !found.log.history.is_missing || self.stand_in(name, found, after));
             self.drop_strays(after);
             self.found.lock().extend(unopened);
-            let keyed: Vec<_> = self.all().into_iter().filter(|partition| partition.has_keys()).collect();
+            let keyed: Vec<_> = self.all().into_iter().filter(|partition| Keys(partition).exist()).collect();
             self.reconfigure_keys(&keyed);
-            for waiting in self.all().iter().filter(|partition| partition.was_opened_damaged()) {
+            for waiting in self.all().iter().filter(|partition| Resync(partition).was_opened_damaged()) {
                 self.take_role(waiting.id, after);
             }
             // Before a replica that keeps its damage is in sync, and so could be elected.
@@ -146,9 +149,9 @@ impl Partitions {
             after
                 .tiers_changed_since(before)
                 .filter_map(|id| hosted.get(id))
-                .for_each(|partition| partition.follow_tier(after));
+                .for_each(|partition| TieredLog(partition).follow(after));
         } else {
-            hosted.all().for_each(|partition| partition.follow_tier(after));
+            hosted.all().for_each(|partition| TieredLog(partition).follow(after));
         }
     }
 
@@ -167,7 +170,7 @@ impl Partitions {
         self.all().iter().for_each(|partition| self.take_role(partition.id, &obeyed));
     }
 
-    /// Lets a replica lead that has replayed what it could of its [tiered records](Partition::awaited_tier) in `epoch`. Blocks.
+    /// Lets a replica lead that has replayed what it could of its [tiered records](TierCatchUp::awaited) in `epoch`. Blocks.
     #[doc(hidden)]
     pub fn lead_after_tier(
         &self,
@@ -176,8 +179,8 @@ impl Partitions {
         found: &semel_metadata::tier::TierPointer,
     ) {
         let obeyed = self.obeyed.lock();
-        if partition.awaited_tier(&obeyed).is_some_and(|(now, _)| now == epoch) {
-            partition.yield_to_tier(&obeyed, Some(found));
+        if TierCatchUp(partition).awaited(&obeyed).is_some_and(|(now, _)| now == epoch) {
+            TierCatchUp(partition).finish(&obeyed, Some(found));
             self.take_role(partition.id, &obeyed);
         }
     }
@@ -186,24 +189,24 @@ impl Partitions {
         let partition = self.hosted.load().get(id).cloned();
         let (Some(partition), Some(state)) = (partition, image.partition(id)) else { return };
         let (is_damaged, is_current) =
-            (partition.was_opened_damaged(), self.is_up_to_date.load(Ordering::Relaxed));
+            (Resync(&partition).was_opened_damaged(), self.is_up_to_date.load(Ordering::Relaxed));
         if !self.given_up.failed.lock().may_take_role(id, self.me, image, is_damaged, is_current) {
             return self.follow_recovery(&partition, image);
         }
         if is_damaged {
             let rules = TruncationRules::of(id, self.me, image);
             partition.with_store(|store| store.replica.truncation_rules = rules);
-            if let Err(error) = partition.drop_damage(state, self.clock.now()) {
+            if let Err(error) = Resync(&partition).drop_damage(state, self.clock.now()) {
                 tracing::warn!(partition = partition.name(), %error, "cannot drop the damaged part of the log");
             }
         }
-        if partition.waits_for_tier(state, image) {
+        if TierCatchUp(&partition).begin(state, image) {
             return self.fetchers.leave(id);
         }
         partition.with_store(|store| store.note_lost_markers(id, image));
-        partition.note_missed_keys(state.leader_epoch, image);
+        KeyFence(&partition).note_missed_keys(state.leader_epoch, image);
         partition.take_role(state, self.clock.now());
-        if let Err(error) = partition.go_on_copying(state, self.clock.now()) {
+        if let Err(error) = Resync(&partition).go_on_copying(state, self.clock.now()) {
             tracing::warn!(partition = partition.name(), %error, "cannot resume copying the log");
         }
         self.follow_recovery(&partition, image);

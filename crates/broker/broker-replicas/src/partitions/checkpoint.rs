@@ -8,7 +8,10 @@ use semel_log::PartitionName;
 use semel_model::{Millis, causes::one_line};
 
 use super::Partitions;
-use crate::{directory::Directory, partition::Partition};
+use crate::{
+    directory::Directory,
+    partition::{LogStart, Partition},
+};
 
 /// Threads that close logs at a stop. Each log ends with syncs of its own, and one commit of the file system's journal serves
 /// all that wait for it.
@@ -36,7 +39,7 @@ impl Partitions {
         let open = self.all_in(directory);
         let mut starts = Vec::with_capacity(open.len());
         for partition in &open {
-            let name = PartitionName { topic: partition.topic.clone(), partition: partition.id.partition };
+            let name = partition.log_name();
             partition.with_store(|store| {
                 starts.push((partition, store.log.log_start_offset()));
                 points.add_replica(&name, partition.id.topic, store);
@@ -50,7 +53,7 @@ impl Partitions {
             return;
         }
         for (partition, log_start_offset) in starts {
-            partition.checkpointed(log_start_offset);
+            LogStart(partition).checkpointed(log_start_offset);
         }
         self.store_retentions(directory);
         // Looked up under the lock of the notes: a log is no longer hosted when its end is noted.
@@ -67,8 +70,7 @@ impl Partitions {
             }
             let (mut written, mut points) = (directory.checkpoints.lock(), Checkpoints::default());
             for partition in here {
-                let name =
-                    PartitionName { topic: partition.topic.clone(), partition: partition.id.partition };
+                let name = partition.log_name();
                 partition.with_store(|store| points.add_replica(&name, partition.id.topic, store));
             }
             if let Err(error) =

@@ -15,7 +15,7 @@ use semel_metadata::config::broker::{SEMEL_IDEMPOTENCY_DISK_BYTES, SEMEL_IDEMPOT
 use semel_model::{Millis, TopicPartition};
 
 use super::Partitions;
-use crate::partition::{DiskStore, KeyIndex, Partition};
+use crate::partition::{DiskStore, KeyIndex, Keys, Partition};
 
 /// The indexes, listed apart from the partitions so that those without keys are never looked at.
 pub(crate) struct KeyIndexes {
@@ -87,19 +87,18 @@ impl Partitions {
     /// Brings the indexes of partitions in line with their settings.
     pub(super) fn reconfigure_keys(&self, partitions: &[Arc<Partition>]) {
         let window = |partition: &Partition| partition.settings().idempotency_window;
-        let new_indexes = partitions.iter().filter(|one| window(one).is_some() && !one.has_keys()).count();
+        let new_indexes = partitions.iter().filter(|one| window(one).is_some() && !Keys(one).exist()).count();
         for partition in partitions {
-            partition.change_keys(|store| {
-                self.set_key_window(partition.id, store, window(partition), new_indexes)
-            });
+            Keys(partition)
+                .change(|store| self.set_key_window(partition.id, store, window(partition), new_indexes));
         }
     }
 
     /// Records that a replica's keys are damaged. If none of the `others` in sync can send theirs, builds them again from the log as far as
     /// that can be done, while the partition stands still.
     pub(super) fn mend_keys(&self, partition: &Partition, others: usize) {
-        partition.found_damaged_keys();
-        partition.change_keys(|store| {
+        Keys(partition).found_damage();
+        Keys(partition).change(|store| {
             store.log.keys().map_or(Ok(()), |keys| keys.record_damage())?;
             if others == 0 && store.repair_keys(self.clock.now())? {
                 tracing::info!(partition = partition.name(), "rebuilt damaged idempotency keys from the log");

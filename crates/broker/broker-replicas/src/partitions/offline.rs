@@ -3,7 +3,6 @@
 use semel_store::{ClosedLog, Health};
 use std::{sync::Arc, time::Duration};
 
-use semel_log::PartitionName;
 use semel_metadata::{
     ClusterImage,
     config::broker::{SEMEL_DISK_STALL_TIMEOUT_MS, SEMEL_UNCLEAN_RECOVERY_TIMEOUT_MS},
@@ -12,7 +11,7 @@ use semel_model::{BrokerEpoch, Offset, TopicPartition};
 use semel_partition::{DueReports, OfflineReport, steps_aside};
 
 use super::{FoundLog, Partitions, hosted::Hosted};
-use crate::partition::Partition;
+use crate::partition::{Keys, Partition, ReplicaFaults};
 
 impl Partitions {
     /// Takes the partitions of failed directories offline, gives up logs that failed by themselves or are damaged, and opens what
@@ -30,10 +29,10 @@ impl Partitions {
         }
         self.count_damaged();
         for partition in self.all() {
-            match partition.check_health() {
+            match ReplicaFaults(&partition).check_health() {
                 Some(Health::Offline) => {
                     self.given_up.look();
-                    partition.keys().inspect(|keys| keys.release());
+                    Keys(&partition).index().inspect(|keys| keys.release());
                 }
                 Some(Health::Failed) => {
                     tracing::warn!(partition = partition.name(), "log has failed, reopening it");
@@ -57,7 +56,7 @@ impl Partitions {
 
     /// A log is closed as a crash would, to be opened and recovered.
     fn give_up(&self, partition: &Arc<Partition>) {
-        let name = PartitionName { topic: partition.topic.clone(), partition: partition.id.partition };
+        let name = partition.log_name();
         // A checkpoint meanwhile would find it neither open nor closed, and forget its start.
         let directory = Arc::clone(&partition.directory());
         let _checkpoints = directory.checkpoints.lock();

@@ -219,7 +219,7 @@ impl Partitions {
             if let Completeness::Incomplete { high_watermark, .. } = &mut store.replica.completeness {
                 *high_watermark = log.high_watermark.max(*high_watermark);
             }
-            store.replica.doubt_open_transactions();
+            store.replica.doubt_transactions_before(store.replica.log_end_offset());
             self.restored.lock().remove(&id);
         }
         if let Completeness::Incomplete { high_watermark, .. } = store.replica.completeness {

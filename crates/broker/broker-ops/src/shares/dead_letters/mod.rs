@@ -13,7 +13,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use semel_broker_health::{HealthCheck, LetterFailure};
 use semel_broker_membership::Membership;
-use semel_broker_replicas::{Failure, Isolation, ReadSpec, ServedBy, storage_failure};
+use semel_broker_replicas::{Failure, Isolation, ReadSpec, TieredLog, storage_failure};
 use semel_budget::Budget;
 use semel_env::Clock;
 use semel_kafka_wire::ErrorCode;
@@ -163,7 +163,7 @@ impl DeadLetters {
         if due[0].first < shared.partition.local_start() {
             // Before any permit is taken. Whatever fails here fails again below.
             let read = || shared.partition.read(&shared.spec_at(due[0].first)).map(drop);
-            let _ = shared.partition.until_loaded(DOWNLOAD_TIMEOUT, read).await;
+            let _ = TieredLog(&shared.partition).until_loaded(DOWNLOAD_TIMEOUT, read).await;
         }
         let _of_leader = to.leader.in_flight.of(shared.principal()).acquire(1).await;
         let _of_broker = self.in_flight.of(shared.principal()).acquire(1).await;
@@ -224,15 +224,8 @@ impl Shared {
     }
 
     fn spec_at(&self, offset: Offset) -> ReadSpec {
-        ReadSpec {
-            offset,
-            max_bytes: READ_BYTES,
-            isolation: Isolation::ReadUncommitted,
-            at_least_one: true,
-            leader_epoch: Some(self.leader_epoch),
-            served_by: ServedBy::Leader,
-            is_proven: true,
-        }
+        let spec = ReadSpec::new(offset, READ_BYTES, Isolation::ReadUncommitted);
+        ReadSpec { leader_epoch: Some(self.leader_epoch), is_proven: true, ..spec }
     }
 
     /// It ends behind `offset`.

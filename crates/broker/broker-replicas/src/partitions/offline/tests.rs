@@ -16,12 +16,15 @@ use semel_model::{
     BrokerEpoch, BrokerId, LeaderEpoch, MetadataIndex, Offset, PartitionEpoch, PartitionIndex, Timestamp,
     TopicId, TopicName, TopicPartition,
 };
-use semel_partition::{Acks, Isolation, OfflineReport, ServedBy};
+use semel_partition::{Acks, Isolation, OfflineReport};
 use semel_record::BatchBuilder;
 use tokio::time::{Duration, Instant};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 
-use crate::{Append, Failure, Partition, PartitionMetrics, Partitions, Parts, ReadSpec, ReplicaFetchers};
+use crate::{
+    Append, Failure, Partition, PartitionMetrics, Partitions, Parts, ReadSpec, ReplicaFetchers,
+    flusher::Flush as _,
+};
 
 const ME: BrokerId = BrokerId(1);
 const BROKER_EPOCH: BrokerEpoch = BrokerEpoch(1);
@@ -111,15 +114,7 @@ fn append(partition: &Arc<Partition>) -> Result<Append, Failure> {
 }
 
 fn read(partition: &Partition) -> Option<ErrorCode> {
-    let spec = ReadSpec {
-        offset: Offset::ZERO,
-        max_bytes: 100,
-        isolation: Isolation::ReadUncommitted,
-        at_least_one: true,
-        leader_epoch: None,
-        served_by: ServedBy::Leader,
-        is_proven: false,
-    };
+    let spec = ReadSpec::new(Offset::ZERO, 100, Isolation::ReadUncommitted);
     partition.read(&spec).err().map(|failure| failure.code)
 }
 
@@ -135,7 +130,7 @@ async fn a_broken_invariant_takes_one_replica_offline_with_one_error() {
         let [broken, healthy] = [0, 1].map(|index| partitions.by_id(id(index)).unwrap());
         let Ok(Append::Done(waiting)) = append(&broken) else { panic!("not appended") };
         // No sync is left that could find it first.
-        broken.flush().unwrap();
+        broken.sync().unwrap();
         assert_eq!(partitions.offline_report(BROKER_EPOCH, &image()), None);
 
         broken.tend(|replica, _| replica.truncated(Offset::ZERO));
@@ -163,7 +158,7 @@ fn a_broken_replica_is_not_moved_and_its_directory_stays_online() {
     let (partitions, relocations) = (partitions(directory.path()), crate::Relocations::default());
     let broken = partitions.by_id(id(0)).unwrap();
     assert!(append(&broken).is_ok());
-    broken.flush().unwrap();
+    broken.sync().unwrap();
     let other = partitions.directories().iter().find(|one| !Arc::ptr_eq(one, &broken.directory())).unwrap();
     relocations.relocate(&partitions, "t", 0, other.dir.path()).unwrap();
 
