@@ -56,7 +56,7 @@ long_ecosystem() {
 }
 
 long_tiering() {
-  local scenario scenarios tiering=(.tools/clients/bin/python -B tests/tiering)
+  local scenario scenarios tiering=(.tools/clients/bin/python -m tests.tiering)
   scripts/tools java python pythongrpc minio && scenarios=$("${tiering[@]}" --list) || return
   for scenario in $scenarios; do attempt "tiering: $scenario" "${tiering[@]}" --minio "$scenario"; done
 }
@@ -81,15 +81,15 @@ long_tiered_suites() {
 }
 
 long_restore() {
-  local application slice python=(.tools/clients/bin/python -B)
+  local application slice python=(.tools/clients/bin/python -m)
   for slice in {1..10}; do
     attempt "restores of the bank, $slice of 10" env -u SEMEL_BIN_DIR "$SEMEL_BIN_DIR/semel" demo restore --rounds 10 --max-brokers 4
   done
   scripts/tools java javatests python minio || return
-  attempt "a backup under faults" "${python[@]}" tests/backup/upkeep.py
+  attempt "a backup under faults" "${python[@]}" tests.backup.upkeep
   for application in librdkafka streams; do
-    attempt "restores of $application" "${python[@]}" tests/backup "$application" --rounds 10
-    attempt "restores of $application from MinIO" "${python[@]}" tests/backup "$application" --minio
+    attempt "restores of $application" "${python[@]}" tests.backup "$application" --rounds 10
+    attempt "restores of $application from MinIO" "${python[@]}" tests.backup "$application" --minio
   done
 }
 

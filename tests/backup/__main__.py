@@ -1,7 +1,7 @@
 """Destroys a cluster and its disks under an exactly-once application, restores it, and checks the result with librdkafka.
 
   scripts/tools java javatests python minio
-  .tools/clients/bin/python -B tests/backup streams --minio
+  .tools/clients/bin/python -m tests.backup streams --minio
 """
 import argparse
 import os
@@ -12,13 +12,14 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-sys.path.extend(str(Path(__file__).resolve().parents[2] / folder) for folder in ("scripts", "tests/mirror"))
+from tests.rig import ROOT, clients
+from tests.rig.minio import Minio
+from tests.rig.store import S3, Directory
 
-import checker
-import clients
-from applications import PARTITIONS, Application, Feeder, Pipeline, Streams
-from benchlib.servers import ROOT
-from sites import Site, Store
+from . import checker
+from .applications import Application, Feeder, Pipeline, Streams
+from .pipeline import PARTITIONS
+from .sites import Site
 
 APPLICATIONS = {"streams": Streams, "librdkafka": Pipeline}
 TIERED = {"remote.storage.enable": "true", "segment.ms": "2000", "local.retention.ms": "1000"}
@@ -43,7 +44,7 @@ def run_until_destroyed(site: Site, application: Application, restored: int) -> 
     # Time for Streams to purge its repartition topic, and for the cleaner to compact the changelog.
     time.sleep(random.uniform(0, 8))
     now_ms = time.time() * 1000
-    site.until("a new cut", lambda: any(cut["time_ms"] > now_ms for cut in site.store.backup("list", site.id)))
+    site.until("a new cut", lambda: any(cut["time_ms"] > now_ms for cut in site.backup("list")))
     time.sleep(random.uniform(0, 2))
     site.destroy()
     return feeder
@@ -65,24 +66,23 @@ def main() -> None:
     sys.stdout.reconfigure(line_buffering=True)
     with ExitStack() as stack:
         work = Path(options.work or stack.enter_context(tempfile.TemporaryDirectory(prefix="semel-backup-"))).resolve()
-        store = Store(stack, work / "store", options.programs.resolve(), options.minio)
-        site = Site(stack, work / "original", store, 3)
+        store = S3(stack, stack.enter_context(Minio(work / "minio"))) if options.minio else Directory(work)
+        site = Site(stack, work / "original", options.programs, store, 3)
         site.start()
         application = APPLICATIONS[options.application](site)
         for topic in (application.input, application.output):
             clients.create(site, topic, PARTITIONS, TIERED)
         for number in range(1, options.rounds + 1):
             feeder, lost = run_until_destroyed(site, application, restored), site
-            store.backup("verify", lost.id, "--all")
-            site = Site(stack, work / f"restored-{number}", store, random.choice([size for size in SIZES if size != len(lost.brokers)]))
+            lost.backup("verify", "--all")
+            size = random.choice([size for size in SIZES if size != len(lost.brokers)])
+            site = Site(stack, work / f"restored-{number}", options.programs, store, size)
             cut = site.restore(lost)
             site.start()
             counts = checker.check(site, application, feeder.acknowledged(before_ms=cut["time_ms"]))
             print(f"round {number}: cut {cut['cut']}, from {len(lost.brokers)} brokers to {len(site.brokers)}: {counts}")
             restored = counts.inputs
         print(f"{run_to_the_end(site, application, restored)} records were processed exactly once")
-        if store.proxy:
-            print(f"the proxy's requests and faults: {dict(store.proxy.counts)}")
 
 
 if __name__ == "__main__":

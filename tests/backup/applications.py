@@ -1,18 +1,15 @@
 """Exactly-once applications that pass numbers through two stages: from `input` to `middle` to `output`."""
 import math
 import re
-import subprocess
 import sys
 from abc import ABC, abstractmethod
 from pathlib import Path
 
-import clients
-import streams
-from benchlib.servers import ROOT
-from clusters import TIMEOUT_S
-from pipeline import PARTITIONS
-from sites import Site
-from suitelib.jvm import JAVA
+from tests.rig import clients, totals
+from tests.rig.wait import TIMEOUT_S
+
+from .pipeline import PARTITIONS
+from .sites import Site
 
 PIPELINE = [sys.executable, "-B", Path(__file__).with_name("pipeline.py")]
 
@@ -32,16 +29,15 @@ class Application(ABC):
 class Streams(Application):
     """Running totals in Kafka Streams, which uses version 2 of the transaction protocol."""
 
-    input, middle, output, changelog = streams.INPUT, streams.REPARTITION, streams.OUTPUT, streams.CHANGELOG
-    groups = (streams.GROUP, streams.GROUP)
+    input, middle, output, changelog = totals.INPUT, totals.REPARTITION, totals.OUTPUT, totals.CHANGELOG
+    groups = (totals.GROUP, totals.GROUP)
 
     def __init__(self, site: Site) -> None:
-        self.classes = site.work
-        subprocess.run(["javac", "-proc:none", "-cp", streams.LIBS, "-d", self.classes, ROOT / "tests/mirror/Totals.java"], check=True)
+        self.classes = site.folder
+        totals.build(self.classes)
 
     def start(self, site: Site) -> None:
-        site.add("streams", "", *JAVA, f"-Djava.io.tmpdir={site.data}", f"-Dlog4j2.configurationFile={ROOT}/.tools/kafka/log4j2-warn.yaml",
-                 "-cp", f"{self.classes}:{streams.LIBS}", "Totals", site.bootstrap, site.data / "state")
+        site.add("streams", *totals.command(self.classes, site.bootstrap, site.data))
 
 
 class Pipeline(Application):
@@ -55,19 +51,18 @@ class Pipeline(Application):
 
     def start(self, site: Site) -> None:
         for group, source, target in zip(self.groups, (self.input, self.middle), (self.middle, self.output), strict=True):
-            site.add(group, "", *PIPELINE, "copy", site.bootstrap, group, source, target)
+            site.add(group, *PIPELINE, "copy", site.bootstrap, group, source, target)
 
 
 class Feeder:
     """Writes the numbers from `first` on, in transactions."""
 
     def __init__(self, site: Site, topic: str, first: int, transactions: int = 1_000_000) -> None:
-        site.add("feeder", "", *PIPELINE, "feed", site.bootstrap, topic, first, transactions)
-        self.site, self.process = site, site.nodes["feeder"]
+        self.site, self.process = site, site.add("feeder", *PIPELINE, "feed", site.bootstrap, topic, first, transactions)
 
     def acknowledged(self, before_ms: float = math.inf) -> int:
         return max(int(count) for count, at_ms in re.findall(r"committed (\d+) (\d+)\n", self.process.output()) if int(at_ms) < before_ms)
 
     def finish(self) -> int:
-        assert self.site.nodes.pop("feeder").child.wait(TIMEOUT_S) == 0, self.process.output()
+        assert self.site.processes.pop("feeder").wait(TIMEOUT_S) == 0, self.process.output()
         return self.acknowledged()

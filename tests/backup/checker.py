@@ -3,12 +3,13 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import NamedTuple
 
-import clients
-import raw
-from applications import Application
-from clients import Record, check_equal
-from clusters import Cluster
-from pipeline import PER_TRANSACTION
+from tests.rig import clients
+from tests.rig.clients import Record, check_equal
+from tests.rig.cluster import Cluster
+from tests.rig.wire import raw
+
+from .applications import Application
+from .pipeline import PER_TRANSACTION
 
 EARLIEST, EARLIEST_LOCAL = -2, -4
 
@@ -72,4 +73,4 @@ def has_open_transaction(cluster: Cluster, topic: str) -> bool:
 
 def local_start(cluster: Cluster, topic: str) -> int:
     request = {"ReplicaId": -1, "Topics": [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "Timestamp": EARLIEST_LOCAL}]}]}
-    return raw.at_leader(cluster, topic, 0, lambda address: raw.call(address, "ListOffsets", 8, request))["Offset"]
+    return raw.at_leader(cluster, topic, 0, "ListOffsets", 8, request)["Offset"]

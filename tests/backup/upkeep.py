@@ -1,6 +1,6 @@
 """Checks that a backup stays correct while logs are compacted and purged, brokers fail, and objects are lost.
 
-  .tools/clients/bin/python -B tests/backup/upkeep.py [a new directory that keeps the logs]
+  .tools/clients/bin/python -m tests.backup.upkeep [a new directory that keeps the logs]
 """
 import os
 import shutil
@@ -12,15 +12,15 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from threading import Event
 
-sys.path.extend(str(Path(__file__).resolve().parents[2] / folder) for folder in ("scripts", "tests/mirror"))
-
-import clients
-import raw
-from benchlib.servers import ROOT
-from clusters import TIMEOUT_S, until
 from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import NewTopic
-from sites import Site, Store
+
+from tests.rig import ROOT, CheckError, clients
+from tests.rig.store import Directory
+from tests.rig.wait import TIMEOUT_S, until
+from tests.rig.wire import raw
+
+from .sites import Site
 
 ROWS = 20
 TOPICS = {
@@ -49,7 +49,7 @@ def write(site: Site, stop: Event) -> None:
         except KafkaException:
             producer.abort_transaction(TIMEOUT_S)
         if step % 5 == 0:
-            with suppress(AssertionError, OSError):
+            with suppress(CheckError, OSError):
                 raw.delete_records(site, "purged", -1)
 
 
@@ -72,8 +72,8 @@ def check(site: Site) -> int:
 
 def await_cut(site: Site, what: str) -> None:
     def is_intact() -> bool:
-        with suppress(AssertionError):
-            return site.store.backup("verify", site.id)["cuts"][-1]["time_ms"] > since * 1000
+        with suppress(CheckError):
+            return site.backup("verify")["cuts"][-1]["time_ms"] > since * 1000
         return False
 
     since = time.time()
@@ -86,13 +86,13 @@ def replace_records(site: Site) -> None:
     settings = {"unclean.leader.election.enable": "true", "min.insync.replicas": "1"}
     clients.administer(site, lambda admin: admin.create_topics([NewTopic("unclean", 1, replica_assignment=[[2, 3]], config=settings)]))
     clients.send(clients.producer(site), "unclean", ["kept"])
-    site.nodes["broker-3"].kill()
+    site.broker(3).kill()
     clients.send(clients.producer(site), "unclean", ["lost"])
     await_cut(site, "without a follower")
-    site.nodes["broker-2"].kill()
-    site.nodes["broker-3"].restart()
+    site.broker(2).kill()
+    site.broker(3).restart()
     clients.send(clients.producer(site), "unclean", ["new", "newer"])
-    site.nodes["broker-2"].restart()
+    site.broker(2).restart()
     await_cut(site, "after an unclean election")
 
 
@@ -103,11 +103,11 @@ def disturb(site: Site, backup: Path) -> None:
     clients.create(site, "quiet")
     clients.send(clients.producer(site), "quiet", ["second topic"])
     clients.add_partitions(site, "quiet", 3)
-    site.nodes["broker-1"].kill()
+    site.broker(1).kill()
     await_cut(site, "from another broker")
-    site.nodes["broker-1"].restart()
+    site.broker(1).restart()
     await_cut(site, "from the first broker again")
-    with site.nodes["broker-1"].frozen():
+    with site.broker(1).frozen():
         await_cut(site, "while that is frozen")
     await_cut(site, "when it wakes up")
     shutil.rmtree(backup / "data", ignore_errors=True)
@@ -127,15 +127,15 @@ def disturb(site: Site, backup: Path) -> None:
 def main() -> None:
     with ExitStack() as stack:
         work = Path(sys.argv[1] if sys.argv[1:] else stack.enter_context(tempfile.TemporaryDirectory(prefix="semel-backup-"))).resolve()
-        store = Store(stack, work / "store", Path(os.environ.get("SEMEL_BIN_DIR", ROOT / "target/debug")).resolve(), False)
-        site, restored, stop = Site(stack, work / "original", store, 3), Site(stack, work / "restored", store, 1), Event()
+        programs, store, stop = Path(os.environ.get("SEMEL_BIN_DIR", ROOT / "target/debug")), Directory(work), Event()
+        site, restored = Site(stack, work / "original", programs, store, 3), Site(stack, work / "restored", programs, store, 1)
         site.start()
         replace_records(site)
         for topic, settings in TOPICS.items():
             clients.create(site, topic, 1, settings)
         writer = stack.enter_context(ThreadPoolExecutor(1)).submit(write, site, stop)
         stack.callback(stop.set)
-        disturb(site, work / "store" / site.id / "backup")
+        disturb(site, store.root / site.id / "backup")
         restored.restore(site)
         stop.set()
         writer.result()

@@ -1,6 +1,5 @@
 //! No tenant can hurt another. The tests are in `tests/neighbours/`, and start their own clusters.
 
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -32,8 +31,8 @@ fn long_a_tenant_sees_no_error_beside_noisy_callers() -> Result<()> {
 }
 
 fn run(arguments: &[&str]) -> Result<()> {
-    let mut command = Command::new(tools::root().join(".tools/grpc/bin/python"));
-    command.arg(tools::root().join("tests/neighbours")).args(arguments);
+    let mut command = tools::python_module(Some("grpc"), "neighbours");
+    command.args(arguments);
     command.arg(Programs::default().path("semel")?.with_file_name(""));
     println!("{}", tools::run(command, None, LIMIT)?.ok()?);
     Ok(())

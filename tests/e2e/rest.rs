@@ -1,6 +1,5 @@
 //! The HTTP API. The cases are in `rest/`, and use Python's HTTP client and librdkafka.
 
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -8,10 +7,7 @@ use semel_tests::node::binary;
 use semel_tests::tools;
 
 fn run(case: &str, arguments: &[&str]) -> Result<()> {
-    let mut python = Command::new(tools::root().join(".tools/clients/bin/python"));
-    python
-        .arg(tools::root().join("tests/e2e/rest").join(case))
-        .env("PYTHONPATH", tools::root().join("scripts"));
+    let mut python = tools::python_module(Some("clients"), &format!("e2e.rest.{case}"));
     python.arg(binary("semel")?.with_file_name("")).args(arguments);
     println!("{}", tools::run(python, None, Duration::from_secs(540))?.ok()?);
     Ok(())
@@ -19,20 +15,20 @@ fn run(case: &str, arguments: &[&str]) -> Result<()> {
 
 #[test]
 fn responses_match_the_manual_and_the_openapi_document() -> Result<()> {
-    run("api.py", &[])
+    run("api", &[])
 }
 
 #[test]
 fn logins_acls_and_quotas_apply() -> Result<()> {
-    run("security.py", &[])
+    run("security", &[])
 }
 
 #[test]
 fn a_webhook_is_stored_once_through_broker_kills() -> Result<()> {
-    run("webhook.py", &["2"])
+    run("webhook", &["2"])
 }
 
 #[test]
 fn long_a_webhook_is_stored_once_through_broker_kills() -> Result<()> {
-    run("webhook.py", &["24"])
+    run("webhook", &["24"])
 }

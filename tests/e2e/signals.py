@@ -1,4 +1,4 @@
-"""The cases of signals.rs: signals.py PATH_OF_SEMEL CASE."""
+"""The cases of signals.rs: python -m tests.e2e.signals PATH_OF_SEMEL CASE."""
 import contextlib
 import os
 import pathlib
@@ -8,34 +8,31 @@ import signal
 import subprocess
 import sys
 import tempfile
-import time
-from collections.abc import Callable
+from collections.abc import Sequence
+from functools import partial
 from signal import SIGHUP, SIGINT, SIGKILL, SIGPIPE, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2
+
+from tests.rig import wait
+from tests.rig.cluster import Cluster
+from tests.rig.nodes import Node
+from tests.rig.shapes import Dev, Separate, Shape
 
 SEMEL = os.path.abspath(sys.argv[1])
 ANY_PORT = "127.0.0.1:0"
-DEV = SEMEL, "dev", "--data=data", "--no-console", f"--kafka={ANY_PORT}", f"--grpc={ANY_PORT}", f"--http={ANY_PORT}"
-CLEAN_SHUTDOWN = pathlib.Path("data/log/.kafka_cleanshutdown")
 ROLES = "controller", "broker", "transaction-coordinator", "group-coordinator"
 TIMEOUT = 60
 cleanup = contextlib.ExitStack()
-
-
-def until(condition: Callable[[], object], what: object) -> None:
-    deadline = time.monotonic() + TIMEOUT
-    while not condition():
-        assert time.monotonic() < deadline, f"timed out: {what}"
-        time.sleep(0.02)
+until = partial(wait.until, pause_s=0.02, timeout_s=TIMEOUT)
 
 
 class Program:
     """A process in its own session. Its output goes to a pipe, or to its controlling terminal."""
 
-    def __init__(self, *words: str, terminal: bool = False) -> None:
+    def __init__(self, *words: object, terminal: bool = False) -> None:
         self.reader, writer = os.openpty() if terminal else os.pipe()
         os.set_blocking(self.reader, False)
         self.output = ""
-        self.process = subprocess.Popen(["setsid", *(["--ctty"] if terminal else []), *words],
+        self.process = subprocess.Popen(["setsid", *(["--ctty"] if terminal else []), *map(str, words)],
                                         stdin=writer if terminal else subprocess.PIPE, stdout=writer, stderr=writer, bufsize=0)
         os.close(writer)
         cleanup.callback(self.process.wait)
@@ -50,7 +47,7 @@ class Program:
         return self.output
 
     def expect(self, pattern: str) -> str:
-        until(lambda: re.search(pattern, self.read()), self)
+        until(lambda: f"{pattern} from {self}", lambda: re.search(pattern, self.read()))
         return str(re.findall(pattern, self.output)[0])
 
     def close_output(self) -> None:
@@ -62,7 +59,7 @@ class Program:
             self.process.send_signal(number)
 
     def exits(self, status: int) -> None:
-        until(lambda: self.process.poll() is not None, self)
+        until(lambda: f"the exit of {self}", lambda: self.process.poll() is not None)
         assert self.process.returncode == status, f"expected status {status}: {self}"
 
     def ignores(self, *signals: signal.Signals) -> None:
@@ -78,20 +75,23 @@ def semel(*words: str, stdin: str = "") -> str:
     return subprocess.run([SEMEL, *words], input=stdin, stdout=subprocess.PIPE, text=True, check=True, timeout=TIMEOUT).stdout
 
 
+def nodes_of(shape: Shape) -> list[Node]:
+    return Cluster(pathlib.Path(), shape, programs=pathlib.Path(SEMEL).parent).nodes
+
+
+def dev_command() -> Sequence[object]:
+    return nodes_of(Dev())[0].command()
+
+
 def connect(node: Program) -> None:
     os.environ["SEMEL_SERVER"] = node.expect(r"ready kafka.* grpc=(\S+) ")
 
 
 def nodes() -> None:
-    controller = Program(f"{SEMEL}-controller", "--data=controller", f"--grpc={ANY_PORT}", f"--http={ANY_PORT}", terminal=True)
-    address = controller.expect(r"ready grpc=(\S+) ")
-    common = f'controllers = ["{address}"]\ngrpc.listen = "{ANY_PORT}"\nhttp.listen = "{ANY_PORT}"\n'
-    started = [controller]
-    for role in ROLES[1:]:
-        own = f'node-id = 1\nlog-dirs = ["data/log"]\nkafka.listen = "{ANY_PORT}"\n' if role == "broker" else ""
-        pathlib.Path(f"{role}.toml").write_text(common + own)
-        started.append(Program(f"{SEMEL}-{role}", f"--config={role}.toml", terminal=True))
-        started[-1].expect(f"semel-{role} ready")
+    started = []
+    for node in nodes_of(Separate([0])):
+        started.append(Program(*node.command(), terminal=True))
+        started[-1].expect(node.ready)
         started[-1].ignores(SIGHUP, SIGUSR1, SIGUSR2)
     connect(started[1])
     for node in started:
@@ -101,11 +101,11 @@ def nodes() -> None:
         assert node.process.poll() is None, node
         node.send(SIGTERM)
         node.exits(0)
-    assert CLEAN_SHUTDOWN.exists()
+    assert any(pathlib.Path("data/broker-0").rglob(".kafka_cleanshutdown"))
 
 
 def servers() -> None:
-    dev = Program(*DEV)
+    dev = Program(*dev_command())
     connect(dev)
     dev.ignores(SIGHUP, SIGUSR1, SIGUSR2)
     for terminal in False, True:
@@ -122,12 +122,12 @@ def servers() -> None:
     dev.exits(0)
     del os.environ["SEMEL_SERVER"]
 
-    dev = Program(*DEV, terminal=True)
+    dev = Program(*dev_command(), terminal=True)
     dev.expect("semel ready")
     dev.close_output()
     dev.send(SIGHUP)
     dev.exits(0)
-    assert CLEAN_SHUTDOWN.exists()
+    assert any(pathlib.Path("data/broker-0").rglob(".kafka_cleanshutdown"))
 
 
 def startup() -> None:
@@ -136,7 +136,7 @@ def startup() -> None:
     has_namespaces = subprocess.run([*as_init, "true"], check=False).returncode == 0
     assert has_namespaces or os.environ.get("CI") != "true", "CI needs PID namespaces"
     os.mkfifo("held.toml")
-    for words in DEV, *([f"{SEMEL}-{role}"] for role in ROLES):
+    for words in dev_command(), *([f"{SEMEL}-{role}"] for role in ROLES):
         for prefix in [(), as_init] if has_namespaces else [()]:
             for number in SIGTERM, SIGINT, SIGQUIT:
                 program = Program(*prefix, *words, "--config=held.toml")
@@ -148,7 +148,7 @@ def startup() -> None:
 
 
 def commands() -> None:
-    dev = Program(*DEV)
+    dev = Program(*dev_command())
     connect(dev)
     dev.close_output()
     for topic in "in", "out", "large":
@@ -197,7 +197,7 @@ def commands() -> None:
 def demos() -> None:
     for words, number, status in (["orders"], SIGHUP, 1), (["bank", "--seconds=300"], SIGKILL, -SIGKILL):
         demo = Program(SEMEL, "demo", *words)
-        until(demo.children, demo)
+        until(partial("the children of {}".format, demo), demo.children)
         demo.close_output()
         demo.send(number)
         demo.exits(status)
@@ -206,7 +206,7 @@ def demos() -> None:
 
 def await_empty_session(leader: Program) -> None:
     search = "pgrep", "--runstates=D,R,S", f"--session={leader.process.pid}"
-    until(lambda: subprocess.run(search, capture_output=True, check=False).returncode == 1, f"the children of {leader}")
+    until(f"the end of the children of {leader}", lambda: subprocess.run(search, capture_output=True, check=False).returncode == 1)
 
 
 if __name__ == "__main__":

@@ -1,6 +1,5 @@
 //! The table in `docs/reference/signals.md`. The cases are in Python, whose standard library has pseudo-terminals.
 
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -8,8 +7,8 @@ use semel_tests::node::binary;
 use semel_tests::tools;
 
 fn run(case: &str) -> Result<()> {
-    let mut python = Command::new("python3");
-    python.arg(tools::root().join("tests/e2e/signals.py")).arg(binary("semel")?).arg(case);
+    let mut python = tools::python_module(None, "e2e.signals");
+    python.arg(binary("semel")?).arg(case);
     tools::run(python, None, Duration::from_secs(180))?.ok().map(drop)
 }
 

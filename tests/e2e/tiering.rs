@@ -1,6 +1,5 @@
 //! A sample of the scenarios in `tests/tiering/`. `scripts/test long tiering` runs them all.
 
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -23,8 +22,8 @@ fn tiering_outlasts_recovered_settings() -> Result<()> {
 }
 
 fn run(arguments: &[&str]) -> Result<()> {
-    let mut command = Command::new(tools::root().join(".tools/clients/bin/python"));
-    command.arg("-B").arg(tools::root().join("tests/tiering")).args(arguments);
+    let mut command = tools::python_module(Some("clients"), "tiering");
+    command.args(arguments);
     command.arg("--programs").arg(binary("semel")?.with_file_name(""));
     println!("{}", tools::run(command, None, Duration::from_secs(600))?.ok()?);
     Ok(())

@@ -1,28 +1,23 @@
 """Fills a cluster, and prints what it holds. The same client reads from Kafka and from Semel, so the two results can be compared.
 
-  contents.py ADDRESS [--no-acls]    prints the contents, then checks that the cluster can continue from them
+  python -m tests.kafka-releases.contents ADDRESS [--no-acls]    prints the contents, then checks that the cluster can continue from them
 """
 import sys
-import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from concurrent.futures import Future
+from functools import partial
 from typing import Any
 
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaError, Producer, TopicCollection, TopicPartition, admin
+
+from tests.rig.wait import until
 
 TIMEOUT_S = 180
 TOPICS = {"orders": {"max.message.bytes": "43210"}, "table": {"cleanup.policy": "compact"}}
 # Kafka 4 removed these.
 REMOVED = {"message.timestamp.difference.max.ms": "86400000", "message.downconversion.enable": "false", "message.format.version": "2.8"}
 ANY_ACL = (admin.ResourceType.ANY, None, admin.ResourcePatternType.ANY)
-
-
-def wait_for(what: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + TIMEOUT_S
-    while not condition():
-        if time.monotonic() > deadline:
-            raise TimeoutError(what)
-        time.sleep(0.1)
+wait_for = partial(until, pause_s=0.1, timeout_s=TIMEOUT_S)
 
 
 def results(futures: Mapping[Any, Future[Any]]) -> list[Any]:

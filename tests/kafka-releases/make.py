@@ -1,29 +1,26 @@
 """Makes the archives in this directory with real releases of Apache Kafka, which it fetches with Maven.
 
-  .tools/clients/bin/python tests/kafka-releases/make.py [SCENARIO...]
+  .tools/clients/bin/python -m tests.kafka-releases.make [SCENARIO...]
 
 NAME.tar.gz has the directories of a stopped cluster and the broker's server.properties. NAME.txt is what contents.py read from that
 cluster just before it stopped. `semel import` must refuse an archive that has no such file.
 """
 import base64
-import socket
-import subprocess
+import signal
 import sys
 import tarfile
 import tempfile
 import uuid
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from pathlib import Path
 
+from tests.rig import ROOT, Settings, jvm, run
+from tests.rig.net import free_address
+from tests.rig.process import Process, stop_all
+
+from .contents import TIMEOUT_S, Contents, wait_for
+
 HERE = Path(__file__).resolve().parent
-ROOT = HERE.parents[1]
-sys.path.insert(0, str(ROOT / "scripts"))
-sys.dont_write_bytecode = True
-
-from contents import TIMEOUT_S, Contents, wait_for  # noqa: E402  (the path comes first)
-from suitelib import jvm, run  # noqa: E402
-
-Settings = Mapping[str, object]
 COMMON: Settings = {
     "offsets.topic.num.partitions": 2, "offsets.topic.replication.factor": 1, "transaction.state.log.num.partitions": 2,
     "transaction.state.log.replication.factor": 1, "transaction.state.log.min.isr": 1, "group.initial.rebalance.delay.ms": 0,
@@ -34,11 +31,6 @@ COMMON: Settings = {
 SNAPSHOTS: Settings = {"metadata.log.max.record.bytes.between.snapshots": 1024}
 
 
-def free_address() -> str:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return f"127.0.0.1:{listener.getsockname()[1]}"
-
-
 class Cluster:
     """Broker 1, and controller 9 if that is a separate process. Paths are relative, so the archives contain none of this machine's."""
 
@@ -47,7 +39,7 @@ class Cluster:
         self.data.mkdir()
         self.id = base64.urlsafe_b64encode(b"a" + uuid.uuid4().bytes[1:]).decode().rstrip("=")
         self.address, self.quorum_address = free_address(), free_address()
-        self.processes: dict[str, subprocess.Popen[bytes]] = {}
+        self.processes: dict[str, Process] = {}
         self.quorum = {"controller.listener.names": "CONTROLLER", "controller.quorum.voters": f"9@{self.quorum_address}"}
         plaintext, controller = f"PLAINTEXT://{self.address}", f"CONTROLLER://{self.quorum_address}"
         self.broker = {**self.quorum, "process.roles": "broker", "node.id": 1, "listeners": plaintext, "log.dirs": "log"}
@@ -65,13 +57,11 @@ class Cluster:
         run.must(self.java(*arguments), self.work / "tools.log", cwd=self.data)
 
     def spawn(self, name: str, *arguments: object) -> None:
-        with (self.work / f"{name}.log").open("wb") as log:
-            self.processes[name] = subprocess.Popen(self.java(*arguments), cwd=self.data, stdout=log, stderr=log)
+        self.processes[name] = Process(self.work / f"{name}.log", ["env", f"--chdir={self.data}", *self.java(*arguments)])
+        self.processes[name].spawn()
 
     def await_line(self, name: str, text: str) -> None:
-        log = self.work / f"{name}.log"
-        wait_for(f"{text!r} from {name}", lambda: text in log.read_text() or self.processes[name].poll() is not None)
-        assert self.processes[name].poll() is None, log.read_text()[-3000:]
+        wait_for(f"{text!r} from {name}", lambda: self.processes[name].check_running() or text in self.processes[name].output())
 
     def start(self, name: str, settings: Settings, *format_options: str) -> None:
         file = jvm.properties(self.data / f"{name}.properties", {**COMMON, **settings})
@@ -82,8 +72,7 @@ class Cluster:
 
     def stop(self, *names: str, kill: bool = False) -> None:
         for process in map(self.processes.pop, names):
-            (process.kill if kill else process.terminate)()
-            process.wait(TIMEOUT_S)
+            stop_all([process], signal.SIGKILL if kill else signal.SIGTERM, TIMEOUT_S)
 
     def fill(self) -> None:
         Contents(self.address).fill(tuple(map(int, self.release.split("."))))

@@ -20,6 +20,15 @@ pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests/ lies in the work tree").to_owned()
 }
 
+/// Runs a Python module of `tests/`, such as `e2e.signals`, with the interpreter of an environment in `.tools`, or the system's.
+#[must_use]
+pub fn python_module(environment: Option<&str>, module: &str) -> Command {
+    let interpreter = environment.map(|name| root().join(format!(".tools/{name}/bin/python")));
+    let mut command = Command::new(interpreter.unwrap_or_else(|| "python3".into()));
+    command.arg("-m").arg(format!("tests.{module}")).env("PYTHONPATH", root());
+    command
+}
+
 /// Whether a test that lacks something must fail instead of being left out.
 #[must_use]
 pub fn is_ci() -> bool {

@@ -1,7 +1,7 @@
 """Mirrors between real clusters, checked with librdkafka and raw requests. Without names, every scenario but `streams` runs.
 
   scripts/tools java python
-  .tools/clients/bin/python -B tests/mirror [SCENARIO...]
+  .tools/clients/bin/python -m tests.mirror [SCENARIO...]
 """
 import argparse
 import os
@@ -13,15 +13,15 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[2] / "scripts"))
+from tests.rig import ROOT
+from tests.rig.cluster import Cluster
 
-from benchlib.servers import ROOT
-from clusters import Cluster, Dev, Kafka, Separate
-from command import Mirror
-from copying import changes, codecs, gaps, throttle
-from failures import disaster, recreated
-from moving import producer_ids, round_trip, writers
-from streams import streams
+from .clusters import DEV, SEPARATE, Kafka
+from .command import Mirror
+from .copying import changes, codecs, gaps, throttle
+from .failures import disaster, recreated
+from .moving import producer_ids, round_trip, writers
+from .streams import streams
 
 # The scenarios of a stage run at the same time, from one source. The later ones kill it.
 STAGES = [[round_trip, writers, producer_ids, codecs, gaps, changes, throttle, recreated], [disaster], [streams]]
@@ -62,17 +62,19 @@ def main() -> int:
         programs = options.programs.resolve()
         work = Path(options.work or stack.enter_context(tempfile.TemporaryDirectory(prefix="semel-mirror-"))).resolve()
         if options.source == "semel":
-            source = Dev(stack, work / "source", programs)
+            source = Cluster(work / "source", *DEV, programs)
         else:
             source = Kafka(stack, work / "source", options.source.removeprefix("kafka"))
+        stack.enter_context(source)
         targets: dict[str, Cluster] = {}
 
         def mirror_of(name: str) -> Mirror:
             # These two kill their target.
             owner = name if name in ("producer_ids", "streams") else "target"
             if owner not in targets:
-                targets[owner] = (Separate if options.separate or name == "streams" else Dev)(stack, work / owner, programs)
-            return Mirror(name, source, targets[owner], programs)
+                shape, settings = SEPARATE if options.separate or name == "streams" else DEV
+                targets[owner] = stack.enter_context(Cluster(work / owner, shape, settings, programs))
+            return Mirror(name, source, targets[owner])
 
         for stage in STAGES:
             with ThreadPoolExecutor(len(stage)) as pool:

@@ -1,13 +1,12 @@
 """One mirror: the `semel mirror` commands, and checks that do not rely on them."""
-import json
 import subprocess
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 
-import clients
-import raw
-from clusters import ENVIRONMENT, TIMEOUT_S, Cluster, until
+from tests.rig import clients
+from tests.rig.cluster import Cluster
+from tests.rig.wait import TIMEOUT_S, until
+from tests.rig.wire import raw
 
 
 @dataclass(frozen=True)
@@ -17,19 +16,12 @@ class Mirror:
     name: str
     source: Cluster
     target: Cluster
-    programs: Path
-
-    def command(self, verb: str, *flags: str) -> list[object]:
-        return [self.programs / "semel", "mirror", verb, self.name, *flags, f"--server={self.target.grpc}", "--output=json"]
 
     def attempt(self, verb: str, *flags: str) -> subprocess.CompletedProcess[str]:
-        return subprocess.run(self.command(verb, *flags), env=ENVIRONMENT | {"HOME": self.target.work}, stdin=subprocess.DEVNULL,
-                              capture_output=True, text=True, timeout=2 * TIMEOUT_S, check=False)
+        return self.target.run("mirror", verb, self.name, *flags)
 
     def run(self, verb: str, *flags: str) -> Any:
-        done = self.attempt(verb, *flags)
-        assert done.returncode == 0, f"semel mirror {verb} {self.name} {' '.join(flags)}: {done.stdout}{done.stderr}"
-        return json.loads(done.stdout)
+        return self.target.query("mirror", verb, self.name, *flags)
 
     def refusal(self, verb: str, *flags: str) -> str:
         done = self.attempt(verb, *flags)

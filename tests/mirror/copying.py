@@ -2,13 +2,15 @@
 import time
 from collections.abc import Callable
 
-import clients
-import raw
-from clusters import until
-from command import Mirror
 from confluent_kafka import KafkaException
-from oraclelib.batches import CODECS
-from oraclelib.errors import code
+
+from tests.rig import clients
+from tests.rig.wait import until
+from tests.rig.wire import raw
+from tests.rig.wire.batches import CODECS
+from tests.rig.wire.errors import code
+
+from .command import Mirror
 
 
 def numbers(start: int, end: int) -> list[str]:

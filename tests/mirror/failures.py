@@ -3,11 +3,12 @@ import shutil
 import subprocess
 from dataclasses import replace
 
-import clients
-import raw
-from clusters import until
-from command import Mirror
-from copying import numbers
+from tests.rig import clients
+from tests.rig.wait import until
+from tests.rig.wire import raw
+
+from .command import Mirror
+from .copying import numbers
 
 
 def recreated(mirror: Mirror) -> None:
@@ -30,7 +31,7 @@ def recreated(mirror: Mirror) -> None:
 
 def disaster(mirror: Mirror) -> None:
     """The source dies, and one mirror is promoted by force. It returns from a backup, and the topics that lost records stop."""
-    source, target, backup = mirror.source, mirror.target, mirror.source.work / "backup"
+    source, target, backup = mirror.source, mirror.target, mirror.source.folder / "backup"
     forced, paused = replace(mirror, name="forced"), replace(mirror, name="paused")
     intact, shorter, rewritten, orders = "disaster-intact", "disaster-shorter", "paused-rewritten", "forced-orders"
     for topic in (intact, shorter, rewritten):
@@ -40,7 +41,7 @@ def disaster(mirror: Mirror) -> None:
     for each in (mirror, forced, paused):
         each.create()
     clients.transact(clients.transactional(source, "forced"), orders, "first", "open")
-    with source.nodes["broker"].frozen():
+    with source.brokers[0].frozen():
         subprocess.run(["cp", "-a", "--sparse=always", source.data, backup], check=True)
     for topic in (shorter, rewritten):
         raw.produce(source, topic, numbers(5, 10))

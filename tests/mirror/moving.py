@@ -1,10 +1,11 @@
 """Cutovers and rollbacks."""
-import clients
-import raw
-from clusters import TIMEOUT_S, until
-from command import Mirror
-from copying import numbers
-from oraclelib.errors import code
+from tests.rig import clients
+from tests.rig.wait import TIMEOUT_S, until
+from tests.rig.wire import raw
+from tests.rig.wire.errors import code
+
+from .command import Mirror
+from .copying import numbers
 
 
 def round_trip(mirror: Mirror) -> None:

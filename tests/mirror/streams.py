@@ -1,21 +1,18 @@
 """Kafka Streams with exactly-once moves to Semel and back in mid-run, while processes are killed."""
-import subprocess
 import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from pathlib import Path
 
-import clients
-import raw
-from benchlib.servers import ROOT
-from clusters import TIMEOUT_S, Cluster, Process, until
-from command import Mirror
-from suitelib.jvm import JAVA
+from tests.rig import clients, totals
+from tests.rig.cluster import Cluster
+from tests.rig.process import Process, stop_all
+from tests.rig.totals import CHANGELOG, GROUP, INPUT, OUTPUT, REPARTITION
+from tests.rig.wait import TIMEOUT_S, until
+from tests.rig.wire import raw
 
-GROUP, INPUT, OUTPUT = "streams-app", "streams-input", "streams-output"
-REPARTITION, CHANGELOG = f"{GROUP}-totals-repartition", f"{GROUP}-totals-changelog"
-LIBS = ROOT / ".tools/kafka-tests/libs/*"
+from .command import Mirror
+
 PARTITIONS = 3
 ENDING = {"StateFilters": ["PrepareCommit", "PrepareAbort"]}
 
@@ -29,26 +26,26 @@ def streams(mirror: Mirror) -> None:
         mirror.create()
         until("the first copied results", lambda: sum(raw.ends(target, OUTPUT)))
         # Broker 1 supervises the mirror.
-        trial.kill_in_turn(source, "broker-1", "application", "kafka", "controller", "broker-2")
+        trial.kill_in_turn(source, "broker-1", "application", "kafka", "controller-1", "broker-2")
     trial.move("cutover", "promoting")
     with trial.running_on(target):
-        trial.kill_in_turn(target, "broker-3", "application", "kafka", "controller")
+        trial.kill_in_turn(target, "broker-3", "application", "kafka", "controller-1")
         mirror.run("copy-back")
         cut = raw.ends(source, OUTPUT)
         until("the first results that are copied back", lambda: raw.ends(source, OUTPUT) != cut)
-        trial.kill_in_turn(target, "broker-1", "kafka", "application", "controller", "broker-2", "transaction-coordinator")
+        trial.kill_in_turn(target, "broker-1", "kafka", "application", "controller-1", "broker-2", "transaction-coordinator-1")
     trial.move("rollback", "rolling-back")
     with trial.running_on(source, to_the_end=True):
-        trial.kill_in_turn(source, "application", "broker-1", "controller", "kafka")
+        trial.kill_in_turn(source, "application", "broker-1", "controller-1", "kafka")
     trial.check_results()
 
 
 class Trial:
     def __init__(self, mirror: Mirror) -> None:
-        self.mirror, self.work, self.start = mirror, mirror.target.work, time.monotonic()
-        self.processes = mirror.target.nodes | {"kafka": mirror.source.nodes["broker"]}
+        self.mirror, self.work, self.start = mirror, mirror.target.folder, time.monotonic()
+        self.processes = mirror.target.processes | {"kafka": mirror.source.brokers[0]}
         self.sent = self.kills = 0
-        subprocess.run(["javac", "-proc:none", "-cp", LIBS, "-d", self.work, Path(__file__).with_name("Totals.java")], check=True)
+        totals.build(self.work)
 
     def say(self, text: str) -> None:
         print(f"{time.monotonic() - self.start:4.0f} s  {text}")
@@ -61,17 +58,14 @@ class Trial:
             self.sent += 30
 
         sender = clients.producer(cluster)
-        command = [*JAVA, f"-Djava.io.tmpdir={self.work}", f"-Dlog4j2.configurationFile={ROOT}/.tools/kafka/log4j2-warn.yaml",
-                   "-cp", f"{self.work}:{LIBS}", "Totals", cluster.bootstrap, self.work / "state"]
-        with ExitStack() as stack:
-            application = self.processes["application"] = Process(stack, self.work / "application.log", "", command)
+        with Process(self.work / "application.log", totals.command(self.work, cluster.bootstrap, self.work)) as application:
+            self.processes["application"] = application
             with clients.repeating(feed, 0.2):
                 self.await_progress(cluster)
                 yield
             if to_the_end:
                 until("the last results", lambda: len(clients.read(cluster, OUTPUT)) >= self.sent, 1)
-                application.child.terminate()
-                application.child.wait(TIMEOUT_S)
+                stop_all([application], timeout_s=TIMEOUT_S)
             else:
                 self.kill("application")
                 feed()
@@ -87,7 +81,7 @@ class Trial:
         until("new results", has_results, 1)
 
     def kill(self, name: str) -> None:
-        assert self.processes[name].is_running(), f"{name} has ended by itself: {self.processes[name].output()[-2000:]}"
+        self.processes[name].check_running()
         self.processes[name].kill()
         self.kills += 1
 
@@ -108,7 +102,7 @@ class Trial:
         mirror = self.mirror
         mirror.move(verb, "--dry-run")
         # The controller comes last, because the move usually completes when it returns.
-        for name in ("broker-1", "kafka", "controller"):
+        for name in ("broker-1", "kafka", "controller-1"):
             self.interrupt(verb, last_step, name)
         self.say(f"{verb}: {mirror.move(verb)}")
         for topic in (INPUT, OUTPUT):
@@ -124,11 +118,11 @@ class Trial:
     def interrupt(self, verb: str, last_step: str, name: str) -> None:
         def entries() -> int:
             # The phase is too short for polling with a command.
-            return sum(node.output().count(f'phase="{last_step}"') for node in self.mirror.target.nodes.values())
+            return sum(node.output().count(f'phase="{last_step}"') for node in self.mirror.target.nodes)
 
         before = entries()
-        with ExitStack() as stack:
-            command = Process(stack, self.work / f"{verb}.log", "", self.mirror.command(verb, f"--wait={TIMEOUT_S}s"))
+        words = self.mirror.target.command("mirror", verb, self.mirror.name, f"--wait={TIMEOUT_S}s")
+        with Process(self.work / f"{verb}.log", words) as command:
             until(last_step, lambda: entries() > before or not command.is_running(), 0.002)
             self.kill(name)
         self.say(f"killed {name} and the {verb} command {'while' if entries() > before else 'after'} {last_step}")

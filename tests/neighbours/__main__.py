@@ -3,18 +3,19 @@ import argparse
 import resource
 import signal
 import sys
-import sysconfig
 import tempfile
 from contextlib import ExitStack
 from importlib import import_module
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.dont_write_bytecode = True
-# This interpreter has grpcio; librdkafka is in the environment beside it.
-sys.path += [str(ROOT / "scripts"), sysconfig.get_path("platlib", vars={"platbase": ROOT / ".tools/clients"})]
+from tests.rig import library
 
-parser = argparse.ArgumentParser(prog=".tools/grpc/bin/python tests/neighbours", description=__doc__)
+from .cluster import SharedCluster
+
+# This interpreter has grpcio; librdkafka is in the environment beside it.
+library("confluent_kafka")
+
+parser = argparse.ArgumentParser(prog=".tools/grpc/bin/python -m tests.neighbours", description=__doc__)
 parser.add_argument("test", choices=["amplification", "noise", "latency"])
 parser.add_argument("programs", type=Path, help="the directory of Semel's programs")
 parser.add_argument("--separate", action="store_true", help="a process for each role, in place of `semel dev`")
@@ -29,6 +30,6 @@ signal.signal(signal.SIGTERM, signal.default_int_handler)
 resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
 with ExitStack() as stack:
     work = options.work or Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="semel-neighbours-")))
-    cluster = import_module("cluster").Cluster(stack, options.programs.resolve(), work.resolve(), options.separate)
+    cluster = SharedCluster(stack, options.programs.resolve(), work.resolve(), options.separate)
     stack.callback(cluster.memory)  # A node that has ended explains any other failure.
-    import_module(options.test).run(cluster, options)
+    import_module(f".{options.test}", __package__).run(cluster, options)

@@ -6,10 +6,10 @@ from contextlib import closing
 from dataclasses import replace
 from itertools import chain
 
-from clients import decode
-from cluster import MEMORY_CAP, MIB, Cluster
-from shapes import Shape, shapes
-from tenant import Caller, errors, populate, table
+from .clients import decode
+from .cluster import MEMORY_CAP, MIB, SharedCluster
+from .shapes import Shape, shapes
+from .tenant import Caller, errors, populate, table
 
 # Bytes of response for one of the request.
 FACTOR = 16
@@ -19,7 +19,7 @@ MEMORY_GROWTH_MAX = 40 * MIB
 LARGE = re.compile(r"Metadata|Fetch|OffsetFetch|Describe(Groups|Producers|Configs)|\w+GroupDescribe|\w+/(DescribeTopics|FetchOffsets)")
 
 
-def run(cluster: Cluster, options: Namespace) -> None:
+def run(cluster: SharedCluster, options: Namespace) -> None:
     cluster.operator("acl add noisy describe,describe-configs --cluster")
     names, failures, count = populate(cluster), 0, 0
     apis = [api for api in table(cluster, options.full) if re.search(options.only, str(api))]
@@ -39,7 +39,7 @@ def run(cluster: Cluster, options: Namespace) -> None:
         raise SystemExit(1)
 
 
-def check(cluster: Cluster, caller: Caller, shape: Shape, trace: str) -> str | None:
+def check(cluster: SharedCluster, caller: Caller, shape: Shape, trace: str) -> str | None:
     cluster.memory()
     before, begin = cluster.memory(), time.monotonic()
     try:

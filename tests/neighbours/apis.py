@@ -6,14 +6,14 @@ import sys
 import tempfile
 from collections.abc import Iterator
 from functools import cache
-from pathlib import Path
 from typing import Any, NamedTuple
 
 from google.protobuf import descriptor_pb2, descriptor_pool
 from google.protobuf.descriptor import Descriptor, MethodDescriptor
-from oraclelib.codec import Field, Message, Schema, Writer, parse_default, parse_versions, unsigned_varint
 
-ROOT = Path(__file__).resolve().parents[2]
+from tests.rig import ROOT
+from tests.rig.wire.codec import Field, Message, Schema, Writer, parse_default, parse_versions, unsigned_varint
+
 ALWAYS, NEVER = parse_versions("0+"), range(0)
 FIELD = re.compile(r" +(\w+) (\[?)(\w+)\]?(?: (\d\S*))?( null(?: (\d\S*))?)?(?: tag (\d+))?(?: = (\S+))?(?: ignorable)?")
 ALIASES = {"topic_id": "uuid", "error": "int16", "external_records": "records"}

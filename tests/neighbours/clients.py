@@ -10,21 +10,20 @@ from contextlib import closing, suppress
 from typing import Any
 
 import grpc
-from apis import KAFKA, METHODS, Api
-from cluster import HOST, MECHANISM, PASSWORD, TIMEOUT_S, Cluster, scram
 from google.protobuf.message_factory import GetMessageClass
-from oraclelib.codec import Message, Reader, unsigned_varint
 
+from tests.rig.net import HOST, port_of
+from tests.rig.wire.codec import Message, Reader, unsigned_varint
+from tests.rig.wire.connection import Connection
 
-def framed(data: bytes) -> bytes:
-    return len(data).to_bytes(4) + data
+from .apis import KAFKA, METHODS, Api
+from .cluster import MECHANISM, PASSWORD, TIMEOUT_S, SharedCluster, scram
 
 
 class Kafka:
-    def __init__(self, cluster: Cluster, user: str | None, timeout_s: float = TIMEOUT_S) -> None:
-        self.socket = socket.create_connection((HOST, cluster.kafka), timeout_s)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.input = self.socket.makefile("rb")
+    def __init__(self, cluster: SharedCluster, user: str | None, timeout_s: float = TIMEOUT_S) -> None:
+        connection = Connection(cluster.bootstrap, timeout_s)
+        self.socket, self.exchange, self.close = connection.connect(), connection.exchange, connection.close
         if user:
             self.call(Api("SaslHandshake", 1), {"mechanism": MECHANISM})
             self.authenticate(scram(user, self.authenticate)[1])
@@ -35,18 +34,8 @@ class Kafka:
             raise ConnectionRefusedError(response["error_message"])
         return response["auth_bytes"]
 
-    def exchange(self, request: bytes) -> bytes:
-        self.socket.sendall(framed(request))
-        if not (response := self.input.read(int.from_bytes(self.input.read(4)))):
-            raise ConnectionResetError("the broker closed the connection")
-        return response
-
     def call(self, api: Api, request: Message) -> Message:
         return decode(api, self.exchange(api.encode(request)))
-
-    def close(self) -> None:
-        self.input.close()
-        self.socket.close()
 
 
 def decode(api: Api, response: bytes) -> Any:
@@ -59,18 +48,18 @@ def decode(api: Api, response: bytes) -> Any:
 class Grpc:
     """grpcio, with a connection of its own to each node."""
 
-    def __init__(self, cluster: Cluster, user: str | None) -> None:
+    def __init__(self, cluster: SharedCluster, user: str | None) -> None:
         self.cluster, self.user = cluster, user
         options = [("grpc.use_local_subchannel_pool", 1), ("grpc.enable_http_proxy", 0), ("grpc.enable_retries", 0),
                    ("grpc.max_receive_message_length", -1), ("grpc.max_metadata_size", 1 << 24)]
-        self.channels = {port: grpc.insecure_channel(f"{HOST}:{port}", options) for port in (cluster.grpc, *cluster.coordinators.values())}
+        self.channels = {port_of(node.grpc): grpc.insecure_channel(node.grpc, options) for node in cluster.brokers + cluster.coordinators}
         self.proof, self.renew_at = "", 0.0
 
     def login(self) -> list[tuple[str, str]]:
         def challenge(first: bytes) -> bytes:
             api = Api("AuthenticationService/Challenge")
             request = api.encode({"mechanism": MECHANISM, "client_first": first})
-            return decode(api, self.channels[self.cluster.grpc].unary_unary(api.path)(request, TIMEOUT_S)).server_first
+            return decode(api, self.channels[self.cluster.ports["grpc"]].unary_unary(api.path)(request, TIMEOUT_S)).server_first
 
         if not self.user:
             return []
@@ -140,7 +129,7 @@ class Rest:
     def send(self, path: str, body: str | None = None) -> tuple[int, Any]:
         """The status and the content."""
         headers = dict(self.client.login()) | {"content-type": "application/json"}
-        with closing(http.client.HTTPConnection(HOST, self.client.cluster.rest, TIMEOUT_S)) as connection:
+        with closing(http.client.HTTPConnection(HOST, self.client.cluster.ports["rest"], TIMEOUT_S)) as connection:
             connection.request("GET" if body is None else "POST", f"/v1/topics/{path}", body and body.encode(), headers)
             response = connection.getresponse()
             return response.status, json.load(response)
@@ -154,8 +143,8 @@ class Rest:
 class Console:
     """A session, with a new connection for each request."""
 
-    def __init__(self, cluster: Cluster, user: str | None) -> None:
-        self.port, self.headers = cluster.console, {"content-type": "application/json"}
+    def __init__(self, cluster: SharedCluster, user: str | None) -> None:
+        self.port, self.headers = cluster.ports["console"], {"content-type": "application/json"}
         self.headers["x-csrf-token"] = self.call("session")["csrfToken"]
         if user:
             self.headers["x-csrf-token"] = self.call("login", {"user": user, "password": PASSWORD})["csrfToken"]

@@ -7,11 +7,12 @@ from argparse import Namespace
 from contextlib import closing, suppress
 
 import grpc
-from apis import Api
-from clients import Grpc, Kafka
-from cluster import Cluster, until
-from shapes import batch
-from tenant import PUBLISH, errors
+
+from .apis import Api
+from .clients import Grpc, Kafka
+from .cluster import SharedCluster, until
+from .shapes import batch
+from .tenant import PUBLISH, errors
 
 RATE, NOISY_CALLS, NOISY_CONNECTIONS = 200, 150, 20
 
@@ -42,7 +43,7 @@ def keep_writing(client: Kafka | Grpc, stopping: threading.Event) -> None:
             write(client, "noisy", 100_000)
 
 
-def run(cluster: Cluster, options: Namespace) -> None:
+def run(cluster: SharedCluster, options: Namespace) -> None:
     def measure() -> dict[str, float]:
         for client in clients.values():
             p99_ms(client, 1)  # Warms up.

@@ -10,12 +10,15 @@ from dataclasses import dataclass, replace
 from itertools import cycle, islice
 from typing import Any
 
-from apis import Api
-from clients import Console, Grpc, Kafka, Rest, StalledHttp2, framed
-from cluster import CONNECTIONS, HOST, MEMORY_CAP, MIB, REQUEST_BYTES, TIMEOUT_S, Cluster
-from quiet import Quiet
-from shapes import Names, Shape, batch, shapes
-from tenant import PROCESS, PUBLISH, SUBSCRIBE, Caller, populate, table
+from tests.rig.net import HOST
+from tests.rig.wire.connection import framed
+
+from .apis import Api
+from .clients import Console, Grpc, Kafka, Rest, StalledHttp2
+from .cluster import CONNECTIONS, MEMORY_CAP, MIB, REQUEST_BYTES, TIMEOUT_S, SharedCluster
+from .quiet import Quiet
+from .shapes import Names, Shape, batch, shapes
+from .tenant import PROCESS, PUBLISH, SUBSCRIBE, Caller, populate, table
 
 PRODUCE, FETCH = Api("LogService/Produce"), Api("LogService/Fetch")
 READS = re.compile("Describe|List|Fetch|Metadata|Inspect|Watch|ApiVersions")
@@ -24,7 +27,7 @@ BULK = "noisy-bulk"
 BULK_PRODUCE = {"acks": 1, "timeout_ms": 30_000, "topic_data": [{"name": BULK, "partition_data": [{"records": batch(500_000)}]}]}
 
 
-def run(cluster: Cluster, options: Namespace) -> None:
+def run(cluster: SharedCluster, options: Namespace) -> None:
     names = populate(cluster)
     cluster.operator(f"topic create {BULK} --partitions 1")
     with closing(Kafka(cluster, "noisy")) as kafka:
@@ -60,7 +63,7 @@ def run(cluster: Cluster, options: Namespace) -> None:
 class Noise:
     """The kinds of noise. What one opens stays open while the quiet tenant does its rounds. Any of it may be refused."""
 
-    cluster: Cluster
+    cluster: SharedCluster
     quiet: Quiet
     user: str | None
     names: Names
@@ -111,7 +114,7 @@ class Noise:
             # They wait for records that never come.
             self.stalled_calls(FETCH, [framed(FETCH.encode({"topic": BULK, "offset": 16}))] * 2000, end=True)
             return
-        for port in (self.cluster.grpc, *self.cluster.coordinators.values()):
+        for port in (self.cluster.ports["grpc"], *self.cluster.coordinator_ports.values()):
             connection = self.hold(StalledHttp2(port))
             for number, api in enumerate(islice(cycle(api for api in self.apis if api.is_grpc), 4000)):
                 connection.start(api, [("authorization", f"Bearer {number}".ljust(15_000, "x"))], b"", end=False)
@@ -183,21 +186,21 @@ class Noise:
 
     def stalled_streams(self, topic: str, count: int) -> None:
         """Process and Subscribe in turn, each in its own group."""
-        connection = self.hold(StalledHttp2(self.cluster.grpc))
+        connection = self.hold(StalledHttp2(self.cluster.ports["grpc"]))
         for number, api in enumerate(islice(cycle([PROCESS, SUBSCRIBE]), count)):
             request = api.encode({"subscription": {"group_id": f"{topic}{number}", "topics": [topic]}})
             connection.start(api, self.login, framed(request), end=False)
 
     def console_connections(self, count: int, request: Callable[[str], str]) -> None:
         headers = "".join(f"{name}: {value}\r\n" for name, value in (self.session.headers | {"host": HOST}).items())
-        self.connections(self.cluster.console, count, request(headers).encode())
+        self.connections(self.cluster.ports["console"], count, request(headers).encode())
 
     def rest_connections(self, count: int, call: str, body: bytes = b"", headers: dict[str, object] | None = None) -> None:
         """`call` is a method, and a path that begins with the topic."""
         method, path = call.split()
         fields = {"host": HOST, "content-type": "application/json", "content-length": len(body), **dict(self.login), **(headers or {})}
         head = "".join(f"{name}: {value}\r\n" for name, value in fields.items())
-        self.connections(self.cluster.rest, count, f"{method} /v1/topics/{path} HTTP/1.1\r\n{head}\r\n".encode() + body)
+        self.connections(self.cluster.ports["rest"], count, f"{method} /v1/topics/{path} HTTP/1.1\r\n{head}\r\n".encode() + body)
 
     def connections(self, port: int, count: int, request: bytes) -> None:
         for _ in range(count):

@@ -6,18 +6,19 @@ from collections.abc import Callable, Iterator
 from contextlib import closing
 from itertools import count
 
-from apis import Api
-from clients import Console, Grpc, Kafka, Rest, decode
-from cluster import HOST, MECHANISM, PASSWORD, TIMEOUT_S, Cluster, until
 from confluent_kafka import Consumer, Producer, TopicPartition
-from shapes import Names
-from tenant import PROCESS, PUBLISH, SUBSCRIBE
+
+from .apis import Api
+from .clients import Console, Grpc, Kafka, Rest, decode
+from .cluster import MECHANISM, PASSWORD, TIMEOUT_S, SharedCluster, until
+from .shapes import Names
+from .tenant import PROCESS, PUBLISH, SUBSCRIBE
 
 TOPICS = ["quiet", "quiet-copies", "quiet-jobs", "quiet-messages", "quiet-results"]
 
 
 class Quiet:
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: SharedCluster) -> None:
         self.cluster, self.stopping = cluster, threading.Event()
         self.errors: list[str] = []
         cluster.operator(f"topic create {' '.join(TOPICS)} --partitions 1")
@@ -44,7 +45,7 @@ class Quiet:
             return all(self.rounds[name] > before + rounds for name, before in start.items())
 
         start = dict(self.rounds)
-        until("the quiet tenant", is_done, (rounds + 2) * TIMEOUT_S)
+        until("the quiet tenant", is_done, timeout_s=(rounds + 2) * TIMEOUT_S)
 
     def close(self) -> None:
         self.stopping.set()
@@ -62,7 +63,7 @@ class Quiet:
 
     def transactions(self) -> Iterator[None]:
         """By librdkafka. Each writes the next number and commits the offset after the last; some abort first."""
-        config = {"bootstrap.servers": f"{HOST}:{self.cluster.kafka}", "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": MECHANISM,
+        config = {"bootstrap.servers": self.cluster.bootstrap, "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": MECHANISM,
                   "sasl.username": "quiet", "sasl.password": PASSWORD, "log_level": 3,
                   "error_cb": lambda error: self.errors.append(f"librdkafka: {error}")}
         producer, offset = Producer(config | {"transactional.id": "quiet"}), 0

@@ -7,9 +7,10 @@ from dataclasses import dataclass, replace
 from functools import cache
 from typing import Any
 
-from apis import Api
-from oraclelib import batches
-from oraclelib.codec import Field, Message
+from tests.rig.wire import batches
+from tests.rig.wire.codec import Field, Message
+
+from .apis import Api
 
 PARTITIONS, LONG_NAME = 32, 30_000
 PARTITION = re.compile(r"partition(s|_data|_index|_indexes)?|index|offsets|queries")

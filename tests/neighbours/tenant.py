@@ -8,11 +8,15 @@ from dataclasses import replace
 from itertools import chain
 
 import grpc
-from apis import KAFKA, METHODS, Api
-from clients import Grpc, Kafka, decode, framed
-from cluster import Cluster, until
-from oraclelib.codec import Field, Message
-from shapes import LONG_NAME, PARTITIONS, Names, Shape, batch
+
+from tests.rig import CheckError
+from tests.rig.wire.codec import Field, Message
+from tests.rig.wire.connection import framed
+
+from .apis import KAFKA, METHODS, Api
+from .clients import Grpc, Kafka, decode
+from .cluster import SharedCluster, until
+from .shapes import LONG_NAME, PARTITIONS, Names, Shape, batch
 
 SUBSCRIBE, PUBLISH = Api("MessagingService/Subscribe"), Api("MessagingService/Publish")
 PROCESS = Api("QueueService/Process")
@@ -21,7 +25,7 @@ ORDER = ("", "^(?!.*(Describe|List|Fetch|Metadata|Inspect))", "Join", "End|Abort
          "DeleteGroup", "DeleteTopics")
 
 
-def table(cluster: Cluster, all_versions: bool) -> list[Api]:
+def table(cluster: SharedCluster, all_versions: bool) -> list[Api]:
     """Every public gRPC method, and what ApiVersions lists: at least the newest version, and the oldest if its fields differ."""
     names = {request.key: name for name, (request, _) in KAFKA.items()}
     apis = [Api(name) for name in METHODS]
@@ -43,14 +47,14 @@ def errors(response: Message) -> set[str]:
     return set(re.findall(r"error_code': (-?[1-9]\d*)", str(response)))
 
 
-def populate(cluster: Cluster) -> Names:
+def populate(cluster: SharedCluster) -> Names:
     """Gives short names much to describe: partitions, records, producers, a group of each type, offsets and an open transaction."""
     def call(name: str, version: int, **fields: object) -> Message:
         api, response = Api(name, version), {}
         request = Shape(api, names, kind="once").message() | fields
         try:
             until(name, lambda: response.update(kafka.call(api, request)) or not errors(response))
-        except AssertionError as error:
+        except CheckError as error:
             error.add_note(str(response)[:500])
             raise
         return response
@@ -84,7 +88,7 @@ def populate(cluster: Cluster) -> Names:
 class Caller:
     """Takes a refusal or a closed connection for a response, but raises TimeoutError if there is none."""
 
-    def __init__(self, cluster: Cluster, user: str | None) -> None:
+    def __init__(self, cluster: SharedCluster, user: str | None) -> None:
         self.cluster, self.user, self.grpc = cluster, user, Grpc(cluster, user)
         self.kafka: Kafka | None = None
 

@@ -1,5 +1,5 @@
 """confluent-kafka-go's integration tests, over the librdkafka that it carries. Those for SASL skip themselves."""
-from suitelib.suite import AUTHORIZER, Go
+from tests.suites.runner.suite import AUTHORIZER, Go
 
 SUITE = Go(
     about="confluent-kafka-go",

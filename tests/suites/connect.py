@@ -1,10 +1,10 @@
 """Kafka Connect with an exactly-once source: the lines of a file that grows."""
 from pathlib import Path
 
-from suitelib import connect
-from suitelib.ecosystem import Ecosystem
-from suitelib.trial import Flow, Trial
-from suitelib.witness import Witness
+from tests.suites.runner import connect
+from tests.suites.runner.ecosystem import Ecosystem
+from tests.suites.runner.trial import Flow, Trial
+from tests.suites.runner.witness import Witness
 
 FILE_CONNECTOR = "org.apache.kafka:connect-file:4.3.1"
 

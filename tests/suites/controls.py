@@ -1,8 +1,8 @@
 """Shows that a trial can fail: a copier with a planted fault must get the verdict that names it."""
-from benchlib.servers import ROOT
-from suitelib.ecosystem import PROGRAMS, Ecosystem
-from suitelib.trial import Trial
-from suitelib.witness import TrialError
+from tests.rig import ROOT
+from tests.suites.runner.ecosystem import PROGRAMS, Ecosystem
+from tests.suites.runner.trial import Trial
+from tests.suites.runner.witness import TrialError
 
 VERDICTS = {"loses": "lost", "doubles": "doubled", "reorders": "out of order"}
 

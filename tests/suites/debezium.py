@@ -7,11 +7,12 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from benchlib.servers import ROOT, free_port
-from suitelib import connect, run
-from suitelib.ecosystem import Ecosystem
-from suitelib.trial import Flow, Trial
-from suitelib.witness import TrialError, Witness
+from tests.rig import ROOT, run
+from tests.rig.net import free_port
+from tests.suites.runner import connect
+from tests.suites.runner.ecosystem import Ecosystem
+from tests.suites.runner.trial import Flow, Trial
+from tests.suites.runner.witness import TrialError, Witness
 
 
 class Table:

@@ -2,10 +2,10 @@
 from collections import Counter
 from pathlib import Path
 
-from suitelib import jvm
-from suitelib.ecosystem import PROGRAMS, Ecosystem
-from suitelib.trial import Trial
-from suitelib.witness import UNCOMMITTED, TrialError
+from tests.rig import jvm
+from tests.suites.runner.ecosystem import PROGRAMS, Ecosystem
+from tests.suites.runner.trial import Trial
+from tests.suites.runner.witness import UNCOMMITTED, TrialError
 
 CONNECTOR = "5.0.0-2.2"
 

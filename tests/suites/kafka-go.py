@@ -1,6 +1,6 @@
 """The tests of segmentio's kafka-go, a client in Go. They know a broker with id 1 at localhost:9092, and SASL on port 9093:
 the tests for SASL and TLS are left out."""
-from suitelib.suite import AUTHORIZER, Go
+from tests.suites.runner.suite import AUTHORIZER, Go
 
 SUITE = Go(
     about="segmentio kafka-go",

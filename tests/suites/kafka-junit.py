@@ -9,9 +9,8 @@ import re
 import shutil
 import xml.etree.ElementTree as xml
 
-from benchlib.servers import ROOT
-from suitelib import run
-from suitelib.suite import FAILED, PASSED, SKIPPED, Suite, brief
+from tests.rig import ROOT, run
+from tests.suites.runner.suite import FAILED, PASSED, SKIPPED, Suite, brief
 
 CLIENTS, SERVER, STREAMS = "org.apache.kafka.clients", "kafka.server", "org.apache.kafka.streams.integration"
 CLASSES = [
@@ -85,7 +84,7 @@ class Junit(Suite):
         command.append(f"--select-class={name}")
         if short not in only:
             command += [f"--include-methodname=.*#{re.split(r'[.(]', test)[1]}" for test in only if test.startswith(f"{short}.")]
-        said = list(run.lines(command, reports / "log", self.class_limit_s, environment={"PYTHONPATH": str(ROOT / "scripts")}))
+        said = list(run.lines(command, reports / "log", self.class_limit_s, environment={"PYTHONPATH": str(ROOT)}))
         report = reports / "TEST-junit-jupiter.xml"
         if not report.exists():
             return [(short, FAILED, brief(said[-1].removeprefix("=== ")))]

@@ -2,7 +2,7 @@
 
 Its source distribution leaves out the helper that starts a broker or attaches to one. Ours attaches. The files on SASL and TLS
 start brokers of their own."""
-from suitelib.suite import AUTHORIZER, Pytest
+from tests.suites.runner.suite import AUTHORIZER, Pytest
 
 SERVICE = '''"""Stands in for the helper that the distribution leaves out: the broker runs already."""
 

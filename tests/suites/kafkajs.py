@@ -1,9 +1,9 @@
 """A consume-transform-produce loop with KafkaJS."""
 from pathlib import Path
 
-from suitelib import run
-from suitelib.ecosystem import PROGRAMS, Ecosystem
-from suitelib.trial import Trial
+from tests.rig import run
+from tests.suites.runner.ecosystem import PROGRAMS, Ecosystem
+from tests.suites.runner.trial import Trial
 
 
 class KafkaJs(Ecosystem):

@@ -1,6 +1,6 @@
 """franz-go's tests of its client: producers, groups under every balancer and by KIP-848, consume-transform-produce in
 transactions, share groups. KGO_TEST_RECORDS is 500,000 upstream."""
-from suitelib.suite import Go
+from tests.suites.runner.suite import Go
 
 SUITE = Go(
     about="franz-go `pkg/kgo`",

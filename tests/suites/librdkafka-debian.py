@@ -1,6 +1,6 @@
 """librdkafka's C and C++ tests as Debian 12 has them: the older requests that much software in the field still sends."""
-from suitelib.librdkafka import Librdkafka
-from suitelib.suite import AUTHORIZER
+from tests.suites.runner.librdkafka import Librdkafka
+from tests.suites.runner.suite import AUTHORIZER
 
 SUITE = Librdkafka(
     about="librdkafka, Debian's",

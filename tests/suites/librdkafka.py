@@ -1,6 +1,6 @@
 """librdkafka's C and C++ tests, from the crate that carries its source."""
-from suitelib.librdkafka import Librdkafka
-from suitelib.suite import AUTHORIZER
+from tests.suites.runner.librdkafka import Librdkafka
+from tests.suites.runner.suite import AUTHORIZER
 
 SUITE = Librdkafka(
     about="librdkafka",

@@ -3,12 +3,13 @@ ACLs, and MirrorMaker is no super user. Beside the records it must bring over a 
 import dataclasses
 from pathlib import Path
 
-from benchlib.servers import ROOT, free_port
-from suitelib import connect, jvm, run
-from suitelib.ecosystem import Ecosystem
-from suitelib.suite import AUTHORIZER
-from suitelib.trial import Flow, Trial
-from suitelib.witness import PARTITIONS, TIMEOUT_S, TrialError, Witness, Writer, read_all
+from tests.rig import ROOT, jvm, run
+from tests.rig.net import free_port
+from tests.suites.runner import brokers, connect
+from tests.suites.runner.ecosystem import Ecosystem
+from tests.suites.runner.suite import AUTHORIZER
+from tests.suites.runner.trial import Flow, Trial
+from tests.suites.runner.witness import PARTITIONS, TIMEOUT_S, TrialError, Witness, Writer, read_all
 
 PASSWORDS = {user: f"{user}-password" for user in ("admin", "mirror", "reader")}
 SECURITY = "org.apache.kafka.common.security"
@@ -34,7 +35,7 @@ class Side:
         self.mechanism, self.module = ("SCRAM-SHA-512", "scram.ScramLoginModule") if is_semel else ("PLAIN", "plain.PlainLoginModule")
         self.cluster = trial.start_brokers([AUTHORIZER[0], *(SEMEL if is_semel else KAFKA)], self.peer, self.name)
         if is_semel:
-            self.cluster.add_users(PASSWORDS)
+            brokers.add_users(self.cluster, PASSWORDS)
         self.witness, self.copy = self.login("admin"), f"{self.other}.numbers"
         # Kafka would refuse to create a topic with Semel's own setting.
         self.witness.create("numbers", {"retention.ms": RETENTION_MS, **({"semel.durability": "fsync"} if is_semel else {})})

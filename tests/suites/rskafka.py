@@ -1,6 +1,6 @@
 """rskafka's integration tests, a client in Rust without librdkafka: produce, fetch, offsets, every codec, deletion of records.
 Its producer is checked against librdkafka's. Tests that need Java or a SOCKS5 proxy return at once."""
-from suitelib.suite import Cargo
+from tests.suites.runner.suite import Cargo
 
 SUITE = Cargo(
     about="rskafka",

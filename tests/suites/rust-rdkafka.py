@@ -1,6 +1,6 @@
 """rust-rdkafka's integration tests, over librdkafka: consumers, producers, administration, transactions. Three of them name
 localhost:9092."""
-from suitelib.suite import Cargo
+from tests.suites.runner.suite import Cargo
 
 SUITE = Cargo(
     about="rust-rdkafka",

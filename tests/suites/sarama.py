@@ -2,9 +2,9 @@
 import re
 from pathlib import Path
 
-from suitelib import run
-from suitelib.ecosystem import PROGRAMS, Ecosystem
-from suitelib.trial import Trial
+from tests.rig import run
+from tests.suites.runner.ecosystem import PROGRAMS, Ecosystem
+from tests.suites.runner.trial import Trial
 
 MODULE = PROGRAMS / "sarama"
 

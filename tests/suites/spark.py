@@ -4,11 +4,11 @@ import json
 from collections import Counter
 from pathlib import Path
 
-from suitelib import jvm
-from suitelib.count import check_count
-from suitelib.ecosystem import PROGRAMS, Ecosystem
-from suitelib.trial import Trial
-from suitelib.witness import PARTITIONS, TrialError
+from tests.rig import jvm
+from tests.suites.runner.count import check_count
+from tests.suites.runner.ecosystem import PROGRAMS, Ecosystem
+from tests.suites.runner.trial import Trial
+from tests.suites.runner.witness import PARTITIONS, TrialError
 
 OPENS = ("java.lang", "java.lang.invoke", "java.net", "java.nio", "java.util", "java.util.concurrent", "sun.nio.ch", "sun.util.calendar")
 

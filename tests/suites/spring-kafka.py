@@ -1,9 +1,9 @@
 """A batch listener of Spring Kafka's, in the transactions of its container."""
 from pathlib import Path
 
-from suitelib import jvm
-from suitelib.ecosystem import PROGRAMS, Ecosystem
-from suitelib.trial import Trial
+from tests.rig import jvm
+from tests.suites.runner.ecosystem import PROGRAMS, Ecosystem
+from tests.suites.runner.trial import Trial
 
 
 class Spring(Ecosystem):

@@ -2,9 +2,9 @@
 import dataclasses
 import json
 
-from benchlib.servers import ROOT, free_port
-from suitelib import run
-from suitelib.suite import FAILED, PASSED, Suite, brief
+from tests.rig import ROOT, run
+from tests.rig.net import free_port
+from tests.suites.runner.suite import FAILED, PASSED, Suite, brief
 
 RECORDS = 20_000
 PACE = {"targetMessagesPerSec": 10_000, "maxMessages": RECORDS}

@@ -1,5 +1,5 @@
 """Watermill's conformance tests of a publisher and subscriber, over sarama: groups, redelivery, order, going on after a stop."""
-from suitelib.suite import Go
+from tests.suites.runner.suite import Go
 
 SUITE = Go(
     about="watermill-kafka",

@@ -1,7 +1,7 @@
 """Tiered topics in real clusters, compared with a model of what was acknowledged. Each scenario gets a new cluster.
 
   scripts/tools java python pythongrpc minio
-  .tools/clients/bin/python -B tests/tiering [--minio] [SCENARIO...]
+  .tools/clients/bin/python -m tests.tiering [--minio] [SCENARIO...]
 """
 import argparse
 import os
@@ -9,20 +9,19 @@ import sys
 import tempfile
 import time
 import traceback
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from pathlib import Path
 
-# The mirror's tests have the code for processes, clients and raw requests.
-sys.path.extend(str(Path(__file__).resolve().parents[2] / folder) for folder in ("scripts", "tests/mirror"))
+from tests.rig import ROOT
+from tests.rig.minio import Minio
+from tests.rig.store import S3, Directory
 
-from benchlib.servers import ROOT
-from bucketlib.minio import Minio
-from deployment import Deployment
-from lifecycle import delete_records, deletion, disabling, pages, retention_size, retention_time
-from outages import outage
-from readers import aborts, boundary, caught_up, full_queue, lag, lookups, protocols, shares, wide
-from recovery import imported, lost_settings, old_and_unclean, old_metadata, unrecorded_upload
-from replicas import deleted_gap, emptied_replica, erased, leaders, lost_markers, lost_object, reassigned, unclean
+from .deployment import Deployment
+from .lifecycle import delete_records, deletion, disabling, pages, retention_size, retention_time
+from .outages import outage
+from .readers import aborts, boundary, caught_up, full_queue, lag, lookups, protocols, shares, wide
+from .recovery import imported, lost_settings, old_and_unclean, old_metadata, unrecorded_upload
+from .replicas import deleted_gap, emptied_replica, erased, leaders, lost_markers, lost_object, reassigned, unclean
 
 ANY_SIZE = [boundary, aborts, protocols, lookups, lag, caught_up, shares, wide, retention_time, retention_size, delete_records, deletion,
             disabling, pages, outage, full_queue]
@@ -51,7 +50,8 @@ def parse() -> argparse.Namespace:
 def passes(name: str, options: argparse.Namespace, work: Path, minio: Minio | None) -> bool:
     start = time.monotonic()
     with ExitStack() as stack:
-        cluster = Deployment(stack, work / name, options.programs.resolve(), minio, options.dev)
+        store = S3(stack, minio, name) if minio else Directory(work / name)
+        cluster = stack.enter_context(Deployment(work / name, options.programs, store, options.dev))
         try:
             SCENARIOS[name](cluster)
             cluster.await_health()
@@ -71,7 +71,7 @@ def main() -> int:
     sys.stdout.reconfigure(line_buffering=True)
     with ExitStack() as stack:
         work = Path(options.work or stack.enter_context(tempfile.TemporaryDirectory(prefix="semel-tiering-"))).resolve()
-        minio = stack.enter_context(closing(Minio(work / "minio"))) if options.minio else None
+        minio = stack.enter_context(Minio(work / "minio")) if options.minio else None
         results = [passes(name, options, work, minio) for name in options.names]
     return int(not all(results))
 

@@ -1,10 +1,11 @@
 """What deletes records, and what must not."""
-import clients
-import raw
-from clusters import until
-from deployment import Deployment
-from model import EAGER, EARLIEST, EARLIEST_LOCAL, HOUR_MS, LATEST_TIERED, Topic, await_sweep, now_ms
-from oraclelib.errors import code
+from tests.rig import clients
+from tests.rig.wait import until
+from tests.rig.wire import raw
+from tests.rig.wire.errors import code
+
+from .deployment import Deployment
+from .model import EAGER, EARLIEST, EARLIEST_LOCAL, HOUR_MS, LATEST_TIERED, Topic, await_sweep, now_ms
 
 
 def check_start(topic: Topic, start: int) -> None:
@@ -18,7 +19,7 @@ def check_after_restart(topic: Topic) -> None:
     """With an empty cache, after the garbage is gone, and on another leader if there is one."""
     await_sweep(topic.cluster)
     leader = topic.state()["leader"]
-    topic.cluster.stop(f"broker-{leader}")
+    topic.cluster.shut_down(f"broker-{leader}")
     topic.cluster.broker(leader).restart()
     topic.check()
 
@@ -121,7 +122,7 @@ def disabling(cluster: Deployment) -> None:
         topic.write()
     for refused in ("remote.storage.enable=false", "cleanup.policy=compact"):
         before = cluster.query("topic", "configs", topic.name)
-        cluster.semel("topic", "alter", topic.name, "--yes", f"--set={refused}", check=False)
+        cluster.run("topic", "alter", topic.name, "--yes", f"--set={refused}")
         assert cluster.query("topic", "configs", topic.name) == before, f"{refused} was accepted"
     check_after_restart(topic)
     assert topic.offset(LATEST_TIERED) == local_start - 1, "uploads have continued"

@@ -1,20 +1,21 @@
 """A tiered topic, and the reference model of it: a list of the records that were acknowledged."""
 import itertools
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import Any, NamedTuple
 
-import clients
-import raw
-from clusters import TIMEOUT_S, until
 from confluent_kafka import OFFSET_BEGINNING, KafkaError, Producer, TopicPartition
-from deployment import Deployment
-from oraclelib.codec import Message
-from oraclelib.errors import code
+
+from tests.rig import clients
+from tests.rig.wait import TIMEOUT_S, until
+from tests.rig.wire import raw
+from tests.rig.wire.codec import Message
+
+from .deployment import Deployment
 
 LATEST, EARLIEST, MAX_TIMESTAMP, EARLIEST_LOCAL, LATEST_TIERED, EARLIEST_PENDING_UPLOAD = range(-1, -7, -1)
 HOUR_MS = 3_600_000
-RETRIABLE = raw.NOT_YET | {code(name) for name in ("KAFKA_STORAGE_ERROR", "REQUEST_TIMED_OUT", "REPLICA_NOT_AVAILABLE")}
+RETRIABLE = raw.NOT_YET | {"KAFKA_STORAGE_ERROR", "REQUEST_TIMED_OUT", "REPLICA_NOT_AVAILABLE"}
 # With these, records leave the brokers' disks as soon as they can.
 EAGER = {"local.retention.ms": 1}
 KEYS = {"semel.idempotency.keys": "true"}
@@ -47,7 +48,7 @@ class Topic:
         self.aborted: set[Record] = set()
         self.start = 0
         self.settings = {"remote.storage.enable": "true", "local.retention.ms": -2} | (settings or {})
-        assignment = (f"--assign={partition}={','.join(map(str, replicas or cluster.listeners))}" for partition in self.partitions)
+        assignment = (f"--assign={partition}={','.join(map(str, replicas or cluster.ids))}" for partition in self.partitions)
         [created] = cluster.query("topic", "create", name, *assignment, *(f"--set={key}={value}" for key, value in self.settings.items()))
         self.id = created["topic_id"]
         assert self.offset(LATEST) == 0
@@ -88,32 +89,20 @@ class Topic:
     def objects(self, suffix: str = "") -> set[str]:
         return {key for key in self.cluster.store.objects() if f"/tiered/{self.id}/" in key and key.endswith(suffix)}
 
-    def try_offset(self, timestamp: int, partition: int = 0) -> Message:
+    def try_offset(self, timestamp: int, partition: int = 0, retried: Collection[str] = ()) -> Message:
         request = {"ReplicaId": -1, "TimeoutMs": 3000,
                    "Topics": [{"Name": self.name, "Partitions": [{"PartitionIndex": partition, "Timestamp": timestamp}]}]}
-        return self.call(partition, "ListOffsets", 11, request)
+        return raw.at_leader(self.cluster, self.name, partition, "ListOffsets", 11, request, retried)
 
     def offset(self, timestamp: int, partition: int = 0) -> int:
-        def attempt() -> Message | None:
-            response = self.try_offset(timestamp, partition)
-            return None if response["ErrorCode"] in RETRIABLE else response
-
-        response = until(f"ListOffsets {timestamp} of {self.name}", attempt)
+        response = self.try_offset(timestamp, partition, RETRIABLE)
         assert response["ErrorCode"] == 0, response
         return response["Offset"]
 
     def fetch(self, offset: int, min_bytes: int = 1) -> Message:
         wanted = {"Topic": self.name, "Partitions": [{"Partition": 0, "FetchOffset": offset, "PartitionMaxBytes": 1 << 20}]}
-        return self.call(0, "Fetch", 11, {"ReplicaId": -1, "MaxWaitMs": 500, "MinBytes": min_bytes, "Topics": [wanted]})
-
-    def call(self, partition: int, api: str, version: int, request: Message) -> Message:
-        """The partition's part of its leader's response."""
-        def attempt() -> Message:
-            address = raw.leaders(self.cluster, self.name).get(partition)
-            return address and raw.call(address, api, version, request)
-
-        response = until(f"a response to {api} for {self.name}", attempt)
-        return (response.get("Responses") or response["Topics"])[0]["Partitions"][0]
+        request = {"ReplicaId": -1, "MaxWaitMs": 500, "MinBytes": min_bytes, "Topics": [wanted]}
+        return raw.at_leader(self.cluster, self.name, 0, "Fetch", 11, request, retried=())
 
     def state(self) -> dict[str, Any]:
         return self.cluster.query("topic", "describe", self.name)[0]["partitions"][0]
@@ -121,7 +110,7 @@ class Topic:
     def move(self, *replicas: int) -> None:
         """Reassigns the partition, and makes the first replica its leader."""
         def has_moved() -> bool:
-            self.cluster.semel("topic", "elect-leaders", self.name, "--yes", check=False)
+            self.cluster.run("topic", "elect-leaders", self.name, "--yes")
             state = self.state()
             return state["leader"] == replicas[0] and set(state["isr"]) == set(state["replicas"]) == set(replicas)
 
@@ -155,7 +144,7 @@ class Topic:
 
 def await_sweep(cluster: Deployment) -> None:
     """Returns when objects that became garbage after this call have been deleted. An earlier, wrong deletion has then happened too."""
-    topic = Topic(cluster, f"garbage-{next(SERIALS)}", replicas=list(cluster.running()))
+    topic = Topic(cluster, f"garbage-{next(SERIALS)}", replicas=[node.number for node in cluster.running_brokers()])
     topic.fill(1)
     assert topic.objects()
     cluster.semel("topic", "delete", topic.name, "--yes")

@@ -3,11 +3,13 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-import clients
-from clusters import until
-from deployment import SETTINGS, Deployment
-from model import EAGER, EARLIEST, EARLIEST_LOCAL, RETRIABLE, Topic
-from readers import read_grpc, read_http, share
+from tests.rig import clients
+from tests.rig.wait import until
+from tests.rig.wire.errors import code
+
+from .deployment import SETTINGS, Deployment
+from .model import EAGER, EARLIEST, EARLIEST_LOCAL, RETRIABLE, Topic
+from .readers import read_grpc, read_http, share
 
 
 def outage(cluster: Deployment) -> None:
@@ -27,7 +29,7 @@ def check_outage(cluster: Deployment, kind: str) -> None:
         elapsed_ms = (time.monotonic() - begin) * 1000
         assert elapsed_ms < SETTINGS["semel.object.store.request.timeout.ms"] / 2, f"a write and its read took {elapsed_ms:.0f} ms"
         response = busy.fetch(0)
-        assert response["ErrorCode"] in RETRIABLE | {0} and not response["Records"], response
+        assert response["ErrorCode"] in {0, *map(code, RETRIABLE)} and not response["Records"], response
         errors.add(response["ErrorCode"])
         return any(errors) and cluster.causes().keys() >= {"tiered_read_failing", "object_store_failing"}
 
@@ -36,7 +38,7 @@ def check_outage(cluster: Deployment, kind: str) -> None:
         readers = [pool.submit(read, idle) for read in (Topic.read, read_http, partial(read_grpc, "subscribe"))]
         sharing = pool.submit(share, idle, idle.records[::7])
         until(f"errors and health causes for the outage '{kind}'", is_reported)
-        assert (response := busy.try_offset(busy.records[0].timestamp))["ErrorCode"] in RETRIABLE, response
+        assert (response := busy.try_offset(busy.records[0].timestamp))["ErrorCode"] in map(code, RETRIABLE), response
         assert (busy.offset(EARLIEST), busy.offset(EARLIEST_LOCAL)) == (0, local_start)
         assert cluster.metric("semel_broker_tiered_upload_lag_bytes") > 0
         busy.check(local_start)

@@ -9,14 +9,15 @@ from contextlib import closing
 from functools import partial
 from time import monotonic
 
-import clients
-import raw
-from benchlib.servers import ROOT
-from clients import check_equal
-from clusters import TIMEOUT_S, until
 from confluent_kafka import AcknowledgeType, ShareConsumer
-from deployment import CACHE_BYTES, Deployment, get
-from model import (
+
+from tests.rig import ROOT, clients, net
+from tests.rig.clients import check_equal
+from tests.rig.wait import TIMEOUT_S, until
+from tests.rig.wire import raw
+
+from .deployment import CACHE_BYTES, Deployment
+from .model import (
     EAGER,
     EARLIEST,
     EARLIEST_LOCAL,
@@ -73,7 +74,7 @@ def read_cli(topic: Topic) -> list[Record]:
 
 
 def read_grpc(call: str, topic: Topic) -> list[Record]:
-    address, count = topic.cluster.listeners[topic.state()["leader"]].grpc, len(topic.expected())
+    address, count = topic.cluster.broker(topic.state()["leader"]).grpc, len(topic.expected())
     command = [ROOT / ".tools/grpc/bin/python", ROOT / "tests/tiering/grpc_reader.py", call, address, topic.name, str(count)]
     lines = subprocess.check_output(command, env={"PYTHONPATH": ROOT / ".tools/grpc/stubs"}, timeout=TIMEOUT_S).splitlines()
     return [Record(0, *json.loads(line)) for line in lines]
@@ -81,12 +82,12 @@ def read_grpc(call: str, topic: Topic) -> list[Record]:
 
 def read_http(topic: Topic) -> list[Record]:
     """Through the last broker, which forwards to the leader."""
-    address, records, position = [*topic.cluster.running().values()][-1].rest, [], "earliest"
+    address, records, position = topic.cluster.running_brokers()[-1].listeners["rest"], [], "earliest"
 
     def is_at_end() -> bool:
         nonlocal position
         try:
-            page = json.loads(get(f"{address}/v1/topics/{topic.name}/records?offset={position}&limit=7"))
+            page = json.loads(net.fetch(f"http://{address}/v1/topics/{topic.name}/records?offset={position}&limit=7"))
         except urllib.error.HTTPError as error:
             assert (problem := json.load(error))["retriable"], problem
             return False
@@ -262,7 +263,7 @@ def full_queue(cluster: Deployment) -> None:
     topic, limit = Topic(cluster, "full-queue", partitions=QUEUED_MAX + 100, replicas=[1]), "remote.log.manager.fetch.max.bytes.per.second"
     *_, last = topic.write(1)
     topic.alter(EAGER)
-    address, others = cluster.listeners[1].kafka, topic.partitions[:-1]
+    address, others = cluster.broker(1).kafka, topic.partitions[:-1]
     starts = {"ReplicaId": -1, "Topics": [
         {"Name": topic.name, "Partitions": [{"PartitionIndex": one, "Timestamp": EARLIEST_LOCAL} for one in topic.partitions]}]}
     until("the uploads", lambda: all(one["Offset"] == 1 for one in raw.call(address, "ListOffsets", 8, starts)["Topics"][0]["Partitions"]))

@@ -1,31 +1,35 @@
 """The procedures of docs/how-to/recovery.md, after which the metadata does not list all objects."""
 import shutil
+import subprocess
 
-import clients
-import raw
-from clusters import until
-from deployment import Deployment, Directory
-from lifecycle import check_after_restart
-from model import EAGER, KEYS, Topic, await_sweep
-from readers import with_transactions
-from replicas import IdleProducers
+from tests.rig import clients
+from tests.rig.process import ENVIRONMENT
+from tests.rig.store import Directory
+from tests.rig.wait import TIMEOUT_S, until
+from tests.rig.wire import raw
 
-RAFT_LOG = "controller/raft.log"
+from .deployment import Deployment
+from .lifecycle import check_after_restart
+from .model import EAGER, KEYS, Topic, await_sweep
+from .readers import with_transactions
+from .replicas import IdleProducers
+
+RAFT_LOG = "data/controller-1/raft.log"
 
 
 def recover(cluster: Deployment, backup: bytes) -> None:
-    log = cluster.work / RAFT_LOG
-    cluster.nodes["controller"].kill()
+    log = cluster.folder / RAFT_LOG
+    cluster.controllers[0].kill()
     shutil.rmtree(log.parent)
     log.parent.mkdir()
     log.write_bytes(backup)
-    cluster.run("semel-controller", "--config=controller.toml", "--recover", "--accept-loss")
-    cluster.nodes["controller"].restart()
+    subprocess.check_output([*cluster.controllers[0].command(), "--recover", "--accept-loss"], env=ENVIRONMENT, timeout=TIMEOUT_S)
+    cluster.controllers[0].restart()
 
 
 def await_unclean_election(topic: Topic, broker: int) -> None:
     def is_elected() -> bool:
-        topic.cluster.semel("topic", "elect-leaders", topic.name, "--unclean", "--yes", check=False)
+        topic.cluster.run("topic", "elect-leaders", topic.name, "--unclean", "--yes")
         return topic.state()["leader"] == broker
 
     until("the election", is_elected, 0.5)
@@ -47,7 +51,7 @@ def old_metadata(cluster: Deployment) -> None:
     """The controller is recovered from a backup that is older than uploads, than a topic's tiering, and than a topic."""
     grown, empty = with_transactions(cluster, "grown"), Topic(cluster, "empty")
     enabled = Topic(cluster, "enabled", {"remote.storage.enable": "false"})
-    backup = (cluster.work / RAFT_LOG).read_bytes()
+    backup = (cluster.folder / RAFT_LOG).read_bytes()
     enabled.alter({"remote.storage.enable": "true"})
     unknown = Topic(cluster, "unknown")
     for topic in (grown, empty, enabled, unknown):
@@ -58,24 +62,24 @@ def old_metadata(cluster: Deployment) -> None:
     until("the stray logs", lambda: "logs_set_aside" in cluster.causes())
     check_recovered(grown, empty, enabled)
     assert only_copies and only_copies <= unknown.objects(), "the objects of a topic that the backup lacks were deleted"
-    for stray in cluster.work.glob("broker-*/*-stray"):
+    for stray in cluster.data.glob("broker-*/*-stray"):
         shutil.rmtree(stray)
 
 
 def lost_settings(cluster: Deployment) -> None:
     """Tiering was turned on or off after the metadata backup. In the second recovery, the brokers have also lost their notes."""
     enabled, compacted = Topic(cluster, "enabled", {"remote.storage.enable": "false"}), Topic(cluster, "compacted")
-    backup = (cluster.work / RAFT_LOG).read_bytes()
+    backup = (cluster.folder / RAFT_LOG).read_bytes()
     enabled.alter({"remote.storage.enable": "true"})
     compacted.alter({"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"})
     compacted.alter({"cleanup.policy": "compact"})
     enabled.fill(2)
     for has_notes in (True, False):
-        cluster.stop(*(f"broker-{number}" for number in cluster.listeners))
-        for number in () if has_notes else cluster.listeners:
-            (cluster.work / f"broker-{number}/semel-retention").unlink()
+        cluster.shut_down(*(f"broker-{number}" for number in cluster.ids))
+        for number in () if has_notes else cluster.ids:
+            (cluster.data / f"broker-{number}/semel-retention").unlink()
         recover(cluster, backup)
-        for number in cluster.listeners:
+        for number in cluster.ids:
             cluster.broker(number).restart()
         enabled.check()
         if has_notes:
@@ -88,8 +92,8 @@ def old_and_unclean(cluster: Deployment) -> None:
     """After a recovery, a replica is elected that lacks uploads of which the metadata knows nothing."""
     topic = Topic(cluster, "behind", KEYS | {"min.insync.replicas": 1}, replicas=[1, 2])
     topic.fill(1)
-    backup = (cluster.work / RAFT_LOG).read_bytes()
-    cluster.stop("broker-2")
+    backup = (cluster.folder / RAFT_LOG).read_bytes()
+    cluster.shut_down("broker-2")
     producers = IdleProducers(topic)
     uploaded = topic.offload()
     cluster.broker(1).kill()
@@ -107,17 +111,17 @@ def old_and_unclean(cluster: Deployment) -> None:
 def unrecorded_upload(cluster: Deployment) -> None:
     """An unclean election gives up an upload that was never recorded. It is still in the store when the metadata is recovered."""
     topic = Topic(cluster, "unrecorded", {"min.insync.replicas": 1}, replicas=[1, 2])
-    backup = (cluster.work / RAFT_LOG).read_bytes()
+    backup = (cluster.folder / RAFT_LOG).read_bytes()
     topic.write()
     topic.offload()
-    cluster.stop("broker-2")
+    cluster.shut_down("broker-2")
     topic.alter(EAGER)
     manifests, kept = topic.objects(".manifest"), list(topic.records)
-    cluster.nodes["controller"].kill()
+    cluster.controllers[0].kill()
     topic.write(20)
     until("the upload", lambda: topic.objects(".manifest") - manifests)
     cluster.broker(1).kill()
-    cluster.nodes["controller"].restart()
+    cluster.controllers[0].restart()
     topic.alter({"local.retention.ms": -2})
     cluster.broker(2).restart()
     await_unclean_election(topic, 2)
@@ -136,12 +140,12 @@ def imported(cluster: Deployment) -> None:
     trimmed.start = 13
     assert raw.delete_records(cluster, trimmed.name, trimmed.start) == 0
     trimmed.offload()
-    cluster.stop(*reversed(cluster.nodes))
-    shutil.rmtree(cluster.work / "controller")
-    cluster.semel("import", *(f"broker-{number}" for number in cluster.listeners), "--in-place", "--to=rebuilt")
-    (cluster.work / "rebuilt/controller").rename(cluster.work / "controller")
+    cluster.shut_down(*reversed(cluster.processes))
+    shutil.rmtree(cluster.controllers[0].data)
+    cluster.semel("import", *(node.data for node in cluster.brokers), "--in-place", "--to=rebuilt")
+    (cluster.folder / "rebuilt/controller").rename(cluster.controllers[0].data)
     if isinstance(cluster.store, Directory):
-        objects, aside = next(cluster.store.root.glob("*/tiered")), cluster.work / "aside"
+        objects, aside = next(cluster.store.root.glob("*/tiered")), cluster.folder / "aside"
         objects.rename(aside)
         cluster.restart()
         until("a complaint", lambda: "no trace" in cluster.causes().get("tiered_upload_failing", ""))

@@ -1,15 +1,15 @@
 """Leaders that change, and replicas that start empty."""
 import shutil
 
-import clients
-import raw
-from clusters import TIMEOUT_S, until
-from deployment import Deployment
-from model import EAGER, EARLIEST_LOCAL, KEYS, LATEST, LATEST_TIERED, RETRIABLE, Record, Topic, await_sweep, now_ms
-from oraclelib import batches
-from oraclelib.codec import Message
-from oraclelib.errors import code
-from readers import with_transactions
+from tests.rig import clients
+from tests.rig.wait import TIMEOUT_S, until
+from tests.rig.wire import batches, raw
+from tests.rig.wire.codec import Message
+from tests.rig.wire.errors import code
+
+from .deployment import Deployment
+from .model import EAGER, EARLIEST_LOCAL, KEYS, LATEST, LATEST_TIERED, RETRIABLE, Record, Topic, await_sweep, now_ms
+from .readers import with_transactions
 
 
 def leaders(cluster: Deployment) -> None:
@@ -20,7 +20,7 @@ def leaders(cluster: Deployment) -> None:
     topic.producer = clients.producer(cluster, {"socket.timeout.ms": 4000, "topic.metadata.refresh.interval.ms": 1000})
 
     def await_uploads(old_leader: int) -> None:
-        until("a new leader", lambda: raw.leaders(cluster, topic.name)[0] not in (None, cluster.listeners[old_leader].kafka))
+        until("a new leader", lambda: raw.leaders(cluster, topic.name)[0] not in (None, cluster.broker(old_leader).kafka))
         end = topic.offset(LATEST)
         until("the new leader's uploads", lambda: topic.offset(EARLIEST_LOCAL) > end)
 
@@ -28,13 +28,13 @@ def leaders(cluster: Deployment) -> None:
         for how in ("stop", "kill", "freeze") * 2:
             leader = topic.state()["leader"]
             # Requests go to the first address that responds.
-            cluster.bootstrap = ",".join(cluster.listeners[one].kafka for one in sorted(cluster.listeners, key=leader.__eq__))
+            cluster.bootstrap = ",".join(cluster.broker(one).kafka for one in sorted(cluster.ids, key=leader.__eq__))
             if how == "freeze":
                 with cluster.broker(leader).frozen():
                     await_uploads(leader)
             else:
                 if how == "stop":
-                    cluster.stop(f"broker-{leader}")
+                    cluster.shut_down(f"broker-{leader}")
                 cluster.broker(leader).kill()
                 await_uploads(leader)
                 cluster.broker(leader).restart()
@@ -59,12 +59,7 @@ class IdleProducers:
         data = batches.encode(batches.Batch((record,)), self.time, -1 if epoch < 0 else self.id, epoch, sequence)
         request = {"Acks": -1, "TimeoutMs": 5000,
                    "TopicData": [{"Name": self.topic.name, "PartitionData": [{"Index": 0, "Records": data}]}]}
-
-        def attempt() -> Message | None:
-            response = raw.at_leader(self.topic.cluster, self.topic.name, 0, lambda address: raw.call(address, "Produce", 8, request))
-            return None if response["ErrorCode"] in RETRIABLE | {code("NOT_ENOUGH_REPLICAS")} else response
-
-        return until("a response to Produce", attempt)
+        return raw.at_leader(self.topic.cluster, self.topic.name, 0, "Produce", 8, request, RETRIABLE | {"NOT_ENOUGH_REPLICAS"})
 
     def store(self, value: str, epoch: int = -1, sequence: int = -1) -> Record:
         response = self.send(value, epoch, sequence)
@@ -82,9 +77,9 @@ class IdleProducers:
 
 def check_only_tail(topic: Topic, broker: int) -> None:
     """The objects have 1 MB each."""
-    size = sum(len(path.read_bytes().rstrip(b"\0")) for path in (topic.cluster.work / f"broker-{broker}/{topic.name}-0").glob("*.log"))
+    size = sum(len(path.read_bytes().rstrip(b"\0")) for path in (topic.cluster.data / f"broker-{broker}/{topic.name}-0").glob("*.log"))
     assert size < 100_000, f"broker {broker} has copied {size} bytes"
-    assert topic.cluster.metric("semel_broker_tiered_downloaded_bytes_total", broker) < 100_000
+    assert topic.cluster.broker(broker).metric("semel_broker_tiered_downloaded_bytes_total") < 100_000
 
 
 def erased(cluster: Deployment) -> None:
@@ -94,7 +89,7 @@ def erased(cluster: Deployment) -> None:
     topic.fill(2, size=100_000)
     for replicas in ((2, 3, 1), (3, 1, 2), (1, 2, 3)):
         cluster.broker(replicas[0]).kill()
-        shutil.rmtree(cluster.work / f"broker-{replicas[0]}")
+        shutil.rmtree(cluster.data / f"broker-{replicas[0]}")
         cluster.broker(replicas[0]).restart()
         cluster.await_health()
         check_only_tail(topic, replicas[0])
@@ -141,7 +136,7 @@ def unclean(cluster: Deployment) -> None:
     """A replica that lacks uploaded records is elected. They keep their offsets and their producers' state."""
     topic = Topic(cluster, "unclean", KEYS | {"min.insync.replicas": 1}, replicas=[1, 2])
     topic.fill(1)
-    cluster.stop("broker-2")
+    cluster.shut_down("broker-2")
     # Broker 2 ends before the bucket does. Then broker 1 ends after it, with records that the bucket has replaced.
     for broker in (2, 1):
         producers = IdleProducers(topic)
@@ -163,7 +158,7 @@ def deleted_gap(cluster: Deployment) -> None:
     producers = [IdleProducers(topic) for topic in topics]
     for topic in topics:
         topic.fill(1)
-    cluster.stop("broker-2")
+    cluster.shut_down("broker-2")
     for topic in topics:
         topic.start = topic.fill(1)
         assert raw.delete_records(cluster, topic.name, topic.start) == 0
@@ -178,7 +173,7 @@ def deleted_gap(cluster: Deployment) -> None:
 def emptied_replica(cluster: Deployment) -> None:
     """Without tiering, an unclean election gives offsets out again. A replica that had deleted them copies their new records."""
     topic = Topic(cluster, "emptied", {"remote.storage.enable": "false", "min.insync.replicas": 1}, replicas=[1, 2])
-    cluster.stop("broker-2")
+    cluster.shut_down("broker-2")
     topic.write(5)
     assert raw.delete_records(cluster, topic.name, 5) == 0
     elect_uncleanly(2, topic)
@@ -190,7 +185,7 @@ def emptied_replica(cluster: Deployment) -> None:
 def lost_object(cluster: Deployment) -> None:
     """An elected replica waits for a missing object, whose keys it needs, until that is put back or given up."""
     kept, given_up = topics = [Topic(cluster, name, KEYS | {"min.insync.replicas": 1}, replicas=[1, 2]) for name in ("kept", "given-up")]
-    cluster.stop("broker-2")
+    cluster.shut_down("broker-2")
     in_missing_object = IdleProducers(kept)
     kept.offload()
     given_up.write()
@@ -219,7 +214,7 @@ def lost_markers(cluster: Deployment) -> None:
     """An unclean election loses the markers of uploaded transactions. They keep their outcomes."""
     topics = [Topic(cluster, name, {"min.insync.replicas": 1, "segment.ms": 1}, replicas=[1, 2]) for name in ("committed", "aborted")]
     writers = [clients.transactional(cluster, topic.name) for topic in topics]
-    cluster.stop("broker-2")
+    cluster.shut_down("broker-2")
     for topic, writer in zip(topics, writers, strict=True):
         writer.begin_transaction()
         records = topic.write(producer=writer)

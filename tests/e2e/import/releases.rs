@@ -89,8 +89,8 @@ impl StoppedKafka {
     }
 
     fn compare(&self, address: &str, options: &[&str]) -> Result<()> {
-        let mut command = Command::new(tools::root().join(".tools/clients/bin/python"));
-        command.arg(fixture("contents.py")).arg(address).args(options);
+        let mut command = tools::python_module(Some("clients"), "kafka-releases.contents");
+        command.arg(address).args(options);
         let expected = fs::read_to_string(fixture(&format!("{}.txt", self.name)))?;
         let expected =
             expected.lines().filter(|line| !(options.contains(&"--no-acls") && line.starts_with("acl ")));

@@ -1,6 +1,5 @@
 //! The scenarios in `tests/mirror/`, which start their own clusters and check them with Kafka clients.
 
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -50,8 +49,8 @@ fn long_java_streams_move_from_kafka_3_and_back() -> Result<()> {
 }
 
 fn run(source: &str, arguments: &[&str]) -> Result<()> {
-    let mut command = Command::new(tools::root().join(".tools/clients/bin/python"));
-    command.arg("-B").arg(tools::root().join("tests/mirror")).args(["--source", source]).args(arguments);
+    let mut command = tools::python_module(Some("clients"), "mirror");
+    command.args(["--source", source]).args(arguments);
     command.arg("--programs").arg(binary("semel")?.with_file_name(""));
     println!("{}", tools::run(command, None, LIMIT)?.ok()?);
     Ok(())

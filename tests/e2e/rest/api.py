@@ -1,11 +1,13 @@
 """Publishing, reading and errors, on `semel dev`."""
 import base64
 import json
+import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 from confluent_kafka import Producer
-from harness import KEYS, Api, dev, until
+
+from .harness import KEYS, Api, dev, until
 
 node = dev({})
 api = Api(node.address("rest"))
@@ -126,8 +128,8 @@ def reads_wait_resume_and_end() -> None:
     node.cli("topic delete live --yes")
     assert json.loads(list(stream)[-1]["data"])["status"] == 404
     unfinished = api.open("GET", "once/records", Accept="text/event-stream")
-    node.process.terminate()
-    assert unfinished.read().endswith(b"\n\n") and node.process.wait(60) == 0
+    node.brokers[0].send(signal.SIGTERM)
+    assert unfinished.read().endswith(b"\n\n") and node.brokers[0].wait(60) == 0
 
 
 data_is_unchanged()

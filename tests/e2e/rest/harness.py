@@ -4,58 +4,45 @@ import http.client
 import json
 import re
 import ssl
-import subprocess
 import sys
 import tempfile
-import time
-from collections.abc import Callable, Iterator
-from functools import cached_property
+from collections.abc import Iterator
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
 
-HOST, PROGRAMS = "127.0.0.1", Path(sys.argv[1]).resolve()
+from tests.rig import Settings, wait
+from tests.rig.cluster import Cluster
+from tests.rig.shapes import Dev, Shape
+
+PROGRAMS = Path(sys.argv[1]).resolve()
 KEYS = "--set semel.idempotency.keys=true"
 SETTINGS = {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}
 SCRATCH = tempfile.TemporaryDirectory(prefix="semel-rest-")
 WORK = Path(SCRATCH.name)
 TYPES = {dict: "object", list: "array", str: "string", int: "integer", bool: "boolean", type(None): "null"}
+until = partial(wait.until, pause_s=0.05, timeout_s=90)
 
 
-def until(what: str, condition: Callable[[], Any]) -> Any:
-    deadline = time.monotonic() + 90
-    while not (result := condition()):
-        assert time.monotonic() < deadline, f"timed out waiting for {what}"
-        time.sleep(0.05)
-    return result
+class Servers(Cluster):
+    """Runs until the test ends."""
 
-
-class Node:
-    def __init__(self, name: str, program: str, *arguments: str) -> None:
-        self.output = WORK / f"{name}.out"
-        with self.output.open("w") as out:
-            # setpriv ends the node also when the test is killed.
-            self.process = subprocess.Popen(["setpriv", "--pdeathsig=KILL", PROGRAMS / program, *arguments], cwd=WORK,
-                                            env={"HOME": WORK}, stdout=out, stderr=out)
+    def __init__(self, shape: Shape, settings: Settings | None = None) -> None:
+        super().__init__(WORK, shape, SETTINGS | (settings or {}), PROGRAMS)
         atexit.register(self.kill)
-
-    def kill(self) -> None:
-        self.process.kill()
-        self.process.wait()
+        self.start()
 
     def address(self, name: str) -> str:
-        def find() -> re.Match | None:
-            assert self.process.poll() is None, self.output.read_text()[-2000:]
-            return re.search(rf"(?m)^semel.* {name}(?:=| https?://)(\S+)\s", self.output.read_text())
-        return until(f"the address of {name}", find)[1]
+        """A listener's address, as the first broker prints it."""
+        pattern = rf"(?m)^semel.* {name}(?:=| https?://)(\S+)\s"
+        return until(f"the address of {name}", lambda: self.check_running() or re.search(pattern, self.brokers[0].output()))[1]
 
     def cli(self, command: str, text: str = "") -> str:
-        words = [PROGRAMS / "semel", "--server", self.address("grpc"), *command.split()]
-        return subprocess.check_output(words, input=text, cwd=WORK, env={"HOME": WORK}, text=True)
+        return self.semel(*command.split(), stdin=text)
 
 
-def dev(settings: dict[str, object], *arguments: str) -> Node:
-    return Node("dev", "semel", "dev", *(f"--{name}={HOST}:0" for name in ("kafka", "grpc", "http")), *arguments,
-                *(f"--set={name}={value}" for name, value in (SETTINGS | settings).items()))
+def dev(settings: Settings, *flags: str) -> Servers:
+    return Servers(Dev(flags=flags), settings)
 
 
 class Api:

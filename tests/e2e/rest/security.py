@@ -6,7 +6,9 @@ import subprocess
 import time
 from collections.abc import Iterator
 
-from harness import HOST, KEYS, WORK, Api, dev, until
+from tests.rig.net import HOST
+
+from .harness import KEYS, WORK, Api, dev, until
 
 
 def openssl(command: str, data: bytes = b"") -> bytes:
@@ -28,7 +30,7 @@ def with_password(pair: bytes) -> Api:
 
 
 def operator(command: str) -> None:
-    node.cli(f"--tls-dir . --node-secret-file semel-data/node.secret {command}", "pencil")
+    node.cli(f"--tls-dir . --node-secret-file {node.brokers[0].data}/node.secret {command}", "pencil")
 
 
 def last_status(stream: Iterator[dict[str, str]]) -> int:

@@ -1,6 +1,6 @@
 """Senders retry webhooks at random brokers while those are killed. A Kafka consumer then counts what is stored.
 
-Usage: webhook.py PROGRAMS KILLS
+Usage: python -m tests.e2e.rest.webhook PROGRAMS KILLS
 """
 import json
 import random
@@ -11,33 +11,22 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from http.client import HTTPException
 
-from benchlib.servers import free_port
 from confluent_kafka import Consumer, TopicPartition
-from harness import HOST, KEYS, SETTINGS, WORK, Api, Node, until
+
+from tests.rig.shapes import Separate
+
+from .harness import KEYS, Api, Servers, until
 
 KILLS, SENDERS = int(sys.argv[2]), 6
-CONTROLLER = f"{HOST}:{free_port()}"
-ADDRESSES = [{name: f"{HOST}:{free_port()}" for name in ("kafka", "grpc", "rest")} for _ in range(3)]
 acknowledged: dict[str, tuple[int, int]] = {}
 outcomes: list[str] = []
 is_over = threading.Event()
 
 
-def start(name: str, role: str, keys: dict[str, object]) -> Node:
-    lines = [f"{key} = {json.dumps(value)}" for key, value in (keys | {"http.listen": f"{HOST}:0"}).items()]
-    (WORK / f"{name}.toml").write_text("\n".join([*lines, "[settings]", *(f'"{key}" = {value}' for key, value in SETTINGS.items())]))
-    return Node(name, f"semel-{role}", f"--config={name}.toml")
-
-
-def start_broker(number: int) -> Node:
-    listeners = {f"{name}.listen": address for name, address in ADDRESSES[number].items()}
-    return start(f"broker{number}", "broker", {"node-id": number, "log-dirs": [f"log{number}"], "controllers": [CONTROLLER]} | listeners)
-
-
 def attempt(key: str, values: list[str]) -> list[dict] | None:
     path, body = ("records", values[0]) if len(values) == 1 else ("batches", [{"value": value} for value in values])
     try:
-        response = Api(random.choice(ADDRESSES)["rest"]).open("POST", f"hooks/{path}", body, Idempotency_Key=key)
+        response = random.choice(apis).open("POST", f"hooks/{path}", body, Idempotency_Key=key)
         result = json.load(response)
     except (OSError, HTTPException) as error:
         outcomes.append("refused" if isinstance(error, ConnectionRefusedError) else "response lost")
@@ -80,12 +69,10 @@ def read_with_kafka(partition: int) -> list[tuple[str, tuple[int, int]]]:
     return records
 
 
-start("controller", "controller", {"node-id": 1, "data": "controller", "voters.1": CONTROLLER, "grpc.listen": CONTROLLER})
-brokers = [start_broker(number) for number in range(3)]
-apis = [Api(broker.address("rest")) for broker in brokers]
-start("txn", "transaction-coordinator", {"controllers": [CONTROLLER], "checkpoints": "txn", "grpc.listen": f"{HOST}:{free_port()}"})
-brokers[0].cli(f"topic create hooks -p 3 -r 3 --set min.insync.replicas=2 {KEYS}")
-consumer = Consumer({"bootstrap.servers": ",".join(one["kafka"] for one in ADDRESSES), "group.id": "count", "log_level": 0,
+cluster = Servers(Separate(range(3), coordinators=["transaction-coordinator"], listeners=["rest"]))
+apis = [Api(broker.listeners["rest"]) for broker in cluster.brokers]
+cluster.cli(f"topic create hooks -p 3 -r 3 --set min.insync.replicas=2 {KEYS}")
+consumer = Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": "count", "log_level": 0,
                      "enable.auto.commit": False, "isolation.level": "read_committed", "reconnect.backoff.max.ms": 200})
 # The first two kills spare this broker, and move some of its streams to other leaders.
 streams = [apis[2].events(f"hooks/records?partition={partition}") for partition in range(3 if KILLS <= 2 else 0)]
@@ -96,10 +83,9 @@ with ThreadPoolExecutor(SENDERS) as pool:
         until("the first batch", lambda: "0-1-0" in acknowledged)
         for kill in range(KILLS):
             await_progress()
-            brokers[kill % 3].kill()
+            cluster.broker(kill % 3).kill()
             await_progress()
-            brokers[kill % 3] = start_broker(kill % 3)
-            brokers[kill % 3].address("rest")
+            cluster.broker(kill % 3).start()
             until("the replicas", is_in_sync)
     finally:
         is_over.set()

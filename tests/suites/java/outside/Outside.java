@@ -11,7 +11,7 @@ import java.util.Set;
 import java.util.TreeSet;
 import org.opentest4j.TestAbortedException;
 
-/** A cluster outside this JVM. `suitelib.outside` starts it and ends with this object, or with this JVM. */
+/** A cluster outside this JVM. `tests.suites.runner.outside` starts it and ends with this object, or with this JVM. */
 public final class Outside {
     private final List<String> command;
     private final Set<Integer> down = new TreeSet<>();
@@ -21,7 +21,7 @@ public final class Outside {
 
     /** Settings by Kafka's names, for all brokers and for single ones. */
     public Outside(int brokers, Map<String, String> settings, Map<Integer, Map<String, String>> ofBroker) {
-        command = new ArrayList<>(List.of("python3", "-m", "suitelib.outside", System.getProperty("outside.peer"),
+        command = new ArrayList<>(List.of("python3", "-m", "tests.suites.runner.outside", System.getProperty("outside.peer"),
             System.getProperty("outside.folder"), String.valueOf(brokers)));
         settings.forEach((name, value) -> command.add(name + "=" + value));
         ofBroker.forEach((id, own) -> own.forEach((name, value) -> command.add(id + ":" + name + "=" + value)));
