@@ -163,7 +163,7 @@ impl HeldLog {
                     .filter(|row| row.current_txn_first_offset.is_some_and(|first| first < copy.local_start));
                 copy.open_before_start.extend(open.map(|row| (row.producer_id, row.producer_epoch)));
             }
-            let mut epochs = local.leader_epochs().to_vec();
+            let mut epochs = local.epoch_history().to_vec();
             epochs.push(EpochEntry { leader_epoch: log.leader_epoch, start_offset: local.log_end_offset() });
             let mut keys = local.keys().map(|keys| keys.hold());
             if let Some(keys) = &mut keys {

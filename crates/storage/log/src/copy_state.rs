@@ -7,7 +7,7 @@ use semel_model::LeaderEpoch;
 
 use crate::{
     PartitionLog,
-    error::{Doing, StorageError},
+    error::{Doing as _, StorageError},
 };
 
 const FILE_NAME: &str = "semel-first-copy";
@@ -24,8 +24,8 @@ pub struct CopyState {
 impl<D: Disk> PartitionLog<D> {
     /// `None` for a log that never was a copy. A note that makes no sense says that a copy is under way.
     pub fn copy_state(&self) -> Result<Option<CopyState>, StorageError> {
-        let path = self.dir.join(FILE_NAME);
-        let bytes = match self.disk.read(&path, 4096) {
+        let path = self.files.dir.join(FILE_NAME);
+        let bytes = match self.files.disk.read(&path, 4096) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             read => read.doing("read", &path)?,
         };
@@ -39,8 +39,8 @@ impl<D: Disk> PartitionLog<D> {
 
     /// On stable storage when it returns.
     pub fn set_copy_state(&self, state: CopyState) -> Result<(), StorageError> {
-        let path = self.dir.join(FILE_NAME);
+        let path = self.files.dir.join(FILE_NAME);
         let text = format!("{} {}\n", state.leader_epoch, if state.is_whole { "whole" } else { "copying" });
-        self.disk.write_atomic(&path, text.as_bytes()).doing("write", &path)
+        self.files.disk.write_atomic(&path, text.as_bytes()).doing("write", &path)
     }
 }

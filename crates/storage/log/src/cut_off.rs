@@ -10,86 +10,115 @@ use semel_env::{Disk, DiskFile as _, Open};
 use semel_model::{Offset, Timestamp, TopicId};
 
 use crate::{
-    LogDir, PartitionLog, PartitionName, TruncateError,
+    LogDir, PartitionName,
     aside::aside_name,
-    error::{Doing, StorageError},
+    error::{Doing as _, StorageError},
+    files::LogFiles,
     log_dir::{read_topic_id, write_topic_id},
     names::{LOG, segment_file},
+    segments::LogSegments,
+    truncate::TruncateError,
 };
 
 const TRUNCATED: &str = "-truncated";
 /// Copied at once.
 const CHUNK: u64 = 1 << 20;
 
-impl<D: Disk> PartitionLog<D> {
-    /// Makes a directory for records that are cut off, and copies those from `offset` on of its segment there. Returns its path.
+/// The directory that takes the records of one truncation.
+pub(crate) struct CutOffDir(pub PathBuf);
+
+impl CutOffDir {
+    /// Makes a directory for records that are cut off, and copies those from `offset` on of its segment there.
     ///
     /// After an error the log is as it was.
-    pub(crate) fn keep_from(&self, offset: Option<Offset>, now: Timestamp) -> Result<PathBuf, TruncateError> {
-        let topic_id = read_topic_id(&self.disk, &self.dir)?.unwrap_or(TopicId::ZERO);
-        let name = self.dir.file_name().and_then(|name| PartitionName::parse(name.to_str()?));
-        let (Some(name), Some(parent)) = (name, self.dir.parent()) else {
+    pub(crate) fn create<D: Disk>(
+        segments: &LogSegments<D>,
+        offset: Option<Offset>,
+        now: Timestamp,
+    ) -> Result<Self, TruncateError> {
+        let topic_id = read_topic_id(&segments.files.disk, &segments.files.dir)?.unwrap_or(TopicId::ZERO);
+        let name = segments.files.dir.file_name().and_then(|name| PartitionName::parse(name.to_str()?));
+        let (Some(name), Some(parent)) = (name, segments.files.dir.parent()) else {
             return Err(StorageError::invalid(
                 "set records aside in",
-                &self.dir,
+                &segments.files.dir,
                 "it is not a partition directory",
             )
             .into());
         };
-        let to = free_path(&self.disk, parent, &name, topic_id, now);
-        let copied = self.copy_tail(offset, &to, topic_id);
+        let to = free_path(&segments.files.disk, parent, &name, topic_id, now);
+        let copied = Self::copy_tail(segments, offset, &to, topic_id);
         if copied.is_err() {
             // On a full disk it is room that is needed.
-            let _ = self.disk.remove_dir_all(&to);
+            let _ = segments.files.disk.remove_dir_all(&to);
         }
-        copied.map(|()| to)
+        copied.map(|()| Self(to))
     }
 
-    fn copy_tail(&self, offset: Option<Offset>, to: &Path, topic_id: TopicId) -> Result<(), TruncateError> {
-        self.disk.create_dir_durably(to).doing("create", to)?;
+    fn copy_tail<D: Disk>(
+        segments: &LogSegments<D>,
+        offset: Option<Offset>,
+        to: &Path,
+        topic_id: TopicId,
+    ) -> Result<(), TruncateError> {
+        segments.files.disk.create_dir_durably(to).doing("create", to)?;
         if let Some(offset) = offset {
-            let place = self.place_of(offset)?;
-            if let Some((start, header)) = self.locate(&place, offset)? {
-                self.copy_segment(place.base_offset(), start, &segment_file(to, header.base_offset, LOG))?;
+            let reader = segments.reader_at(offset)?;
+            if let Some((start, header)) = reader.locate(offset)? {
+                copy_segment(
+                    &segments.files,
+                    reader.base_offset(),
+                    start,
+                    &segment_file(to, header.base_offset, LOG),
+                )?;
             }
         }
         // This syncs the directory too.
-        Ok(write_topic_id(&self.disk, to, topic_id)?)
+        Ok(write_topic_id(&segments.files.disk, to, topic_id)?)
     }
 
-    /// Copies a segment from the byte `start` on, and syncs the copy.
-    fn copy_segment(&self, base_offset: Offset, start: u32, to: &Path) -> Result<(), StorageError> {
-        let from = self.file_path(base_offset, LOG);
-        let source = self.disk.open(&from, Open::Read).doing("open", &from)?;
-        let copy = self.disk.open(to, Open::Truncate).doing("create", to)?;
-        let (start, end) = (u64::from(start), source.len().doing("read", &from)?);
-        for position in (start..end).step_by(CHUNK as usize) {
-            let bytes =
-                source.read_vec_at(CHUNK.min(end - position) as usize, position).doing("read", &from)?;
-            copy.write_all_at(&bytes, position - start).doing("write", to)?;
-        }
-        copy.sync_all().doing("sync", to)
-    }
-
-    /// Moves the segments behind the one of `offset` to the directory that [`keep_from`](Self::keep_from) made.
-    pub(crate) fn move_later_segments(&mut self, offset: Offset, to: &Path) -> Result<(), StorageError> {
-        let later: Vec<Offset> = self.segments().filter(|base| *base > offset).collect();
+    /// Moves the segments behind the one of `offset` here.
+    pub(crate) fn move_later_segments<D: Disk>(
+        &self,
+        segments: &mut LogSegments<D>,
+        offset: Offset,
+    ) -> Result<(), StorageError> {
+        let to = &self.0;
+        let later: Vec<Offset> = segments.bases().filter(|base| *base > offset).collect();
         // From the end, so that whatever a crash leaves is a log without a hole.
         for base in later.into_iter().rev() {
-            self.unseal(base)?;
-            let from = self.file_path(base, LOG);
+            segments.unseal(base)?;
+            let from = segments.files.path(base, LOG);
             let path = segment_file(to, base, LOG);
-            match self.disk.rename(&from, &path) {
+            match segments.files.disk.rename(&from, &path) {
                 Err(cause) if cause.kind() == std::io::ErrorKind::CrossesDevices => {
-                    self.copy_segment(base, 0, &path)?
+                    copy_segment(&segments.files, base, 0, &path)?
                 }
                 // A damaged log may lack one.
                 Err(cause) if cause.kind() == std::io::ErrorKind::NotFound => {}
                 moved => moved.doing("rename", &from)?,
             }
         }
-        self.disk.sync_dir(to).doing("sync", to)
+        segments.files.disk.sync_dir(to).doing("sync", to)
     }
+}
+
+/// Copies a segment from the byte `start` on, and syncs the copy.
+fn copy_segment(
+    files: &LogFiles<impl Disk>,
+    base_offset: Offset,
+    start: u32,
+    to: &Path,
+) -> Result<(), StorageError> {
+    let from = files.path(base_offset, LOG);
+    let source = files.disk.open(&from, Open::Read).doing("open", &from)?;
+    let copy = files.disk.open(to, Open::Truncate).doing("create", to)?;
+    let (start, end) = (u64::from(start), source.len().doing("read", &from)?);
+    for position in (start..end).step_by(CHUNK as usize) {
+        let bytes = source.read_vec_at(CHUNK.min(end - position) as usize, position).doing("read", &from)?;
+        copy.write_all_at(&bytes, position - start).doing("write", to)?;
+    }
+    copy.sync_all().doing("sync", to)
 }
 
 pub(crate) fn free_path(

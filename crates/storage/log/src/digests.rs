@@ -18,14 +18,16 @@ use semel_env::{Disk, DiskFile};
 use semel_model::{Offset, OffsetRange};
 
 use crate::{
+    files::LogFiles,
     index::{self, Entries, Entry, Lookup},
     mismatches,
     names::DIGESTS,
     partition::PartitionLog,
-    read::{Place, Slice},
+    read::Slice,
+    reader::SegmentReader,
     scan::Headers,
-    seal::{Digest, Seal},
-    warm::INDEX_BYTES_MAX,
+    seal::{Digest, Seal, Seals},
+    segments::LogSegments,
 };
 
 /// One [`PrefixDigest`] is kept for this many bytes. A smaller closed segment needs only its seal, and has no file.
@@ -86,40 +88,47 @@ impl<D: Disk> DigestCheck<D> {
     pub fn passes(&self) -> bool {
         self.bounds.is_some_and(|(start, end)| extend(&*self.file, start, end.position).digest == end.digest)
     }
+
+    /// The check of a slice that is a whole closed segment.
+    pub(crate) fn of_segment(seals: &Seals, slice: &Slice<D>) -> Option<Self> {
+        let end = PrefixDigest::sealed(seals.of(slice.start_offset)?)?;
+        let bounds = Some((PrefixDigest::default(), end));
+        Some(Self { segment: slice.start_offset, file: Arc::clone(&slice.file), bounds })
+    }
 }
 
 impl<D: Disk> PartitionLog<D> {
     /// Whether compaction may have left gaps around a slice, so that only its [digest](Self::digest_check) shows a damaged offset.
     #[doc(hidden)]
     pub fn is_compacted(&self, slice: &Slice<D>) -> bool {
-        self.config.cleanup_policy.compact && slice.start_offset < self.active.base_offset
+        self.config.cleanup_policy.compact && slice.start_offset < self.segments.active.base_offset
     }
 
     /// The check of a slice that a [`read`](Self::read) has just returned; `None` if its segment has no digest.
     #[doc(hidden)]
     pub fn digest_check(&self, slice: &Slice<D>) -> Option<DigestCheck<D>> {
-        if let bounds @ Some(_) = self.active.tail.digests_of(slice) {
+        if let bounds @ Some(_) = self.segments.active.tail.digests_of(slice) {
             return Some(DigestCheck {
-                segment: self.active.base_offset,
+                segment: self.segments.active.base_offset,
                 file: Arc::clone(&slice.file),
                 bounds,
             });
         }
-        let (segment, mut bounds) = if slice.start_offset >= self.active.base_offset {
-            self.active_digest()?;
-            (self.active.base_offset, around(&self.active.digests[..], slice))
+        let (segment, mut bounds) = if slice.start_offset >= self.segments.active.base_offset {
+            self.segments.active_digest()?;
+            (self.segments.active.base_offset, around(&self.segments.active.digests.entries[..], slice))
         } else {
-            let (&segment, closed) = self.closed.range(..=slice.start_offset).next_back()?;
-            let end = PrefixDigest::sealed(self.seals.of(segment)?)?;
+            let (&segment, closed) = self.segments.closed.range(..=slice.start_offset).next_back()?;
+            let end = PrefixDigest::sealed(self.segments.seals.of(segment)?)?;
             let bounds = if end.position < DIGEST_INTERVAL {
                 Some((PrefixDigest::default(), end))
             } else {
                 around(&closed.digests[..], slice)
-                    .or_else(|| around(self.warm(segment).ok()?.digests.as_ref()?, slice))
+                    .or_else(|| around(self.segments.warm(segment).ok()?.digests.as_ref()?, slice))
             };
             (segment, bounds)
         };
-        let cache = self.cache();
+        let cache = self.segments.cache();
         for (_, part) in cache.unconfirmed.iter().filter(|(base, _)| *base == segment) {
             let Some((start, end)) = &mut bounds else { break };
             if (part.start.position..part.end.position).contains(&start.position) {
@@ -134,99 +143,82 @@ impl<D: Disk> PartitionLog<D> {
         }
         Some(DigestCheck { segment, file: Arc::clone(&slice.file), bounds })
     }
+}
 
-    /// The check of a slice that is a whole closed segment.
-    pub(crate) fn seal_check(&self, slice: &Slice<D>) -> Option<DigestCheck<D>> {
-        let end = PrefixDigest::sealed(self.seals.of(slice.start_offset)?)?;
-        let bounds = Some((PrefixDigest::default(), end));
-        Some(DigestCheck { segment: slice.start_offset, file: Arc::clone(&slice.file), bounds })
+/// All that is recorded of a segment's digest: at least its start and its end, or nothing.
+pub(crate) fn recorded_digests<D: Disk>(segments: &LogSegments<D>, segment: Offset) -> Vec<PrefixDigest> {
+    let (digests, end) = match segments.closed.get(&segment) {
+        Some(closed) => {
+            let stored = || segments.files.load_index(segment, DIGESTS);
+            let digests = if closed.digests.is_empty() { stored() } else { Some(closed.digests.clone()) };
+            (digests.unwrap_or_default(), segments.seals.of(segment).and_then(PrefixDigest::sealed))
+        }
+        None => {
+            let end = segments
+                .active_digest()
+                .map(|digest| PrefixDigest { position: segments.active.size, digest });
+            (segments.active.digests.entries.clone(), end)
+        }
+    };
+    match end {
+        Some(end) if digests.first() == Some(&PrefixDigest::default()) && digests.last() == Some(&end) => {
+            digests
+        }
+        Some(end) => vec![PrefixDigest::default(), end],
+        None => Vec::new(),
     }
+}
 
-    /// All that is recorded of a segment's digest: at least its start and its end, or nothing.
-    pub(crate) fn recorded_digests(&self, segment: Offset) -> Vec<PrefixDigest> {
-        let (digests, end) = match self.closed.get(&segment) {
-            Some(closed) => {
-                let stored = || index::load(&self.disk, &self.file_path(segment, DIGESTS), INDEX_BYTES_MAX);
-                let digests = if closed.digests.is_empty() { stored() } else { Some(closed.digests.clone()) };
-                (digests.unwrap_or_default(), self.seals.of(segment).and_then(PrefixDigest::sealed))
-            }
-            None => {
-                let end =
-                    self.active_digest().map(|digest| PrefixDigest { position: self.active.size, digest });
-                (self.active.digests.clone(), end)
-            }
-        };
-        match end {
-            Some(end)
-                if digests.first() == Some(&PrefixDigest::default()) && digests.last() == Some(&end) =>
-            {
-                digests
-            }
-            Some(end) => vec![PrefixDigest::default(), end],
-            None => Vec::new(),
+pub(crate) fn open_digests<D: Disk>(
+    segments: &LogSegments<D>,
+    base_offset: Offset,
+) -> Option<Lookup<D, PrefixDigest>> {
+    let end = PrefixDigest::sealed(segments.seals.of(base_offset)?)
+        .filter(|end| end.position >= DIGEST_INTERVAL)?;
+    let stored = segments.files.open_lookup(base_offset, DIGESTS)?;
+    (stored.get(stored.len().checked_sub(1)?).ok() == Some(end)).then_some(stored)
+}
+
+/// Whether a segment may have replaced batches before `end`.
+pub(crate) fn contradicts_digest<D: Disk>(
+    reader: &SegmentReader<'_, D>,
+    end: Offset,
+) -> std::io::Result<bool> {
+    let segments = reader.segments;
+    let (file, start, known) = (&**reader.file(), reader.base_offset(), segments.corrupt.ranges());
+    let (digests, segment) =
+        (recorded_digests(segments, start), OffsetRange { start, end: segments.segment_end(start) });
+    let Some(expected) = digests.last().filter(|last| last.position == reader.size()) else {
+        return Ok(false);
+    };
+    let is_all_damaged = known.iter().any(|range| range.start <= start && range.end >= end);
+    if is_all_damaged || !segments.corrupt.overlaps(start, segment.end) {
+        let found = extend(file, PrefixDigest::default(), reader.size());
+        if found.position == reader.size() {
+            return Ok(found.digest != expected.digest);
         }
     }
+    let found = mismatches::find(file, &digests, segment, &known)?;
+    Ok(found.iter().any(|part| part.is_unexplained && part.suspects(&known).start < end))
+}
 
-    /// Notes that intact batches of the active segment are not the ones that were appended.
-    ///
-    /// The seal comes first. Without it, a start after a crash would find nothing wrong and clear the damage.
-    pub(crate) fn note_replaced(&self, range: OffsetRange) {
-        // If the digest is not known, no contents can be confirmed.
-        let batches = Some(self.active_digest().unwrap_or_default());
-        if let Err(error) = self.seal(Seal { batches, ..self.active_seal() }) {
-            tracing::warn!(%error, "cannot seal a damaged segment");
-        }
-        self.note_corrupt(range);
+/// Writes the digests of a sealed segment. Returns them if they have to stay in memory, as on a full disk.
+pub(crate) fn store(
+    files: &LogFiles<impl Disk>,
+    seals: &Seals,
+    base_offset: Offset,
+    digests: &[PrefixDigest],
+) -> Vec<PrefixDigest> {
+    let is_needed =
+        seals.of(base_offset).is_some() && digests.last().is_some_and(|end| end.position >= DIGEST_INTERVAL);
+    if !is_needed {
+        // One that stays goes with its segment.
+        let _ = files.remove_digests(base_offset);
     }
-
-    /// The digest that the active segment should have. Recovery computes the tally's from the file, so a damaged segment's seal wins.
-    pub(crate) fn active_digest(&self) -> Option<Digest> {
-        let (start, end) = (self.active.base_offset, self.log_end_offset());
-        let seal = self.seals.of(start).filter(|seal| {
-            (seal.size, seal.end_offset) == (self.active.size, end) && self.has_damage(start, end)
-        });
-        seal.and_then(|seal| seal.batches).or(self.active.tally.digest)
-    }
-
-    /// Whether a segment may have replaced batches before `end`.
-    pub(crate) fn contradicts_digest(&self, place: &Place<'_, D>, end: Offset) -> std::io::Result<bool> {
-        let (file, start, known) = (&**place.file(), place.base_offset(), self.corrupt_ranges());
-        let (digests, segment) =
-            (self.recorded_digests(start), OffsetRange { start, end: self.segment_end(start) });
-        let Some(expected) = digests.last().filter(|last| last.position == place.size()) else {
-            return Ok(false);
-        };
-        let is_all_damaged = known.iter().any(|range| range.start <= start && range.end >= end);
-        if is_all_damaged || !self.has_damage(start, segment.end) {
-            let found = extend(file, PrefixDigest::default(), place.size());
-            if found.position == place.size() {
-                return Ok(found.digest != expected.digest);
-            }
-        }
-        let found = mismatches::find(file, &digests, segment, &known)?;
-        Ok(found.iter().any(|part| part.is_unexplained && part.suspects(&known).start < end))
-    }
-
-    pub(crate) fn open_digests(&self, base_offset: Offset) -> Option<Lookup<D, PrefixDigest>> {
-        let end = PrefixDigest::sealed(self.seals.of(base_offset)?)
-            .filter(|end| end.position >= DIGEST_INTERVAL)?;
-        let stored = self.open_lookup(base_offset, DIGESTS)?;
-        (stored.get(stored.len().checked_sub(1)?).ok() == Some(end)).then_some(stored)
-    }
-
-    /// Writes the digests of a sealed segment. Returns them if they have to stay in memory, as on a full disk.
-    pub(crate) fn store_digests(&self, base_offset: Offset, digests: &[PrefixDigest]) -> Vec<PrefixDigest> {
-        let is_needed = self.seals.of(base_offset).is_some()
-            && digests.last().is_some_and(|end| end.position >= DIGEST_INTERVAL);
-        if !is_needed {
-            // One that stays goes with its segment.
-            let _ = self.remove_digests(base_offset);
-        }
-        if is_needed && self.store_if_other(base_offset, DIGESTS, digests).is_err() {
-            digests.to_vec()
-        } else {
-            Vec::new()
-        }
+    if is_needed && files.store_if_other(base_offset, DIGESTS, digests).is_err() {
+        digests.to_vec()
+    } else {
+        Vec::new()
     }
 }
 

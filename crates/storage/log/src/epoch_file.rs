@@ -16,15 +16,17 @@ use semel_env::Disk;
 
 use crate::{
     epochs::LeaderEpochs,
-    error::{Doing, StorageError},
+    error::{Doing as _, StorageError},
+    files::{LogFiles, create_empty, read_lossy, remove_if_present},
     names::{LEADER_EPOCHS, SEAL},
-    partition::read_lossy,
-    seal,
 };
 
-/// How far the file is behind a log's epochs.
+/// A log's leader epochs, and how far their file is behind.
 #[derive(Debug, Default)]
 pub(crate) struct EpochFile {
+    pub history: LeaderEpochs,
+    /// Whether the file may say something that is not so, and has to be written before the next batch.
+    pub is_dirty: bool,
     /// Counts the changes of the epochs.
     version: u64,
     /// The latest version that the log knows to be in the file.
@@ -43,12 +45,12 @@ struct Written {
 }
 
 /// The file as a start found it.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StoredEpochs {
     /// It is the latest that was written.
-    Sealed(LeaderEpochs),
+    Sealed,
     /// Nothing speaks against it.
-    Unsealed(LeaderEpochs),
+    Unsealed,
     Missing,
     Damaged,
 }
@@ -62,37 +64,34 @@ pub(crate) struct EpochWrite {
 }
 
 impl EpochFile {
-    /// Reads the file, and holds it against the seals among the directory's `names`.
-    pub(crate) fn open<D: Disk>(
-        disk: &D,
-        dir: &Path,
-        names: &BTreeSet<String>,
-    ) -> Result<(Self, StoredEpochs), StorageError> {
-        let text = read_lossy(disk, &dir.join(LEADER_EPOCHS))?;
+    /// Holds the file's `text` against the seals among the directory's `names`. Also returns the names of outdated seals.
+    pub(crate) fn parse(text: Option<&str>, names: &BTreeSet<String>) -> (Self, StoredEpochs, Vec<PathBuf>) {
         let seals: Vec<u32> = names.iter().filter_map(|name| parse_seal(name)).collect();
-        let matching = text.as_deref().map(checksum).filter(|checksum| seals.contains(checksum));
+        let matching = text.map(checksum).filter(|checksum| seals.contains(checksum));
         let seal = matching.or(seals.first().copied());
-        for other in seals.iter().filter(|other| Some(**other) != seal) {
-            seal::remove(disk, &seal_path(dir, *other))?;
-        }
-        let stored = match text.as_deref().map(LeaderEpochs::parse) {
-            None => StoredEpochs::Missing,
-            Some(Ok(epochs)) if matching.is_some() && seals.len() == 1 => StoredEpochs::Sealed(epochs),
-            Some(Ok(epochs)) if matching == seal => StoredEpochs::Unsealed(epochs),
-            Some(_) => StoredEpochs::Damaged,
+        let outdated = seals
+            .iter()
+            .filter(|other| Some(**other) != seal)
+            .map(|other| seal_path(Path::new(""), *other))
+            .collect();
+        let (stored, history) = match text.map(LeaderEpochs::parse) {
+            None => (StoredEpochs::Missing, LeaderEpochs::default()),
+            Some(Ok(epochs)) if matching.is_some() && seals.len() == 1 => (StoredEpochs::Sealed, epochs),
+            Some(Ok(epochs)) if matching == seal => (StoredEpochs::Unsealed, epochs),
+            Some(_) => (StoredEpochs::Damaged, LeaderEpochs::default()),
         };
         let written = Written { version: 0, is_seal_enabled: !seals.is_empty(), seal };
-        Ok((Self { written: Arc::new(Mutex::new(written)), ..Self::default() }, stored))
+        (Self { history, written: Arc::new(Mutex::new(written)), ..Self::default() }, stored, outdated)
     }
 
     /// Seals every version from now on, and the one that is there if that can be done.
-    pub(crate) fn enable_seal<D: Disk>(&self, disk: &D, dir: &Path) {
+    pub(crate) fn enable_seal(&self, LogFiles { disk, dir, .. }: &LogFiles<impl Disk>) {
         let mut written = lock(&self.written);
         if !std::mem::replace(&mut written.is_seal_enabled, true)
             && let Ok(Some(text)) = read_lossy(disk, &dir.join(LEADER_EPOCHS))
         {
             written.seal =
-                Some(checksum(&text)).filter(|new| seal::create(disk, &seal_path(dir, *new)).is_ok());
+                Some(checksum(&text)).filter(|new| create_empty(disk, &seal_path(dir, *new)).is_ok());
         }
     }
 
@@ -111,16 +110,28 @@ impl EpochFile {
         self.stored < self.version
     }
 
-    pub(crate) fn pending(&self, epochs: &LeaderEpochs) -> Option<EpochWrite> {
+    pub(crate) fn pending(&self) -> Option<EpochWrite> {
         self.is_behind().then(|| EpochWrite {
             version: self.version,
-            text: epochs.render(),
+            text: self.history.render(),
             written: self.written.clone(),
         })
     }
 
     pub(crate) fn stored(&mut self, write: &EpochWrite) {
         self.stored = self.stored.max(write.version);
+    }
+
+    /// Writes the history to stable storage now.
+    pub(crate) fn write(&mut self, files: &LogFiles<impl Disk>) -> Result<(), StorageError> {
+        self.is_dirty = true;
+        self.changed();
+        if let Some(write) = self.pending() {
+            write.store(&files.disk, &files.dir)?;
+            self.stored(&write);
+        }
+        self.is_dirty = false;
+        Ok(())
     }
 }
 
@@ -134,14 +145,14 @@ impl EpochWrite {
         let new =
             written.is_seal_enabled.then(|| checksum(&self.text)).filter(|new| written.seal != Some(*new));
         if let Some(new) = new {
-            seal::create(disk, &seal_path(dir, new))?;
+            create_empty(disk, &seal_path(dir, new))?;
         }
         let path = dir.join(LEADER_EPOCHS);
         disk.write_atomic(&path, self.text.as_bytes()).doing("write", &path)?;
         written.version = self.version;
         if let Some(old) = new.and_then(|new| written.seal.replace(new)) {
             // One that stays is removed by the next start.
-            let _ = seal::remove(disk, &seal_path(dir, old));
+            let _ = remove_if_present(disk, &seal_path(dir, old));
         }
         Ok(())
     }

@@ -9,18 +9,51 @@ use std::{
     },
 };
 
-use semel_env::{Disk, DiskFile};
+use semel_env::{Disk, DiskFile as _};
 use semel_model::Offset;
 
 use crate::{
     digests::PrefixDigest,
     epoch_file::EpochWrite,
-    error::{Doing, StorageError},
+    error::{Doing as _, StorageError},
     index::relative,
     journal::{DurableEnd, Link},
     partition::PartitionLog,
+    segments::LogSegments,
     snapshot,
 };
+
+/// How much of a log is on stable storage, in its segments or in the journal.
+#[derive(Debug)]
+pub(crate) struct Durability<D: Disk> {
+    /// The recovery point: the segments are synced below it.
+    pub flushed_end: Offset,
+    pub end: DurableEnd,
+    pub journal: Option<Link<D>>,
+    /// Oldest first.
+    pub unsynced: Vec<Unsynced<D>>,
+    /// How many of the directory's [changes](crate::files::LogFiles::changes) are synced.
+    pub dir_synced: u64,
+}
+
+impl<D: Disk> Durability<D> {
+    pub(crate) fn advance(&mut self, to: DurableEnd) {
+        if to.offset >= self.end.offset {
+            self.end = to;
+        }
+    }
+
+    /// Before segments are cut or replaced: a replay must not write their old bytes into them. Waits for the disk if the journal has any.
+    pub(crate) fn leave_journal(&self) -> Result<(), StorageError> {
+        self.journal.as_ref().map_or(Ok(()), Link::leave)
+    }
+
+    /// Before a truncation to `end`: if that fails halfway, what is gone was not lost.
+    pub(crate) fn lower_to(&mut self, end: Offset) {
+        self.end.offset = self.end.offset.min(end);
+        self.flushed_end = self.flushed_end.min(end);
+    }
+}
 
 /// A closed segment whose bytes may not be on stable storage.
 #[derive(Debug)]
@@ -115,90 +148,99 @@ impl<D: Disk> PartitionLog<D> {
     /// How many offsets are not known to be on stable storage in their segments.
     #[must_use]
     pub fn unflushed(&self) -> i64 {
-        self.log_end_offset().since(self.flushed_end)
+        self.log_end_offset().since(self.durability.flushed_end)
     }
 
     /// Whether a flush has anything to do.
     #[must_use]
     pub fn needs_flush(&self) -> bool {
         self.unflushed() > 0
-            || self.active.txn_unsynced
-            || !self.unsynced.is_empty()
-            || self.dir_changes != self.dir_synced
+            || self.segments.active.txn_unsynced
+            || !self.durability.unsynced.is_empty()
+            || self.files.changes() != self.durability.dir_synced
     }
 
     /// What must be synced for all that was appended so far to be safe.
     pub fn flush_ticket(&self) -> FlushTicket<D> {
-        let mut files = Vec::with_capacity(self.unsynced.len() + 2);
-        for segment in &self.unsynced {
+        let mut files = Vec::with_capacity(self.durability.unsynced.len() + 2);
+        for segment in &self.durability.unsynced {
             files.push(Arc::clone(&segment.file));
             files.extend(segment.txn.clone());
         }
-        if self.log_end_offset() > self.flushed_end {
-            files.push(Arc::clone(&self.active.file));
+        if self.log_end_offset() > self.durability.flushed_end {
+            files.push(Arc::clone(&self.segments.active.file));
         }
-        if self.active.txn_unsynced {
-            files.extend(self.active.txn.shared_file());
+        if self.segments.active.txn_unsynced {
+            files.extend(self.segments.active.txn.shared_file());
         }
-        let (entries, flushed) =
-            (self.active.index.entries(), relative(self.active.base_offset, self.flushed_end));
+        let (entries, flushed) = (
+            self.segments.active.index.entries(),
+            relative(self.segments.active.base_offset, self.durability.flushed_end),
+        );
         let clean = entries[..entries.partition_point(|entry| Some(entry.relative) < flushed)].last();
         FlushTicket {
             files,
             dirty: (
-                Arc::clone(&self.active.file),
-                clean.map_or(0, |entry| entry.position.into())..self.active.size.into(),
+                Arc::clone(&self.segments.active.file),
+                clean.map_or(0, |entry| entry.position.into())..self.segments.active.size.into(),
             ),
-            disk: self.disk.clone(),
-            dir: self.dir.clone(),
-            sync_dir: self.dir_changes != self.dir_synced || !self.unsynced_snapshots.is_empty(),
+            disk: self.files.disk.clone(),
+            dir: self.files.dir.clone(),
+            sync_dir: self.files.changes() != self.durability.dir_synced
+                || !self.segments.snapshots.unsynced.is_empty(),
             upto: self.log_end_offset(),
-            dir_changes: self.dir_changes,
-            truncations: self.truncations,
-            txn_count: self.active.txn.count(),
-            active_segment: self.active.base_offset,
-            end: self.end_now(),
-            digest: self.active.digest_at_end(),
-            snapshots: self.unsynced_snapshots.clone(),
-            epochs: self.epoch_file.pending(&self.epochs),
+            dir_changes: self.files.changes(),
+            truncations: self.segments.truncations,
+            txn_count: self.segments.active.txn.count(),
+            active_segment: self.segments.active.base_offset,
+            end: self.segments.active.end(),
+            digest: self.segments.active.digest_at_end(),
+            snapshots: self.segments.snapshots.unsynced.clone(),
+            epochs: self.epochs.pending(),
             lacks_epochs: AtomicBool::new(false),
-            journal: self.journal.clone(),
+            journal: self.durability.journal.clone(),
         }
     }
 
     /// Takes note of a ticket that was synced. If the log was truncated meanwhile it says nothing.
     pub fn flushed(&mut self, ticket: &FlushTicket<D>) {
-        if ticket.truncations != self.truncations {
+        if ticket.truncations != self.segments.truncations {
             return;
         }
         let was_durable = ticket.upto <= self.durable_end();
         if let Some(end) = ticket.digest.filter(|_| {
-            ticket.active_segment == self.active.base_offset && ticket.upto > self.flushed_end && !self.failed
+            ticket.active_segment == self.segments.active.base_offset
+                && ticket.upto > self.durability.flushed_end
+                && !self.files.has_failed()
         }) {
             self.note_synced_digest(end, !was_durable);
         }
-        self.advance_durable(ticket.end);
-        if let Some(journal) = &self.journal {
+        self.durability.advance(ticket.end);
+        if let Some(journal) = &self.durability.journal {
             journal.synced(ticket.upto);
         }
         if !ticket.lacks_epochs.load(Ordering::Relaxed) {
-            ticket.epochs.iter().for_each(|epochs| self.epoch_file.stored(epochs));
-            self.flushed_end = self.flushed_end.max(ticket.upto);
-            if let Some(journal) = self.journal.as_ref().filter(|_| !was_durable && !self.failed) {
-                journal.note_synced(self.flushed_end);
+            ticket.epochs.iter().for_each(|epochs| self.epochs.stored(epochs));
+            self.durability.flushed_end = self.durability.flushed_end.max(ticket.upto);
+            if let Some(journal) =
+                self.durability.journal.as_ref().filter(|_| !was_durable && !self.files.has_failed())
+            {
+                journal.note_synced(self.durability.flushed_end);
             }
         }
         if !ticket.snapshots.is_empty() {
-            self.unsynced_snapshots.retain(|offset| !ticket.snapshots.contains(offset));
-            self.remove_stray_snapshots();
+            self.segments.snapshots.unsynced.retain(|offset| !ticket.snapshots.contains(offset));
+            self.segments.remove_stray_snapshots();
         }
-        self.forget_truncation();
-        self.dir_synced = self.dir_synced.max(ticket.dir_changes);
-        if ticket.active_segment == self.active.base_offset && ticket.txn_count == self.active.txn.count() {
-            self.active.txn_unsynced = false;
+        self.truncation.forget(&self.files, self.durability.flushed_end);
+        self.durability.dir_synced = self.durability.dir_synced.max(ticket.dir_changes);
+        if ticket.active_segment == self.segments.active.base_offset
+            && ticket.txn_count == self.segments.active.txn.count()
+        {
+            self.segments.active.txn_unsynced = false;
         }
         // Segments that were closed when the ticket was taken are covered in whole; one closed since may have got more.
-        self.unsynced.retain(|segment| segment.end_offset > ticket.active_segment);
+        self.durability.unsynced.retain(|segment| segment.end_offset > ticket.active_segment);
     }
 
     /// Takes a ticket, syncs it and takes note: for whoever need not let others append meanwhile.
@@ -209,15 +251,19 @@ impl<D: Disk> PartitionLog<D> {
             return Ok(());
         }
         let ticket = self.flush_ticket();
-        match ticket.sync() {
-            Ok(()) => {
-                self.flushed(&ticket);
-                Ok(())
-            }
-            Err(error) => {
-                self.failed |= !error.lacks_descriptors();
-                Err(error)
-            }
+        ticket.sync().inspect_err(|error| self.files.sync_failed(error))?;
+        self.flushed(&ticket);
+        Ok(())
+    }
+
+    /// Records that the active segment is synced up to `end`, if the log keeps such evidence.
+    pub(crate) fn note_synced_digest(&mut self, end: PrefixDigest, is_direct: bool) {
+        let LogSegments { active, seals, .. } = &mut self.segments;
+        if seals.is_enabled
+            && self.durability.journal.as_ref().is_none_or(Link::notes_syncs)
+            && end.position > 0
+        {
+            active.digests.store(&self.files, active.base_offset, end, is_direct);
         }
     }
 }

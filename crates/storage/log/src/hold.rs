@@ -7,10 +7,22 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use semel_env::Disk;
 use semel_model::Offset;
 
-use crate::{DigestCheck, PartitionLog, ReadError, Slice};
+use crate::{DigestCheck, PartitionLog, ReadError, Slice, active::Active};
 
 /// Where a log notes the segments that it closes during a hold.
-pub(crate) type Holder<D> = Weak<Mutex<Vec<HeldSlice<D>>>>;
+#[derive(Debug)]
+pub(crate) struct Holder<D: Disk>(Weak<Mutex<Vec<HeldSlice<D>>>>);
+
+impl<D: Disk> Holder<D> {
+    pub(crate) const NONE: Self = Self(Weak::new());
+
+    /// Before the active segment is closed.
+    pub(crate) fn extend(&self, active: &Active<D>) {
+        if let Some(rolled) = self.0.upgrade() {
+            rolled.lock().unwrap_or_else(PoisonError::into_inner).push(HeldSlice::of_active(active));
+        }
+    }
+}
 
 /// The held part of one segment.
 #[derive(Debug)]
@@ -50,63 +62,67 @@ impl<D: Disk> PartitionLog<D> {
         let end = self.log_end_offset();
         let (first, mut slices) = (self.read(from, u32::MAX, end, true)?, Vec::new());
         if !first.is_empty() {
-            let segment = self.place_of(first.start_offset)?.base_offset();
+            let segment = self.segments.reader_at(first.start_offset)?.base_offset();
             slices.push(HeldSlice { segment, digests: self.digest_check(&first), slice: first });
             // Their indexes are not opened: appends wait meanwhile.
-            for (&base, closed) in self.closed.range(segment.next()..) {
+            for (&base, closed) in self.segments.closed.range(segment.next()..) {
                 let slice = Slice {
-                    file: Arc::new(self.open_segment(base)?),
+                    file: Arc::new(self.segments.open_segment(base)?),
                     position: 0,
                     len: closed.size,
                     start_offset: base,
-                    next_offset: self.segment_end(base),
+                    next_offset: self.segments.segment_end(base),
                 };
-                slices.push(HeldSlice { segment: base, digests: self.seal_check(&slice), slice });
+                slices.push(HeldSlice {
+                    segment: base,
+                    digests: DigestCheck::of_segment(&self.segments.seals, &slice),
+                    slice,
+                });
             }
-            if segment < self.active.base_offset && self.active.size > 0 {
-                let held = self.held_active();
+            if segment < self.segments.active.base_offset && self.segments.active.size > 0 {
+                let held = HeldSlice::of_active(&self.segments.active);
                 slices.push(HeldSlice { digests: self.digest_check(&held.slice), ..held });
             }
         }
-        if let Some(range) = self.corrupt().iter().find(|range| range.end > from) {
+        if let Some(range) = self.segments.corrupt.lock().iter().find(|range| range.end > from) {
             return Err(ReadError::Corrupt { from: range.start, to: range.end });
         }
         let rolled = Arc::new(Mutex::new(Vec::new()));
-        self.holder = Arc::downgrade(&rolled);
-        Ok(LogHold { slices, rolled, end: (end, self.active.size), truncations: self.truncations })
+        self.holder = Holder(Arc::downgrade(&rolled));
+        Ok(LogHold {
+            slices,
+            rolled,
+            end: (end, self.segments.active.size),
+            truncations: self.segments.truncations,
+        })
     }
 
     /// The held batches up to the log's present end, without any I/O. `None` if the log was truncated, opened or held again.
     #[must_use]
     pub fn finish_hold(&self, hold: LogHold<D>) -> Option<Vec<HeldSlice<D>>> {
         let LogHold { mut slices, rolled, end: (offset, size), truncations } = hold;
-        if truncations != self.truncations || !self.holder.ptr_eq(&Arc::downgrade(&rolled)) {
+        if truncations != self.segments.truncations || !self.holder.0.ptr_eq(&Arc::downgrade(&rolled)) {
             return None;
         }
         let mut later = std::mem::take(&mut *rolled.lock().unwrap_or_else(PoisonError::into_inner));
-        later.push(self.held_active());
+        later.push(HeldSlice::of_active(&self.segments.active));
         let first = &mut later.first_mut()?.slice;
         first.len = first.len.checked_sub(size)?;
         (first.position, first.start_offset) = (u64::from(size), offset);
         slices.extend(later.into_iter().filter(|held| !held.slice.is_empty()));
         Some(slices)
     }
+}
 
-    /// Before the active segment is closed.
-    pub(crate) fn extend_hold(&self) {
-        if let Some(rolled) = self.holder.upgrade() {
-            rolled.lock().unwrap_or_else(PoisonError::into_inner).push(self.held_active());
-        }
-    }
-
-    fn held_active(&self) -> HeldSlice<D> {
+impl<D: Disk> HeldSlice<D> {
+    fn of_active(active: &Active<D>) -> Self {
         let slice = Slice {
-            file: Arc::clone(&self.active.file),
+            file: Arc::clone(&active.file),
             position: 0,
-            len: self.active.size,
-            start_offset: self.active.base_offset,
-            next_offset: self.log_end_offset(),
+            len: active.size,
+            start_offset: active.base_offset,
+            next_offset: active.tally.next_offset,
         };
-        HeldSlice { segment: self.active.base_offset, slice, digests: None }
+        Self { segment: active.base_offset, slice, digests: None }
     }
 }

@@ -9,10 +9,13 @@
 
 use std::path::{Path, PathBuf};
 
-use semel_env::{Disk, DiskFile, Open};
+use semel_env::{Disk, DiskFile as _, Open};
 use semel_model::{Millis, Offset, Timestamp};
 
-use crate::error::{Doing, StorageError};
+use crate::{
+    error::{Doing as _, StorageError},
+    files::remove_if_present,
+};
 
 /// An entry of either index.
 pub(crate) trait Entry: Copy + std::fmt::Debug {
@@ -193,10 +196,7 @@ impl<E: Entry> Growing<E> {
     /// Removes the file, so that a reader builds it again instead of believing a part of it.
     pub(crate) fn remove_file<D: Disk>(&mut self, disk: &D) -> Result<(), StorageError> {
         self.exact = false;
-        match disk.remove_file(&self.path) {
-            Err(cause) if cause.kind() == std::io::ErrorKind::NotFound => Ok(()),
-            removed => removed.doing("remove", &self.path),
-        }
+        remove_if_present(disk, &self.path)
     }
 
     /// Keeps the first `keep` entries, on disk too.

@@ -27,8 +27,8 @@
 //!     partition.metadata       the topic's id                                        log_dir
 //!     semel-seal-*             empty: the names vouch for a segment, or the epochs   seal
 //!     semel-producers-<offset> a copy of that snapshot, once batches are removed     snapshot_seal
-//!     semel-corrupt-ranges     offsets that are damaged; only if there are any       partition
-//!     semel-truncated          how far below old recovery points it was cut on purpose   truncate
+//!     semel-corrupt-ranges     offsets that are damaged; only if there are any       corrupt
+//!     semel-truncated          how far below old recovery points it was cut on purpose   truncation_note
 //!     semel-set-aside          its start and recovery point when it was last set aside   aside
 //!     semel-keys  <id>.keys    idempotency keys; only if its topic checks them         keys
 //!     semel-compaction-swap    only while compaction swaps segments                  cleaner
@@ -47,19 +47,26 @@
 //! Start with [`PartitionLog`]: [`open`](PartitionLog::open), [`append`](PartitionLog::append),
 //! [`read`](PartitionLog::read), [`flush_ticket`](PartitionLog::flush_ticket). Then [`LogDir`], and
 //! [`plan_cleaning`](PartitionLog::plan_cleaning) for compaction.
+//!
+//! A log is made of parts that each own their state: `LogSegments` (with `Active`, `Seals`, `ProducerSnapshots` and `CorruptRanges`),
+//! `EpochFile`, `Durability`, `TruncationNote` and `Keys`. They share only the directory, `LogFiles`. The log's methods order their steps.
 
 mod aborted;
+mod active;
 mod append;
 mod aside;
 mod checkpoint;
 mod cleaner;
+mod compat;
 mod config;
 mod copy_state;
+mod corrupt;
 mod cut_off;
 mod digests;
 mod epoch_file;
 mod epochs;
 mod error;
+mod files;
 mod flush;
 mod head_seal;
 mod hold;
@@ -75,12 +82,14 @@ mod names;
 mod partition;
 mod producers;
 mod read;
+mod reader;
 mod recover;
 mod relocate;
 mod retention;
 mod scan;
 mod scrub;
 mod seal;
+mod segments;
 mod snapshot;
 mod snapshot_seal;
 pub mod survey;
@@ -89,6 +98,7 @@ mod synced_digest;
 mod tail;
 mod torn;
 mod truncate;
+mod truncation_note;
 mod txn_index;
 mod warm;
 
@@ -119,14 +129,20 @@ pub use names::PartitionName;
 pub use partition::{PartitionLog, ProducersNow};
 pub use producers::ProducersAt;
 pub use read::Slice;
+#[doc(hidden)]
+pub use recover::OpenOptions;
 pub use recover::{Known, Recovery};
 pub use relocate::{Relocation, Segments, SwitchError, finish_relocations};
+#[doc(hidden)]
+pub use retention::RetentionLimits;
 pub use retention::{Deleted, Expired, RetentionError};
 pub use scrub::Scrub;
 pub use seal::short_segments;
 #[doc(hidden)]
 pub use snapshot::{decode as decode_snapshot, encode as encode_snapshot};
 pub use truncate::TruncateError;
+#[doc(hidden)]
+pub use truncate::{StartOverOptions, TruncateOptions};
 pub use txn_index::AbortedTransaction;
 
 #[cfg(test)]

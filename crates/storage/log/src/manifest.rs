@@ -22,6 +22,7 @@ use semel_model::{Completeness, EpochEnd, LeaderEpoch, Offset, TopicId, causes::
 use crate::{
     checkpoint::Offsets,
     error::{Doing, StorageError},
+    files::remove_if_present,
     journal::{self, JournalPosition, Replayed},
     log_dir::MetaProperties,
     names::PartitionName,
@@ -131,10 +132,7 @@ impl Manifest {
                     && !self.logs.values().any(|log| log.completeness.is_incomplete()) =>
             {
                 for path in FILES.map(|name| dir.join(name)) {
-                    match disk.remove_file(&path) {
-                        Err(cause) if cause.kind() == io::ErrorKind::NotFound => {}
-                        removed => removed.doing("remove", &path)?,
-                    }
+                    remove_if_present(disk, &path)?;
                 }
                 disk.sync_dir(dir).doing("sync", dir)
             }

@@ -25,7 +25,7 @@ pub(crate) const LEADER_EPOCHS: &str = "leader-epoch-checkpoint";
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 /// Semel's own, absent from a healthy directory: the offsets whose bytes are damaged.
 pub(crate) const CORRUPT_RANGES: &str = "semel-corrupt-ranges";
-/// Semel's own, there only between a truncation and the log's being flushed that far again: see `truncate`.
+/// Semel's own, there only between a truncation and the log's being flushed that far again: see `truncation_note`.
 pub(crate) const TRUNCATED: &str = "semel-truncated";
 /// Semel's own, of a log that was set aside or deleted: what the checkpoints said of it.
 pub(crate) const SET_ASIDE: &str = "semel-set-aside";

@@ -35,27 +35,30 @@ impl<D: Disk> PartitionLog<D> {
     #[must_use]
     pub fn producers(&self) -> ProducersAt {
         let end = self.log_end_offset();
-        for &offset in self.snapshots.range(..=end).rev() {
-            if let Some(entries) = self.read_snapshot(offset) {
+        for &offset in self.segments.snapshots.offsets.range(..=end).rev() {
+            if let Some(entries) = self.segments.snapshots.read(&self.files, offset) {
                 return ProducersAt { entries, offset };
             }
         }
-        ProducersAt { entries: Vec::new(), offset: self.segments().next().unwrap_or(self.log_start_offset) }
+        ProducersAt {
+            entries: Vec::new(),
+            offset: self.segments.bases().next().unwrap_or(self.log_start_offset),
+        }
     }
 
     /// The headers of the last batches before `offset`, oldest first: those that begin in the last `bytes_max` bytes, and a
     /// few more. What a snapshot leaves out, a caller can learn again from them.
     pub fn headers_before(&self, mut offset: Offset, bytes_max: u32) -> Result<Vec<BatchHeader>, ReadError> {
-        let first = self.segments().next().unwrap_or(self.log_start_offset);
+        let first = self.segments.bases().next().unwrap_or(self.log_start_offset);
         let (mut found, mut left) = (Vec::new(), bytes_max);
         // A segment may have begun a moment ago: what a producer sends again is in the one before.
         while left > 0 && offset > first {
-            let place = self.place_of(offset.plus(-1))?;
-            let end = self.locate_or_damage(&place, offset)?;
+            let reader = self.segments.reader_at(offset.plus(-1))?;
+            let end = reader.locate_or_damage(offset)?;
             let from = end.saturating_sub(left);
-            let start = place.last_index(|entry| entry.position <= from)?.map_or(0, |entry| entry.position);
+            let start = reader.last_index(|entry| entry.position <= from)?.map_or(0, |entry| entry.position);
             let start = start.min(end);
-            let mut headers = Headers::new(&**place.file(), start, end);
+            let mut headers = Headers::new(&**reader.file(), start, end);
             let mut earlier = Vec::new();
             // Damage is met by whoever reads there; here it only shortens what is remembered.
             while let Ok(Some((_, header))) = headers.next() {
@@ -64,7 +67,7 @@ impl<D: Disk> PartitionLog<D> {
             earlier.append(&mut found);
             found = earlier;
             left = left.saturating_sub(end - start);
-            offset = place.base_offset();
+            offset = reader.base_offset();
         }
         Ok(found)
     }
@@ -79,27 +82,27 @@ impl<D: Disk> PartitionLog<D> {
         if from >= self.log_end_offset() {
             return Ok(());
         }
-        let (mut place, mut buffer) = (self.place_of(from)?, Vec::new());
+        let (mut reader, mut buffer) = (self.segments.reader_at(from)?, Vec::new());
         loop {
-            let start = self.locate_or_damage(&place, from)?;
-            let limit = self.segment_end(place.base_offset());
-            let mut headers = Headers::new(&**place.file(), start, place.size()).not_beyond(limit);
-            let mut expected = from.max(place.base_offset());
+            let start = reader.locate_or_damage(from)?;
+            let limit = self.segments.segment_end(reader.base_offset());
+            let mut headers = Headers::new(&**reader.file(), start, reader.size()).not_beyond(limit);
+            let mut expected = from.max(reader.base_offset());
             loop {
                 match headers.next_intact(&mut buffer) {
                     Ok(Some((position, header))) => {
                         expected = header.next_offset();
-                        let control = self.control_of(place.file(), position, &header)?;
+                        let control = self.segments.control_of(reader.file(), position, &header)?;
                         each(&header, control);
                     }
                     Ok(None) => break,
                     Err(Stop::Bad) => {
-                        if let Some((header, marker)) = corrected_marker(&**place.file(), headers.position())
+                        if let Some((header, marker)) = corrected_marker(&**reader.file(), headers.position())
                         {
                             each(&BatchHeader { base_offset: expected, ..header }, Some(marker));
                         }
-                        let behind = self.behind(&place, headers.position(), expected)?;
-                        self.note_corrupt(OffsetRange {
+                        let behind = reader.behind(headers.position(), expected)?;
+                        self.segments.note_corrupt(OffsetRange {
                             start: expected,
                             end: behind.map_or(limit, |(_, next)| next),
                         });
@@ -107,30 +110,27 @@ impl<D: Disk> PartitionLog<D> {
                         expected = next;
                         headers.go_to(position, next);
                     }
-                    Err(Stop::Io(cause)) => return Err(self.read_failed(place.base_offset(), cause)),
+                    Err(Stop::Io(cause)) => return Err(self.files.read_failed(reader.base_offset(), cause)),
                 }
             }
-            match self.place_after(&place)? {
-                Some(next) => place = next,
+            match reader.following()? {
+                Some(next) => reader = next,
                 None => return Ok(()),
             }
         }
     }
 
-    /// Where in a segment the batch of `from` begins, or the first one behind damage there; its end if there is none.
-    fn locate_or_damage(
-        &self,
-        place: &crate::read::Place<'_, D>,
-        mut from: Offset,
-    ) -> Result<u32, ReadError> {
-        loop {
-            match self.locate(place, from) {
-                Ok(found) => return Ok(found.map_or(place.size(), |(position, _)| position)),
-                Err(ReadError::Corrupt { to, .. }) if to > from => from = to,
-                Err(ReadError::Corrupt { .. }) => return Ok(place.size()),
-                Err(error) => return Err(error),
-            }
-        }
+    /// Whether the log has lost what it knew of the producers of deleted batches.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn has_lost_producers(&self) -> bool {
+        self.segments.snapshots.are_lost
+    }
+
+    /// Ends [that](Self::has_lost_producers): no other replica has more to tell.
+    #[doc(hidden)]
+    pub const fn forget_lost_producers(&mut self) {
+        self.segments.snapshots.are_lost = false;
     }
 }
 

@@ -9,7 +9,6 @@
 //! So at every moment exactly one copy counts, and it is whole. Nothing may compact the log meanwhile. The empty file
 //! `to/t-0.awaited` stands from the request to the end of the move, so that a start takes the move up again.
 
-use crate::journal::Link;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -17,17 +16,18 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use semel_env::{Disk, DiskFile, Open};
+use semel_env::{Disk, DiskFile as _, Open};
 use semel_model::{Offset, Timestamp};
 use semel_record::ProducerSnapshotEntry;
 
 use crate::{
-    error::{Doing, Reach, ReadError, StorageError},
+    error::{Doing as _, Reach, ReadError, StorageError},
+    journal::Link,
     keys::Keys,
     log_dir::{LogDir, NAME_BYTES_MAX, Opened, PartitionDir, read_topic_id},
     names::{self, DELETED, DIGESTS, INDEX, LOG, PartitionName, SNAPSHOT, TEMPORARY, TIME_INDEX, TXN_INDEX},
     partition::PartitionLog,
-    recover::Known,
+    recover::{Known, OpenOptions},
 };
 
 const ARRIVING: &str = ".arriving";
@@ -82,12 +82,12 @@ impl<D: Disk> PartitionLog<D> {
     #[must_use]
     pub fn segments_to_copy(&self) -> Segments {
         Segments {
-            dir: self.dir.clone(),
-            truncations: self.truncations,
-            closed: self.closed.keys().copied().collect(),
-            active: (self.active.base_offset, self.active.size),
+            dir: self.files.dir.clone(),
+            truncations: self.segments.truncations,
+            closed: self.segments.closed.keys().copied().collect(),
+            active: (self.segments.active.base_offset, self.segments.active.size),
             key_runs: self.keys().map(|keys| keys.run_paths()).unwrap_or_default(),
-            seals: self.seals.paths_below(&self.dir, self.active.base_offset),
+            seals: self.segments.seals.paths_below(&self.files.dir, self.segments.active.base_offset),
         }
     }
 }
@@ -147,7 +147,7 @@ impl<'a, D: Disk> Relocation<'a, D> {
     /// Whether what was copied is still of use: the log was not cut since.
     #[must_use]
     pub fn follows(&self, log: &PartitionLog<D>) -> bool {
-        self.truncations == Some(log.truncations)
+        self.truncations == Some(log.segments.truncations)
     }
 
     /// Copies what is new in `segments`, and syncs it; how many bytes that was. The log is not needed and may be written to.
@@ -197,7 +197,7 @@ impl<'a, D: Disk> Relocation<'a, D> {
             SwitchError::Stayed(error)
         })?;
         // Whatever comes of it, nothing more is written here.
-        log.failed = true;
+        log.files.fail();
         let doomed = from.doom_partition(&self.name, unique).map_err(SwitchError::Leaving)?;
         *log = self.open(log, is_closed, now).map_err(SwitchError::Arriving)?;
         Ok(doomed)
@@ -223,19 +223,23 @@ impl<'a, D: Disk> Relocation<'a, D> {
             log_start_offset: old.log_start_offset(),
             clean,
         };
-        let (mut log, _) = PartitionLog::open(self.to.disk().clone(), path, old.config.clone(), known, now)?;
+        let options = OpenOptions { known, is_start_exact: false };
+        let (mut log, _) =
+            PartitionLog::open_with(self.to.disk().clone(), path, old.config.clone(), options, now)?;
         if log.log_end_offset() != end {
-            return Err(StorageError::invalid("open", &log.dir, "the copy has a different end offset").into());
+            return Err(
+                StorageError::invalid("open", &log.files.dir, "the copy has a different end offset").into()
+            );
         }
         if let Some(keys) = old.keys() {
-            keys.move_to(&log.dir)?;
+            keys.move_to(&log.files.dir)?;
             log.keys = Keys::Open(Arc::clone(keys));
         }
-        if old.seals.is_enabled {
+        if old.segments.seals.is_enabled {
             log.enable_seals();
         }
         (log.cleaned_to, log.awaits_checkpoint) = (old.cleaned_to, true);
-        if let Some(id) = old.journal.as_ref().map(Link::id) {
+        if let Some(id) = old.durability.journal.as_ref().map(Link::id) {
             log.attach(self.to.journal(), id);
         }
         Ok(log)
@@ -258,15 +262,17 @@ impl<'a, D: Disk> Relocation<'a, D> {
         self.check()?;
         let is_closed = match log.close(producers) {
             // That is why it moves. What closing would have written is made again when the copy is opened.
-            Err(error) if error.reach() == Reach::DiskFull && !log.failed => log.flush().map(|()| false),
+            Err(error) if error.reach() == Reach::DiskFull && !log.files.has_failed() => {
+                log.flush().map(|()| false)
+            }
             closed => closed.map(|()| true),
         }?;
         log.close_keys();
         self.copy(&log.segments_to_copy(), &mut |_| true)?;
         let (disk, path) = (self.to.disk(), self.path(ARRIVING));
         let mut names = BTreeSet::new();
-        for entry in log.disk.read_dir(&log.dir).doing("list", &log.dir)? {
-            let from = log.dir.join(&entry.name);
+        for entry in log.files.disk.read_dir(&log.files.dir).doing("list", &log.files.dir)? {
+            let from = log.files.dir.join(&entry.name);
             if entry.is_dir || [DELETED, TEMPORARY].iter().any(|end| entry.name.ends_with(end)) {
                 continue;
             }

@@ -1,12 +1,14 @@
 //! Letting old segments go: by time, by size, and by the log's start (DeleteRecords).
 
-use semel_env::{Disk, DiskFile, Open};
+use semel_env::{Disk, DiskFile as _, Open};
 use semel_model::{Millis, Offset, Timestamp};
 
 use crate::{
-    error::{Doing, ReadError, StorageError},
-    names::{INDEX, LOG, TIME_INDEX, TXN_INDEX},
+    config::Config,
+    error::{Doing as _, ReadError, StorageError},
+    names::LOG,
     partition::{PartitionLog, ProducersNow},
+    segments::LogSegments,
 };
 
 /// Why segments could not be let go.
@@ -26,6 +28,27 @@ pub enum RetentionError {
     /// The disk refused.
     #[error(transparent)]
     Storage(#[from] StorageError),
+}
+
+/// How much of a log retention keeps; `None` is no limit.
+#[derive(Clone, Copy, Debug)]
+pub struct RetentionLimits {
+    /// As `retention.ms`.
+    pub age: Option<Millis>,
+    /// As `retention.bytes`.
+    pub bytes: Option<u64>,
+}
+
+impl RetentionLimits {
+    /// A log's own limits, which hold only if `cleanup.policy` has `delete`.
+    #[must_use]
+    pub fn of(config: &Config) -> Self {
+        let deletes = config.cleanup_policy.delete;
+        Self {
+            age: config.retention_ms.filter(|_| deletes),
+            bytes: config.retention_bytes.filter(|_| deletes),
+        }
+    }
 }
 
 /// What retention would let go.
@@ -60,7 +83,7 @@ impl<D: Disk> PartitionLog<D> {
         if offset <= self.log_start_offset {
             return Ok(false);
         }
-        let sealed = self.seal_keys_below(offset);
+        let sealed = self.keys.seal_below(offset);
         let end = self.keys().map_or(offset, |keys| offset.min(keys.sealed_end()));
         self.move_start(end);
         match sealed {
@@ -74,25 +97,9 @@ impl<D: Disk> PartitionLog<D> {
         self.cleaned_to = self.cleaned_to.max(self.log_start_offset);
         // The file says more than there is until it is next written, which does no harm: a start cuts it. A sync here
         // would make every DeleteRecords wait for the disk.
-        self.epochs.truncate_from_start(self.log_start_offset);
-        self.trim_corrupt();
-        self.keys_after_start_moved();
-    }
-
-    /// The segments that may go: below the log's start; or, if `cleanup.policy` has `delete`, too old or too much.
-    /// Never one with an offset at or above `high_watermark`.
-    ///
-    /// A segment is as old as its largest timestamp says; if that lies in the future, as old as its file, so that one
-    /// record with a wrong clock does not keep a log for ever (KAFKA-20609).
-    pub fn expired_segments(&self, now: Timestamp, high_watermark: Offset) -> Result<Expired, ReadError> {
-        let policy = self.config.cleanup_policy;
-        let retention_ms = self.config.retention_ms.filter(|_| policy.delete);
-        self.expired_by(
-            now,
-            high_watermark,
-            retention_ms,
-            self.config.retention_bytes.filter(|_| policy.delete),
-        )
+        self.epochs.history.truncate_from_start(self.log_start_offset);
+        self.segments.corrupt.trim(&self.files, self.log_start_offset, self.log_end_offset());
+        self.keys.move_start(self.log_start_offset);
     }
 
     /// The size of the batches from the one at `offset` on. A damaged segment counts as a whole.
@@ -102,28 +109,32 @@ impl<D: Disk> PartitionLog<D> {
         if offset >= self.log_end_offset() {
             return 0;
         }
-        let Some(base) = self.segments().take_while(|base| *base <= offset).last() else {
+        let Some(base) = self.segments.bases().take_while(|base| *base <= offset).last() else {
             return self.size_in_bytes();
         };
-        let before: u64 = self.closed.range(..base).map(|(_, segment)| u64::from(segment.size)).sum();
+        let before: u64 =
+            self.segments.closed.range(..base).map(|(_, segment)| u64::from(segment.size)).sum();
         let within =
             (base < offset).then(|| self.read(offset, 0, self.log_end_offset(), true).ok()).flatten();
         self.size_in_bytes().saturating_sub(before + within.map_or(0, |slice| slice.position))
     }
 
-    /// As [`expired_segments`](Self::expired_segments), by other limits than the log's own.
+    /// The segments that may go: below the log's start, or too old or too much by `limits`.
+    /// Never one with an offset at or above `high_watermark`.
+    ///
+    /// A segment is as old as its largest timestamp says; if that lies in the future, as old as its file, so that one
+    /// record with a wrong clock does not keep a log for ever (KAFKA-20609).
     #[doc(hidden)]
     pub fn expired_by(
         &self,
         now: Timestamp,
         high_watermark: Offset,
-        retention_ms: Option<Millis>,
-        retention_bytes: Option<u64>,
+        limits: RetentionLimits,
     ) -> Result<Expired, ReadError> {
-        let mut excess = retention_bytes.map_or(0, |max| self.size_in_bytes().saturating_sub(max));
+        let mut excess = limits.bytes.map_or(0, |max| self.size_in_bytes().saturating_sub(max));
         let mut expired = Expired::default();
-        for (&base, segment) in &self.closed {
-            let end = self.segment_end(base);
+        for (&base, segment) in &self.segments.closed {
+            let end = self.segments.segment_end(base);
             if end > high_watermark {
                 return Ok(expired);
             }
@@ -132,8 +143,8 @@ impl<D: Disk> PartitionLog<D> {
             let too_much = excess > 0 && excess >= size;
             let goes = below_start
                 || too_much
-                || match retention_ms {
-                    Some(span) => now.since(self.age_of(base, now)?) > span,
+                || match limits.age {
+                    Some(span) => now.since(age_of(&self.segments, base, now)?) > span,
                     None => false,
                 };
             if !goes {
@@ -142,11 +153,11 @@ impl<D: Disk> PartitionLog<D> {
             excess = excess.saturating_sub(size);
             expired.segments.push(base);
         }
-        let active = &self.active;
+        let active = &self.segments.active;
         if active.size > 0 && self.log_end_offset() <= high_watermark {
             expired.active_too = excess >= u64::from(active.size)
-                || match retention_ms {
-                    Some(span) => now.since(self.age_of(active.base_offset, now)?) > span,
+                || match limits.age {
+                    Some(span) => now.since(age_of(&self.segments, active.base_offset, now)?) > span,
                     None => false,
                 };
         }
@@ -157,29 +168,15 @@ impl<D: Disk> PartitionLog<D> {
     /// leader whose followers may need the space before they can copy those.
     #[doc(hidden)]
     pub fn expire_before(&mut self, now: Timestamp, bound: Offset) -> Result<bool, RetentionError> {
-        let expired = self.expired_segments(now, self.log_end_offset())?;
-        let last = expired.active_too.then_some(self.active.base_offset).or(expired.segments.last().copied());
-        if last.is_none_or(|last| self.segment_end(last) <= bound) {
+        let expired = self.expired_by(now, self.log_end_offset(), RetentionLimits::of(&self.config))?;
+        let last = expired
+            .active_too
+            .then_some(self.segments.active.base_offset)
+            .or(expired.segments.last().copied());
+        if last.is_none_or(|last| self.segments.segment_end(last) <= bound) {
             return Ok(false);
         }
         self.delete_before(self.deletable_end(bound), bound)
-    }
-
-    /// The time from which a segment's age counts; never in the future.
-    fn age_of(&self, base_offset: Offset, now: Timestamp) -> Result<Timestamp, ReadError> {
-        let largest = self.segment_max(base_offset)?.timestamp;
-        let is_plausible = (Timestamp(0)..=now).contains(&largest);
-        // Its newest records may be among the damaged ones, and the followers would delete their intact copies.
-        if is_plausible && !self.has_damage(base_offset, self.segment_end(base_offset)) {
-            return Ok(largest);
-        }
-        let modified = if base_offset == self.active.base_offset {
-            self.active.file.modified()
-        } else {
-            self.disk.open(&self.file_path(base_offset, LOG), Open::Read).and_then(|file| file.modified())
-        };
-        let modified = modified.doing("look up the age of", &self.file_path(base_offset, LOG))?;
-        Ok(if is_plausible { modified.max(largest) } else { modified }.min(now))
     }
 
     /// Lets go what [`expired_segments`](Self::expired_segments) names, and moves the log's start.
@@ -192,48 +189,54 @@ impl<D: Disk> PartitionLog<D> {
         high_watermark: Offset,
         producers: ProducersNow<'_>,
     ) -> Result<Deleted, RetentionError> {
-        let mut expired = self.expired_segments(now, high_watermark)?;
-        let last = expired.active_too.then_some(self.active.base_offset).or(expired.segments.last().copied());
-        if let Some(end) = last.map(|last| self.segment_end(last))
+        let mut expired = self.expired_by(now, high_watermark, RetentionLimits::of(&self.config))?;
+        let last = expired
+            .active_too
+            .then_some(self.segments.active.base_offset)
+            .or(expired.segments.last().copied());
+        if let Some(end) = last.map(|last| self.segments.segment_end(last))
             && let bound = self.deletable_end(end)
             && bound < end
         {
-            expired = self.expired_segments(now, bound)?;
+            expired = self.expired_by(now, bound, RetentionLimits::of(&self.config))?;
         }
         if expired.active_too {
-            let active = self.active.base_offset;
+            let active = self.segments.active.base_offset;
             match self.roll(now, producers) {
                 Ok(()) => expired.segments.push(active),
-                Err(error) if error.is_disk_full() && !self.failed && !expired.segments.is_empty() => {}
+                Err(error)
+                    if error.is_disk_full() && !self.files.has_failed() && !expired.segments.is_empty() => {}
                 Err(error) => return Err(error.into()),
             }
         }
         let mut deleted = Deleted::default();
         // The start moves first: if a crash comes between, it says no more than what is there.
         if let Some(last) = expired.segments.last() {
-            self.sync_snapshots()?;
-            self.preserve_producers(self.segment_end(*last), producers)?;
-            self.seal_first(self.segment_end(*last))?;
-            self.move_start(self.segment_end(*last));
+            let (start, needs_copy) =
+                (self.segments.segment_end(*last), self.segments.may_lack_batches(&self.config));
+            self.segments.snapshots.sync(&self.files)?;
+            self.segments.snapshots.preserve(&self.files, start, producers, needs_copy)?;
+            self.segments.seals.seal_first(&self.files, start)?;
+            self.move_start(start);
         }
         for base in expired.segments {
-            match self.doom_segment(base, now) {
+            match self.segments.delete(base, now.plus(self.config.file_delete_delay_ms)) {
                 // A longer name may need space in the directory.
-                Err(error) if error.is_disk_full() => self.remove_segment_at_once(base)?,
+                Err(error) if error.is_disk_full() => self.segments.remove_at_once(base)?,
                 renamed => renamed?,
             }
-            if let Some(segment) = self.closed.remove(&base) {
+            if let Some(segment) = self.segments.closed.remove(&base) {
                 deleted.segments += 1;
                 deleted.bytes += u64::from(segment.size);
             }
-            if self.snapshots.last() != Some(&base) {
-                self.remove_snapshot(base);
+            if self.segments.snapshots.offsets.last() != Some(&base) {
+                self.segments.snapshots.remove(&self.files, base);
             }
         }
         // What is gone needs no sync.
-        let first = self.segments().next().unwrap_or(self.log_start_offset);
-        self.flushed_end = self.flushed_end.max(first);
-        self.unsynced.retain(|segment| segment.end_offset > first);
+        let first = self.segments.bases().next().unwrap_or(self.log_start_offset);
+        self.durability.flushed_end = self.durability.flushed_end.max(first);
+        self.durability.unsynced.retain(|segment| segment.end_offset > first);
         Ok(deleted)
     }
 
@@ -258,17 +261,26 @@ impl<D: Disk> PartitionLog<D> {
         self.remove_due(EVER)?;
         Ok(Deleted { segments: closed.segments + last.segments, bytes: closed.bytes + last.bytes })
     }
+}
 
-    fn remove_segment_at_once(&mut self, base_offset: Offset) -> Result<(), StorageError> {
-        self.unseal(base_offset)?;
-        for path in [LOG, INDEX, TIME_INDEX, TXN_INDEX].map(|kind| self.file_path(base_offset, kind)) {
-            match self.disk.remove_file(&path) {
-                Err(cause) if cause.kind() == std::io::ErrorKind::NotFound => {}
-                removed => removed.doing("remove", &path)?,
-            }
-        }
-        self.dir_changes += 1;
-        self.cache().forget(base_offset);
-        Ok(())
+/// The time from which a segment's age counts; never in the future.
+fn age_of<D: Disk>(
+    segments: &LogSegments<D>,
+    base_offset: Offset,
+    now: Timestamp,
+) -> Result<Timestamp, ReadError> {
+    let largest = segments.segment_max(base_offset)?.timestamp;
+    let is_plausible = (Timestamp(0)..=now).contains(&largest);
+    // Its newest records may be among the damaged ones, and the followers would delete their intact copies.
+    if is_plausible && !segments.corrupt.overlaps(base_offset, segments.segment_end(base_offset)) {
+        return Ok(largest);
     }
+    let path = segments.files.path(base_offset, LOG);
+    let modified = if base_offset == segments.active.base_offset {
+        segments.active.file.modified()
+    } else {
+        segments.files.disk.open(&path, Open::Read).and_then(|file| file.modified())
+    };
+    let modified = modified.doing("look up the age of", &path)?;
+    Ok(if is_plausible { modified.max(largest) } else { modified }.min(now))
 }

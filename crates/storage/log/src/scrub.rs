@@ -4,6 +4,8 @@
 //! and the leader epochs, and the whole against the segment's [seal](crate::seal). If the batches are intact, what is derived from
 //! them is made to agree.
 
+pub(crate) mod at_start;
+
 use std::{
     io,
     path::PathBuf,
@@ -18,20 +20,21 @@ use semel_model::{Offset, OffsetRange};
 use semel_record::{BatchHeader, ProducerSnapshotEntry};
 
 use crate::{
-    digests::PrefixDigest,
+    aborted::AbortScan,
+    digests::{self, PrefixDigest, recorded_digests},
     epochs::LeaderEpochs,
-    error::{Doing, ReadError, StorageError},
+    error::{Doing as _, ReadError, StorageError},
     head_seal::is_foreign,
-    index::{self, Entry, Growing, OffsetEntry},
+    index::OffsetEntry,
     mismatches::{self, Mismatch},
-    names::{INDEX, LOG, TEMPORARY, TIME_INDEX, with_suffix},
-    partition::{Closed, PartitionLog, write_corrupt},
+    names::{INDEX, LOG, TIME_INDEX},
+    partition::PartitionLog,
     producers::read_control,
     read::Slice,
     scan::{Damage, Headers, Indexed, Stop, crc_of},
     seal::{Digest, Seal},
+    segments::{Closed, LogSegments},
     txn_index::{self, OpenTransactions},
-    warm::{INDEX_BYTES_MAX, store_index},
 };
 
 /// Batches of one segment to be checked. Taken under the log's lock, run without it.
@@ -97,12 +100,7 @@ struct Derived {
 impl<D: Disk> Scrub<D> {
     /// Reads the segment up to damage that is not known yet: the offsets from the first bad batch to the next whole
     /// one, or to the segment's end if none is found. Run it again, from the log, for what else there may be.
-    /// `go_on` is asked before each batch; once it says no, the run ends as if the rest were whole.
-    pub fn run(&self, go_on: &mut dyn FnMut() -> bool) -> io::Result<Option<OffsetRange>> {
-        self.run_paced(&mut |_| go_on())
-    }
-
-    /// As [`run`](Self::run), and `go_on` is told the size in bytes of the batch that is read next.
+    /// `go_on` is told the size of each batch before it is read; once it says no, the run ends as if the rest were whole.
     pub fn run_paced(&self, go_on: &mut dyn FnMut(usize) -> bool) -> io::Result<Option<OffsetRange>> {
         let Some(file) = self.file.as_deref() else { return Ok(self.if_new(self.offsets)) };
         if let Some((_, all)) = self.head.filter(|(crc, _)| is_foreign(file, *crc)) {
@@ -255,6 +253,57 @@ impl<D: Disk> Scrub<D> {
         let covers = |other: &OffsetRange| other.start <= range.start && range.end <= other.end;
         (!range.is_empty() && !self.known.iter().any(covers)).then_some(range)
     }
+
+    fn of_part(
+        log: &PartitionLog<D>,
+        file: Option<Arc<D::File>>,
+        segment: Offset,
+        positions: std::ops::Range<u32>,
+        offsets: OffsetRange,
+    ) -> Self {
+        let epochs =
+            log.segments.seals.is_enabled.then(|| log.epochs.history.between(offsets.start, offsets.end));
+        Self {
+            file,
+            dir: log.files.dir.clone(),
+            segment,
+            positions,
+            offsets,
+            truncations: log.segments.truncations,
+            epochs: epochs.unwrap_or_default(),
+            index: Vec::new(),
+            known: log.segments.corrupt.ranges(),
+            head: None,
+            whole: None,
+            found: Mutex::default(),
+            is_replaced: AtomicBool::new(false),
+            bad_position: AtomicU32::new(u32::MAX),
+        }
+    }
+
+    /// A slice's end may come from the damaged header itself, so the rest of the segment shows where the damage ends.
+    fn narrowed(&self, segments: &LogSegments<D>, range: OffsetRange) -> Option<OffsetRange> {
+        let position = self.bad_position.load(Ordering::Relaxed);
+        // Each check that finds damage has to add to what it knew, or its reader would repeat it for ever.
+        if self.whole.is_some()
+            || position == u32::MAX
+            || self.known.iter().any(|known| known.contains(range.start))
+        {
+            return None;
+        }
+        let (_, end) = segments.reader_at(range.start).ok()?.behind(position, range.start).ok()??;
+        Some(OffsetRange { end: end.min(range.end), ..range })
+    }
+
+    /// Whether the log still has the bytes that were checked.
+    fn still_holds(&self, segments: &LogSegments<D>) -> bool {
+        let may_be_longer = self.whole.as_ref().is_none_or(|whole| whole.was_active);
+        let fits = |size| size == self.positions.end || may_be_longer && size > self.positions.end;
+        !segments.files.has_failed()
+            && self.truncations == segments.truncations
+            && self.dir == segments.files.dir
+            && segments.segment_size(self.segment).is_some_and(fits)
+    }
 }
 
 impl Derived {
@@ -273,42 +322,78 @@ impl Derived {
         }
         Ok(())
     }
+
+    fn repair_closed<D: Disk>(self, segments: &mut LogSegments<D>, file: &D::File) -> Result<(), ReadError> {
+        let Self { mut indexed, size, open, aborted, .. } = self;
+        indexed.finish();
+        let Indexed { tally, index, times, digests } = indexed;
+        let base_offset = tally.base_offset;
+        segments.cache().forget(base_offset);
+        segments.closed.insert(
+            base_offset,
+            Closed { digests: digests.clone(), ..Closed::new(size, OnceLock::from(tally.max)) },
+        );
+        segments.files.store_if_other(base_offset, INDEX, &index)?;
+        segments.files.store_if_other(base_offset, TIME_INDEX, &times)?;
+        let mut txn = AbortScan::new(segments, file, base_offset, size).open_index()?;
+        if open.is_some() && txn.digest() != aborted {
+            txn = AbortScan::new(segments, file, base_offset, size).rebuild_index()?;
+        }
+        if let Some(closed) = segments.closed.get(&base_offset) {
+            let _ = closed.has_aborted.set(txn.count() > 0);
+        }
+        let seal = Seal {
+            base_offset,
+            end_offset: tally.next_offset,
+            size,
+            batches: tally.digest,
+            aborted: txn.digest(),
+            next_base: None,
+        };
+        segments.seals.seal_head_as_found(&segments.files, base_offset)?;
+        segments.seal(seal)?;
+        let unstored = digests::store(&segments.files, &segments.seals, base_offset, &digests);
+        segments.closed.entry(base_offset).and_modify(|closed| closed.digests = unstored);
+        Ok(())
+    }
 }
 
 impl<D: Disk> PartitionLog<D> {
     /// The check of the segment that begins at `base_offset`, as far as it is written; `None` if there is none.
     pub fn scrub(&self, base_offset: Offset) -> Result<Option<Scrub<D>>, StorageError> {
-        let was_active = base_offset == self.active.base_offset;
-        let Some(size) = self.segment_size(base_offset).filter(|_| !self.failed) else { return Ok(None) };
+        let was_active = base_offset == self.segments.active.base_offset;
+        let Some(size) = self.segments.segment_size(base_offset).filter(|_| !self.files.has_failed()) else {
+            return Ok(None);
+        };
         // By its name: the file that is open may have been deleted or replaced.
-        let path = self.file_path(base_offset, LOG);
-        let file = match self.disk.open_cached(&path, Open::Read) {
+        let path = self.files.path(base_offset, LOG);
+        let file = match self.files.disk.open_cached(&path, Open::Read) {
             Err(cause) if cause.kind() == io::ErrorKind::NotFound => None,
             opened => Some(Arc::new(opened.doing("open", &path)?)),
         };
-        let offsets = OffsetRange { start: base_offset, end: self.segment_end(base_offset) };
-        let (end_offset, digest, open) = match self.seals.of(base_offset) {
-            _ if was_active => (offsets.end, self.active_digest(), None),
+        let offsets = OffsetRange { start: base_offset, end: self.segments.segment_end(base_offset) };
+        let (end_offset, digest, open) = match self.segments.seals.of(base_offset) {
+            _ if was_active => (offsets.end, self.segments.active_digest(), None),
             Some(seal) => (seal.end_offset.min(offsets.end), seal.batches, None),
             None => {
-                let at_start = self.read_snapshot(base_offset);
+                let at_start = self.segments.snapshots.read(&self.files, base_offset);
                 (base_offset, None, Some(OpenTransactions::at_snapshot(&at_start.unwrap_or_default())))
             }
         };
         let index_interval_bytes = self.config.index_interval_bytes;
-        let version = (self.cleaned_to, self.seals.of(base_offset));
+        let version = (self.cleaned_to, self.segments.seals.of(base_offset));
         let len = file.as_deref().map_or(Ok(0), DiskFile::len).doing("look up the size of", &path)?;
         let is_overlong = !was_active
             && self.config.cleanup_policy.compact
             && version.1.is_some_and(|seal| len > u64::from(seal.size));
         Ok(Some(Scrub {
-            index: self.stored_entries(base_offset),
-            head: self.head_to_check(base_offset).filter(|_| size > 0),
+            index: self.segments.stored_entries(base_offset),
+            head: head_to_check(&self.segments, base_offset).filter(|_| size > 0),
             whole: Some(Expected {
                 end_offset,
                 digest,
-                digests: if self.has_damage(offsets.start, offsets.end) {
-                    self.recorded_digests(base_offset)
+                digests: if self.segments.corrupt.overlaps(offsets.start, offsets.end) {
+                    recorded_digests(&self.segments, base_offset)
                 } else {
                     Vec::new()
                 },
@@ -320,117 +405,69 @@ impl<D: Disk> PartitionLog<D> {
                 index_interval_bytes,
                 open,
             }),
-            ..self.scrub_part(file, base_offset, 0..size, offsets)
+            ..Scrub::of_part(self, file, base_offset, 0..size, offsets)
         }))
     }
 
     /// The check of the batches that a [`read`](Self::read) has just given.
     #[doc(hidden)]
     pub fn scrub_slice(&self, slice: &Slice<D>) -> Scrub<D> {
-        let closed = self.closed.range(..=slice.start_offset).next_back().map(|(base, _)| *base);
+        let closed = self.segments.closed.range(..=slice.start_offset).next_back().map(|(base, _)| *base);
         let segment = closed
-            .filter(|_| slice.start_offset < self.active.base_offset)
-            .unwrap_or(self.active.base_offset);
+            .filter(|_| slice.start_offset < self.segments.active.base_offset)
+            .unwrap_or(self.segments.active.base_offset);
         // No segment is longer.
         let start = u32::try_from(slice.position).unwrap_or(u32::MAX);
         let offsets = OffsetRange { start: slice.start_offset, end: slice.next_offset };
-        let part = self.scrub_part(
+        let part = Scrub::of_part(
+            self,
             Some(Arc::clone(&slice.file)),
             segment,
             start..start.saturating_add(slice.len),
             offsets,
         );
-        Scrub { head: self.head_of_slice(slice), ..part }
+        Scrub { head: head_of_slice(&self.segments, slice), ..part }
     }
 
     /// Whether a slice's file was overwritten by another log's, which its [check](Self::scrub_slice) then finds. Costs one small read.
     #[doc(hidden)]
     pub fn is_overwritten(&self, slice: &Slice<D>) -> bool {
-        self.head_of_slice(slice).is_some_and(|(crc, _)| is_foreign(&*slice.file, crc))
-    }
-
-    fn head_of_slice(&self, slice: &Slice<D>) -> Option<(u32, OffsetRange)> {
-        let place = (!slice.is_empty()).then(|| self.place_of(slice.start_offset))?.ok()?;
-        // Compaction or retention may have taken its file since it was read.
-        self.head_to_check(place.base_offset()).filter(|_| Arc::ptr_eq(place.file(), &slice.file))
-    }
-
-    fn head_to_check(&self, start: Offset) -> Option<(u32, OffsetRange)> {
-        Some((self.seals.head_of(start)?, OffsetRange { start, end: self.segment_end(start) }))
-    }
-
-    fn scrub_part(
-        &self,
-        file: Option<Arc<D::File>>,
-        segment: Offset,
-        positions: std::ops::Range<u32>,
-        offsets: OffsetRange,
-    ) -> Scrub<D> {
-        let epochs = self.seals.is_enabled.then(|| self.epochs.between(offsets.start, offsets.end));
-        Scrub {
-            file,
-            dir: self.dir.clone(),
-            segment,
-            positions,
-            offsets,
-            truncations: self.truncations,
-            epochs: epochs.unwrap_or_default(),
-            index: Vec::new(),
-            known: self.corrupt_ranges(),
-            head: None,
-            whole: None,
-            found: Mutex::default(),
-            is_replaced: AtomicBool::new(false),
-            bad_position: AtomicU32::new(u32::MAX),
-        }
+        head_of_slice(&self.segments, slice).is_some_and(|(crc, _)| is_foreign(&*slice.file, crc))
     }
 
     /// Takes note of what a check found: these offsets are never served again. Whether there was anything to note; if
     /// the log changed meanwhile there is not.
     pub fn scrubbed(&mut self, scrub: &Scrub<D>, damaged: Option<OffsetRange>) -> bool {
         let damaged = damaged
-            .filter(|_| self.still_holds(scrub))
-            .map(|range| self.narrowed(scrub, range).unwrap_or(range));
+            .filter(|_| scrub.still_holds(&self.segments))
+            .map(|range| scrub.narrowed(&self.segments, range).unwrap_or(range));
         let is_replaced =
-            scrub.is_replaced.load(Ordering::Relaxed) && scrub.segment == self.active.base_offset;
+            scrub.is_replaced.load(Ordering::Relaxed) && scrub.segment == self.segments.active.base_offset;
         if damaged.is_some() {
-            self.cache().forget_hints(scrub.segment);
+            self.segments.cache().forget_hints(scrub.segment);
         }
-        let note = if is_replaced { Self::note_replaced } else { Self::note_corrupt };
-        damaged.inspect(|range| note(self, *range)).is_some()
+        let note = if is_replaced { LogSegments::note_replaced } else { LogSegments::note_corrupt };
+        damaged.inspect(|range| note(&self.segments, *range)).is_some()
     }
 
     /// After a failed digest check and a scrub that found nothing new. Where known damage is the cause, later reads do not repeat both.
     #[doc(hidden)]
     pub fn accept_mismatch(&mut self, scrub: &Scrub<D>) {
-        let Some(whole) = scrub.whole.as_ref().filter(|_| self.still_holds(scrub)) else { return };
+        let Some(whole) = scrub.whole.as_ref().filter(|_| scrub.still_holds(&self.segments)) else { return };
         let Some(explained) = whole.explained.get() else { return };
         // Their file may be missing, and a damaged segment can't be scrubbed to write it again.
-        if let Some(closed) = self.closed.get_mut(&scrub.segment).filter(|_| !whole.was_active) {
+        if let Some(closed) = self.segments.closed.get_mut(&scrub.segment).filter(|_| !whole.was_active) {
             closed.digests.clone_from(&whole.digests);
-        } else if scrub.segment == self.active.base_offset
-            && scrub.positions.end == self.active.size
-            && self.active.digests != whole.digests
+        } else if scrub.segment == self.segments.active.base_offset
+            && scrub.positions.end == self.segments.active.size
+            && self.segments.active.digests.entries != whole.digests
         {
-            (self.active.digests, self.active.digests_written) = (whole.digests.clone(), 0);
+            (self.segments.active.digests.entries, self.segments.active.digests.written) =
+                (whole.digests.clone(), 0);
         }
-        let unconfirmed = &mut self.cache().unconfirmed;
+        let unconfirmed = &mut self.segments.cache().unconfirmed;
         unconfirmed.retain(|(segment, _)| *segment != scrub.segment);
         unconfirmed.extend(explained.iter().map(|part| (scrub.segment, *part)));
-    }
-
-    /// A slice's end may come from the damaged header itself, so the rest of the segment shows where the damage ends.
-    fn narrowed(&self, scrub: &Scrub<D>, range: OffsetRange) -> Option<OffsetRange> {
-        let position = scrub.bad_position.load(Ordering::Relaxed);
-        // Each check that finds damage has to add to what it knew, or its reader would repeat it for ever.
-        if scrub.whole.is_some()
-            || position == u32::MAX
-            || scrub.known.iter().any(|known| known.contains(range.start))
-        {
-            return None;
-        }
-        let (_, end) = self.behind(&self.place_of(range.start).ok()?, position, range.start).ok()??;
-        Some(OffsetRange { end: end.min(range.end), ..range })
     }
 
     /// After a run that found a segment intact: makes its indexes and its seal agree with its batches.
@@ -440,11 +477,15 @@ impl<D: Disk> PartitionLog<D> {
         let (Some(derived), Some(whole), Some(file)) = (found, &scrub.whole, &scrub.file) else {
             return Ok(());
         };
-        match (whole.was_active, scrub.segment == self.active.base_offset) {
-            _ if !self.still_holds(scrub) => Ok(()),
-            (true, true) => self.repair_active(&derived),
-            (false, false) if whole.version == (self.cleaned_to, self.seals.of(scrub.segment)) => {
-                self.repair_closed(file, derived)
+        match (whole.was_active, scrub.segment == self.segments.active.base_offset) {
+            _ if !scrub.still_holds(&self.segments) => Ok(()),
+            (true, true) => {
+                self.segments.active.repair_indexes(&self.files, &derived.indexed, derived.size);
+                self.segments.seals.seal_head_as_found(&self.files, scrub.segment)?;
+                self.repair_aborted()
+            }
+            (false, false) if whole.version == (self.cleaned_to, self.segments.seals.of(scrub.segment)) => {
+                derived.repair_closed(&mut self.segments, file)
             }
             // It was closed or compacted meanwhile.
             _ => Ok(()),
@@ -457,19 +498,19 @@ impl<D: Disk> PartitionLog<D> {
         &mut self,
         producers: &dyn Fn() -> Vec<ProducerSnapshotEntry>,
     ) -> Result<(), StorageError> {
-        if self.failed {
+        if self.files.has_failed() {
             return Ok(());
         }
-        if self.epoch_file.is_damaged(&self.disk, &self.dir)? {
-            tracing::warn!(log = %self.dir.display(), "rewriting a damaged leader-epoch-checkpoint");
-            self.write_epochs()?;
+        if self.epochs.is_damaged(&self.files.disk, &self.files.dir)? {
+            tracing::warn!(log = %self.files.dir.display(), "rewriting a damaged leader-epoch-checkpoint");
+            self.epochs.write(&self.files)?;
         }
-        let is_damaged = |at: &Offset| self.read_snapshot(*at).is_none();
-        if self.snapshots.last().is_some_and(is_damaged) {
-            tracing::warn!(log = %self.dir.display(), "replacing a damaged producer state snapshot");
+        let is_damaged = |at: &Offset| self.segments.snapshots.read(&self.files, *at).is_none();
+        if self.segments.snapshots.offsets.last().is_some_and(is_damaged) {
+            tracing::warn!(log = %self.files.dir.display(), "replacing a damaged producer state snapshot");
             self.snapshot_producers(&producers())?;
         }
-        self.repair_snapshot_copy();
+        self.segments.repair_snapshot_copy(&self.config);
         Ok(())
     }
 
@@ -477,210 +518,32 @@ impl<D: Disk> PartitionLog<D> {
     /// returns true: then the log has [failed](Self::has_failed), and must be opened again.
     #[doc(hidden)]
     pub fn rescue_unlinked(&mut self) -> bool {
-        let was_unlinked = self.write_back_if_unlinked();
-        self.failed |= was_unlinked;
+        let was_unlinked = self.segments.active.write_back_if_unlinked(&self.files);
+        if was_unlinked {
+            self.files.fail();
+        }
         was_unlinked
-    }
-
-    /// Whether the active segment had lost its name. Nothing may be appended to it then.
-    pub(crate) fn write_back_if_unlinked(&self) -> bool {
-        const CHUNK: usize = 1 << 20;
-        let (path, size) = (self.file_path(self.active.base_offset, LOG), u64::from(self.active.size));
-        let is_short = match self.disk.file_len(&path) {
-            Ok(len) => len < size,
-            Err(cause) => cause.kind() == io::ErrorKind::NotFound,
-        };
-        if self.failed || !is_short || !self.active.file.len().is_ok_and(|len| len >= size) {
-            return false;
-        }
-        let write_back = || {
-            let temporary = with_suffix(&path, TEMPORARY);
-            let copy = self.disk.open(&temporary, Open::Truncate)?;
-            for at in (0..size).step_by(CHUNK) {
-                copy.write_all_at(&self.active.file.read_vec_at(CHUNK.min((size - at) as usize), at)?, at)?;
-            }
-            copy.sync_all()?;
-            self.disk.rename(&temporary, &path)?;
-            self.disk.sync_dir(&self.dir)
-        };
-        match write_back() {
-            Ok(()) => {
-                tracing::warn!(path = %path.display(), "the active segment was deleted or replaced, and is written back")
-            }
-            Err(cause) => {
-                tracing::error!(path = %path.display(), %cause, "the active segment was deleted or replaced, and cannot be written back")
-            }
-        }
-        true
     }
 
     /// Scrubs a segment here and now, for a start that has reason to doubt it.
     pub(crate) fn scrub_now(&mut self, base_offset: Offset) -> Result<(), ReadError> {
         while let Some(scrub) = self.scrub(base_offset)? {
-            let damaged = scrub.run(&mut || true).map_err(|cause| self.read_failed(base_offset, cause))?;
+            let damaged =
+                scrub.run_paced(&mut |_| true).map_err(|cause| self.files.read_failed(base_offset, cause))?;
             if !self.scrubbed(&scrub, damaged) {
                 return self.repair_indexes(&scrub);
             }
         }
         Ok(())
     }
-
-    /// At a start: compares a damaged active segment, which ends at `end`, with its synced digests. They may not outlast the start.
-    pub(crate) fn scrub_damaged_active(&mut self, end: Offset) -> Result<(), ReadError> {
-        let base_offset = self.active.base_offset;
-        let digests = if self.has_damage(base_offset, end) { self.synced_digests() } else { Vec::new() };
-        while !digests.is_empty()
-            && let Some(mut scrub) = self.scrub(base_offset)?
-        {
-            scrub.offsets.end = end;
-            scrub.whole = scrub.whole.map(|whole| Expected {
-                end_offset: end,
-                digest: None,
-                digests: digests.clone(),
-                ..whole
-            });
-            match scrub.run(&mut || true).map_err(|cause| self.read_failed(base_offset, cause))? {
-                Some(damaged) => self.note_corrupt(damaged),
-                None => break,
-            }
-        }
-        Ok(())
-    }
-
-    /// Forgets the damage that was noted of a segment if it is provably intact now: its file was put back from a copy.
-    pub(crate) fn recheck(&mut self, base_offset: Offset) -> Result<(), ReadError> {
-        let Some(mut scrub) = self.scrub(base_offset)? else { return Ok(()) };
-        scrub.known.clear();
-        // Its index of aborted transactions may have been built and sealed without its batches.
-        if let Some(whole) = scrub.whole.as_mut().filter(|whole| !whole.was_active) {
-            whole.open = Some(self.open_transactions_at(base_offset)?.0);
-        }
-        scrub.run(&mut || true).map_err(|cause| self.read_failed(base_offset, cause))?;
-        let OffsetRange { start, end } = scrub.offsets;
-        let is_sealed = scrub.whole.as_ref().is_some_and(|whole| !whole.was_active && whole.digest.is_some());
-        let found = scrub.found.get_mut().unwrap_or_else(PoisonError::into_inner).as_ref();
-        if !found
-            .is_some_and(|found| found.indexed.tally.next_offset == end && (is_sealed || !found.has_gaps))
-        {
-            return Ok(());
-        }
-        tracing::info!(log = %self.dir.display(), segment = %base_offset, "a segment that was damaged is intact again");
-        // One range may stand for several lost segments.
-        let outside = |range: OffsetRange| {
-            [
-                OffsetRange { end: range.end.min(start), ..range },
-                OffsetRange { start: range.start.max(end), ..range },
-            ]
-        };
-        let left = self
-            .corrupt_ranges()
-            .into_iter()
-            .flat_map(outside)
-            .filter(|range| range.start < range.end)
-            .collect();
-        *self.corrupt() = left;
-        // If it can't be written now, the next start checks again.
-        let _ = write_corrupt(&self.disk, &self.dir, &self.corrupt());
-        self.repair_indexes(&scrub)
-    }
-
-    fn segment_size(&self, base_offset: Offset) -> Option<u32> {
-        let active = (base_offset == self.active.base_offset).then_some(self.active.size);
-        active.or_else(|| self.closed.get(&base_offset).map(|closed| closed.size))
-    }
-
-    /// Whether the log still has the bytes that were checked.
-    fn still_holds(&self, scrub: &Scrub<D>) -> bool {
-        let may_be_longer = scrub.whole.as_ref().is_none_or(|whole| whole.was_active);
-        let fits = |size| size == scrub.positions.end || may_be_longer && size > scrub.positions.end;
-        !self.failed
-            && scrub.truncations == self.truncations
-            && scrub.dir == self.dir
-            && self.segment_size(scrub.segment).is_some_and(fits)
-    }
-
-    /// Its indexes are in memory, but a start has taken their first entries from the files.
-    fn repair_active(&mut self, derived: &Derived) -> Result<(), ReadError> {
-        let (base_offset, tally) = (self.active.base_offset, derived.indexed.tally);
-        let end = index::relative(base_offset, tally.next_offset).unwrap_or(u32::MAX);
-        let (index_path, times_path) =
-            (self.file_path(base_offset, INDEX), self.file_path(base_offset, TIME_INDEX));
-        splice(&mut self.active.index, index_path, &derived.indexed.index, |entry| {
-            entry.position >= derived.size
-        });
-        splice(&mut self.active.times, times_path, &derived.indexed.times, |entry| entry.relative >= end);
-        if self.active.size == derived.size {
-            self.active.tally.digest = tally.digest;
-        }
-        self.active.digests_written = 0;
-        let scrubbed = self.active.digests.partition_point(|entry| entry.position <= derived.size);
-        self.active.digests.splice(..scrubbed, derived.indexed.digests.iter().copied());
-        self.seal_head_as_found(base_offset)?;
-        self.repair_aborted()
-    }
-
-    fn repair_closed(&mut self, file: &D::File, derived: Derived) -> Result<(), ReadError> {
-        let Derived { mut indexed, size, open, aborted, .. } = derived;
-        indexed.finish();
-        let Indexed { tally, index, times, digests } = indexed;
-        let base_offset = tally.base_offset;
-        self.cache().forget(base_offset);
-        self.closed.insert(
-            base_offset,
-            Closed { digests: digests.clone(), ..Closed::new(size, OnceLock::from(tally.max)) },
-        );
-        self.store_if_other(base_offset, INDEX, &index)?;
-        self.store_if_other(base_offset, TIME_INDEX, &times)?;
-        let mut txn = self.open_txn_index(file, base_offset, size)?;
-        if open.is_some() && txn.digest() != aborted {
-            txn = self.rebuild_txn_index(file, base_offset, size)?;
-        }
-        if let Some(closed) = self.closed.get(&base_offset) {
-            let _ = closed.has_aborted.set(txn.count() > 0);
-        }
-        let seal = Seal {
-            base_offset,
-            end_offset: tally.next_offset,
-            size,
-            batches: tally.digest,
-            aborted: txn.digest(),
-            next_base: None,
-        };
-        self.seal_head_as_found(base_offset)?;
-        self.seal(seal)?;
-        let unstored = self.store_digests(base_offset, &digests);
-        self.closed.entry(base_offset).and_modify(|closed| closed.digests = unstored);
-        Ok(())
-    }
-
-    pub(crate) fn store_if_other<E: Entry + PartialEq>(
-        &self,
-        base_offset: Offset,
-        kind: &str,
-        entries: &[E],
-    ) -> Result<(), StorageError> {
-        let path = self.file_path(base_offset, kind);
-        if index::load::<D, E>(&self.disk, &path, INDEX_BYTES_MAX).is_some_and(|stored| stored == entries) {
-            return Ok(());
-        }
-        store_index(&self.disk, &path, entries).doing("write", &path)
-    }
 }
 
-/// Makes `right` the first entries of an index, before those that came later. The file is written when it next would be.
-fn splice<E: Entry + PartialEq>(
-    index: &mut Growing<E>,
-    path: PathBuf,
-    right: &[E],
-    is_later: impl Fn(&E) -> bool,
-) {
-    let mut entries = right.to_vec();
-    index
-        .entries()
-        .iter()
-        .filter(|entry| is_later(entry))
-        .for_each(|entry| index::push(&mut entries, *entry));
-    if entries != index.entries() {
-        *index = Growing::unstored(path, entries);
-    }
+fn head_of_slice<D: Disk>(segments: &LogSegments<D>, slice: &Slice<D>) -> Option<(u32, OffsetRange)> {
+    let reader = (!slice.is_empty()).then(|| segments.reader_at(slice.start_offset))?.ok()?;
+    // Compaction or retention may have taken its file since it was read.
+    head_to_check(segments, reader.base_offset()).filter(|_| Arc::ptr_eq(reader.file(), &slice.file))
+}
+
+fn head_to_check<D: Disk>(segments: &LogSegments<D>, start: Offset) -> Option<(u32, OffsetRange)> {
+    Some((segments.seals.head_of(start)?, OffsetRange { start, end: segments.segment_end(start) }))
 }

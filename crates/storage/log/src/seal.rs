@@ -14,23 +14,20 @@
 //! its seal is noticed too, and never passes for retention, which followers would repeat.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, btree_map::Entry},
-    io,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-use semel_env::{Disk, Open};
+use semel_env::Disk;
 use semel_model::{LeaderEpoch, Offset};
 use semel_record::BatchHeader;
 
 use crate::{
-    error::{Doing, StorageError},
+    error::StorageError,
+    files::{LogFiles, create_empty, remove_if_present},
     head_seal::{self, Heads},
     names::{LOG, SEAL, parse_segment_file},
-    partition::PartitionLog,
-    recover::Known,
-    snapshot_seal::SnapshotSeals,
 };
 
 /// A running digest of a sequence of numbers. Each step is a bijection, so a change of one of them always shows.
@@ -68,7 +65,7 @@ pub(crate) struct Seal {
 }
 
 impl Seal {
-    fn path(&self, dir: &Path) -> PathBuf {
+    pub(crate) fn path(&self, dir: &Path) -> PathBuf {
         let Self { base_offset, end_offset, size, batches, aborted, next_base } = self;
         let next_base = next_base.map(|next| format!("-{next}")).unwrap_or_default();
         let batches = batches.map_or_else(|| "none".to_owned(), |digest| format!("{:016x}", digest.0));
@@ -99,103 +96,14 @@ pub(crate) struct Seals {
     pub is_enabled: bool,
     /// Behind a lock, as a read may build a `.txnindex` again.
     by_base: Mutex<BTreeMap<Offset, Seal>>,
-    heads: Mutex<Heads>,
-    pub snapshots: SnapshotSeals,
+    pub heads: Heads,
     /// No later segment has got a batch.
     pub last_base: Option<Offset>,
     /// The segments below were removed on purpose. `None`: there is no such seal, as for a log that starts at 0.
-    first_base: Option<Offset>,
+    pub first_base: Option<Offset>,
 }
 
 impl Seals {
-    /// Reads the seals among a directory's `names`, and removes those that are out of date. `sizes` are those of its segments.
-    /// Also returns the seals of segments that were lost: those between `log_start_offset` and the last segment.
-    pub(crate) fn find<D: Disk>(
-        disk: &D,
-        dir: &Path,
-        names: &BTreeSet<String>,
-        sizes: &BTreeMap<Offset, u32>,
-        log_start_offset: Offset,
-    ) -> Result<(Self, Vec<Seal>), StorageError> {
-        let mut found: Vec<Seal> = names.iter().filter_map(|name| Seal::parse(name)).collect();
-        // Of two for one segment the first counts.
-        found.sort_unstable_by_key(|seal| {
-            (seal.base_offset, sizes.get(&seal.base_offset) != Some(&seal.size), -seal.end_offset.get())
-        });
-        let (mut by_base, mut lost) = (BTreeMap::<Offset, Seal>::new(), Vec::new());
-        let mut outdated = Vec::new();
-        for seal in found {
-            let is_there = sizes.contains_key(&seal.base_offset);
-            let is_lost = !is_there
-                && seal.end_offset > log_start_offset
-                && sizes.range(seal.base_offset..).next().is_some_and(|(next, _)| seal.end_offset <= *next)
-                && by_base.last_key_value().is_none_or(|(_, before)| before.end_offset <= seal.base_offset);
-            if (is_there || is_lost) && !by_base.contains_key(&seal.base_offset) {
-                by_base.insert(seal.base_offset, seal);
-                lost.extend(is_lost.then_some(seal));
-            } else {
-                outdated.push(seal);
-            }
-        }
-        for seal in outdated {
-            // An older copy of the directory was put over a compacted log: what was its active segment lacks all that followed.
-            if seal.size > 0
-                && by_base.contains_key(&seal.base_offset)
-                && sizes.range(seal.end_offset..).next().is_some()
-                && let Some((&base_offset, size)) = sizes.range(..seal.end_offset).next_back()
-                && let Entry::Vacant(unsealed) = by_base.entry(base_offset)
-            {
-                let longer = Seal { base_offset, size: size + 1, batches: None, ..seal };
-                create(disk, &unsealed.insert(longer).path(dir))?;
-            }
-            remove(disk, &seal.path(dir))?;
-        }
-        let mut firsts: BTreeSet<Offset> = names.iter().filter_map(|name| parse_first(name)).collect();
-        let first_base = firsts.pop_last();
-        firsts.into_iter().try_for_each(|earlier| remove(disk, &first_path(dir, earlier)))?;
-        let is_enabled = names.iter().any(|name| name.starts_with(SEAL));
-        Ok((Self { is_enabled, by_base: Mutex::new(by_base), first_base, ..Self::default() }, lost))
-    }
-
-    /// Makes a seal for each run of segments that was lost with its seals, and returns those. `sizes` are those of the other segments.
-    pub(crate) fn seal_gaps<D: Disk>(
-        &self,
-        disk: &D,
-        dir: &Path,
-        sizes: &BTreeMap<Offset, u32>,
-        known: Known,
-        is_start_exact: bool,
-    ) -> Result<Vec<Seal>, StorageError> {
-        let Some(recovery_point) = known.recovery_point.filter(|_| self.is_enabled || is_start_exact) else {
-            return Ok(Vec::new());
-        };
-        let first_base = self.first_base.unwrap_or(known.log_start_offset);
-        let start = first_base.max(known.log_start_offset);
-        let next_base =
-            |(base, size): (&Offset, &u32)| self.of(*base).filter(|seal| seal.size == *size)?.next_base;
-        let expected = std::iter::once(Some(first_base)).chain(sizes.iter().map(next_base));
-        let gaps: Vec<Seal> = expected
-            .zip(sizes.keys())
-            .filter_map(|(expected, found)| Some((expected?.max(first_base), *found)))
-            // A crash may take any segment that was never synced.
-            .filter(|(expected, found)| start.max(*expected) < recovery_point.min(*found))
-            .filter(|(expected, _)| !sizes.contains_key(expected))
-            .map(|(base_offset, end_offset)| Seal {
-                base_offset,
-                end_offset,
-                size: 0,
-                batches: None,
-                aborted: Digest::default(),
-                next_base: Some(end_offset),
-            })
-            .collect();
-        for seal in &gaps {
-            create(disk, &seal.path(dir))?;
-            self.lock().insert(seal.base_offset, *seal);
-        }
-        Ok(gaps)
-    }
-
     pub(crate) fn of(&self, base_offset: Offset) -> Option<Seal> {
         self.lock().get(&base_offset).copied()
     }
@@ -205,116 +113,74 @@ impl Seals {
         self.lock().range(..end_offset).map(|(_, seal)| seal.path(dir)).collect()
     }
 
-    pub(crate) fn remove<D: Disk>(&self, disk: &D, dir: &Path, base: Offset) -> Result<(), StorageError> {
+    pub(crate) fn remove(&mut self, files: &LogFiles<impl Disk>, base: Offset) -> Result<(), StorageError> {
         if let Some(crc) = self.head_of(base) {
-            remove(disk, &head_seal::path(dir, base, crc))?;
-            self.heads().remove(&base);
+            remove_if_present(&files.disk, &head_seal::path(&files.dir, base, crc))?;
+            self.heads.remove(&base);
         }
-        self.remove_keeping_head(disk, dir, base)
+        self.remove_keeping_head(files, base)
     }
 
-    fn remove_keeping_head<D: Disk>(&self, disk: &D, dir: &Path, base: Offset) -> Result<(), StorageError> {
+    pub(crate) fn remove_keeping_head(
+        &self,
+        files: &LogFiles<impl Disk>,
+        base: Offset,
+    ) -> Result<(), StorageError> {
         if let Some(seal) = self.of(base) {
-            remove(disk, &seal.path(dir))?;
+            remove_if_present(&files.disk, &seal.path(&files.dir))?;
             self.lock().remove(&base);
         }
         Ok(())
     }
 
     pub(crate) fn head_of(&self, base_offset: Offset) -> Option<u32> {
-        self.heads().get(&base_offset).copied()
+        self.heads.get(&base_offset).copied()
     }
 
-    pub(crate) fn heads(&self) -> MutexGuard<'_, Heads> {
-        self.heads.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Offset, Seal>> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<Offset, Seal>> {
         self.by_base.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl<D: Disk> PartitionLog<D> {
-    /// Has the log seal its files from now on, also after later starts: for a cluster that no earlier release can join any more.
-    #[doc(hidden)]
-    pub fn enable_seals(&mut self) {
-        if !std::mem::replace(&mut self.seals.is_enabled, true) {
-            self.repair_snapshot_copy();
-        }
-        let first_base = self.segments().next().max(self.seals.first_base).unwrap_or(Offset::ZERO);
-        // The next checkpoint names the start too.
-        let _ = self.seal_first(first_base);
-        let last_base = self.active.base_offset.plus(-i64::from(self.active.size == 0));
-        if self.seals.last_base.is_none_or(|sealed| sealed < last_base) {
-            // The next segment's first append tries again.
-            let _ = self.seal_last(last_base);
-        }
-        self.epoch_file.enable_seal(&self.disk, &self.dir);
     }
 
     /// To be called before the segment at `base_offset` becomes the first on purpose. Durable when it returns, unless the disk is full.
-    pub(crate) fn seal_first(&mut self, base_offset: Offset) -> Result<(), StorageError> {
-        let old = self.seals.first_base;
-        if !self.seals.is_enabled || old.unwrap_or(Offset::ZERO) == base_offset {
+    pub(crate) fn seal_first(
+        &mut self,
+        files: &LogFiles<impl Disk>,
+        base_offset: Offset,
+    ) -> Result<(), StorageError> {
+        let old = self.first_base;
+        if !self.is_enabled || old.unwrap_or(Offset::ZERO) == base_offset {
             return Ok(());
         }
-        let path = first_path(&self.dir, base_offset);
-        let is_renamed = old.is_some_and(|old| self.disk.rename(&first_path(&self.dir, old), &path).is_ok());
-        let named = if is_renamed { Ok(()) } else { create(&self.disk, &path) };
-        match named.and_then(|()| self.disk.sync_dir(&self.dir).doing("sync", &self.dir)) {
+        let path = first_path(&files.dir, base_offset);
+        let is_renamed =
+            old.is_some_and(|old| files.disk.rename(&first_path(&files.dir, old), &path).is_ok());
+        let named = if is_renamed { Ok(()) } else { create_empty(&files.disk, &path) };
+        match named.and_then(|()| files.sync_dir()) {
             // It must not keep retention from freeing space.
             Err(error) if error.is_disk_full() => return Ok(()),
             sealed => sealed?,
         }
-        self.seals.first_base = Some(base_offset);
+        self.first_base = Some(base_offset);
         Ok(())
     }
 
     /// Replaces a segment's seal. On a full disk it may be left without one.
-    pub(crate) fn seal(&self, seal: Seal) -> Result<(), StorageError> {
-        let seal = Seal { next_base: Some(self.segment_end(seal.base_offset).max(seal.end_offset)), ..seal };
-        let old = self.seals.of(seal.base_offset);
-        let path = seal.path(&self.dir);
-        if !self.seals.is_enabled || old == Some(seal) && self.disk.file_len(&path).is_ok() {
+    pub(crate) fn store(&self, files: &LogFiles<impl Disk>, seal: Seal) -> Result<(), StorageError> {
+        let old = self.of(seal.base_offset);
+        let path = seal.path(&files.dir);
+        if !self.is_enabled || old == Some(seal) && files.disk.file_len(&path).is_ok() {
             return Ok(());
         }
-        let is_renamed = old.is_some_and(|old| self.disk.rename(&old.path(&self.dir), &path).is_ok());
+        let is_renamed = old.is_some_and(|old| files.disk.rename(&old.path(&files.dir), &path).is_ok());
         if !is_renamed {
-            self.seals.remove_keeping_head(&self.disk, &self.dir, seal.base_offset)?;
-            match create(&self.disk, &path) {
+            self.remove_keeping_head(files, seal.base_offset)?;
+            match create_empty(&files.disk, &path) {
                 Err(error) if error.is_disk_full() => return Ok(()),
                 created => created?,
             }
         }
-        self.seals.lock().insert(seal.base_offset, seal);
+        self.lock().insert(seal.base_offset, seal);
         Ok(())
-    }
-
-    /// Seals what the active segment holds now.
-    pub(crate) fn seal_active(&self) -> Result<(), StorageError> {
-        if self.active.size == 0 {
-            self.seals.remove_keeping_head(&self.disk, &self.dir, self.active.base_offset)
-        } else {
-            self.seal(self.active_seal())
-        }
-    }
-
-    pub(crate) fn active_seal(&self) -> Seal {
-        let active = &self.active;
-        Seal {
-            base_offset: active.base_offset,
-            end_offset: active.tally.next_offset,
-            size: active.size,
-            batches: self.active_digest(),
-            aborted: active.txn.digest(),
-            next_base: None,
-        }
-    }
-
-    /// To be called before a segment is removed or replaced on purpose.
-    pub(crate) fn unseal(&self, base_offset: Offset) -> Result<(), StorageError> {
-        self.remove_digests(base_offset)?;
-        self.seals.remove(&self.disk, &self.dir, base_offset)
     }
 }
 
@@ -339,23 +205,12 @@ pub fn short_segments(files: &BTreeMap<String, u64>) -> BTreeSet<Offset> {
     short
 }
 
-fn first_path(dir: &Path, base_offset: Offset) -> PathBuf {
+pub(crate) fn first_path(dir: &Path, base_offset: Offset) -> PathBuf {
     dir.join(format!("{SEAL}first-{base_offset}"))
 }
 
-fn parse_first(name: &str) -> Option<Offset> {
+pub(crate) fn parse_first(name: &str) -> Option<Offset> {
     name.strip_prefix(SEAL)?.strip_prefix("first-")?.parse().ok().map(Offset)
-}
-
-pub(crate) fn create<D: Disk>(disk: &D, path: &Path) -> Result<(), StorageError> {
-    disk.open(path, Open::Create).map(drop).doing("create", path)
-}
-
-pub(crate) fn remove<D: Disk>(disk: &D, path: &Path) -> Result<(), StorageError> {
-    match disk.remove_file(path) {
-        Err(cause) if cause.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.doing("remove", path),
-    }
 }
 
 #[cfg(test)]

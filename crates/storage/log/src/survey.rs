@@ -281,8 +281,7 @@ impl Tail {
             let why = "Kafka stopped in the middle of a compaction: start it, then shut it down cleanly";
             return Err(StorageError::invalid("use", dir, why));
         }
-        let (epochs, names) =
-            (crate::partition::read_lossy(disk, &dir.join(LEADER_EPOCHS))?, files(disk, dir)?);
+        let (epochs, names) = (crate::files::read_lossy(disk, &dir.join(LEADER_EPOCHS))?, files(disk, dir)?);
         let epochs = epochs.filter(|text| !crate::epoch_file::breaks_seal(text, names));
         let epochs = epochs.and_then(|text| LeaderEpochs::parse(&text).ok()).unwrap_or_default();
         let mut tail = Self {

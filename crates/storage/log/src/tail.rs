@@ -15,6 +15,7 @@ use crate::{
     partition::PartitionLog,
     read::Slice,
     scan::{CRC_START, crc_matches},
+    segments::LogSegments,
 };
 
 const BATCHES_MAX: usize = 8;
@@ -79,56 +80,58 @@ impl<D: Disk> PartitionLog<D> {
     /// `None` in every other case, including damage and errors, which [`read`](Self::read) and the check of its slice then report.
     #[doc(hidden)]
     pub fn read_tail(&self, offset: Offset, max_bytes: u32, bound: Offset) -> Option<(Slice<D>, Bytes)> {
-        let mut batches = self.active.tail.starting_at(offset).take_while(|batch| batch.next_offset <= bound);
+        let mut batches =
+            self.segments.active.tail.starting_at(offset).take_while(|batch| batch.next_offset <= bound);
         let position = batches.clone().next()?.position;
         let last = batches.clone().last().filter(|last| last.next_offset == bound)?;
         let len = last.position + last.size - position;
         if len > max_bytes.min(LOADED_BYTES_MAX)
             || offset < self.log_start_offset
-            || !self.corrupt().is_empty()
+            || !self.segments.corrupt.lock().is_empty()
         {
             return None;
         }
         let mut bytes = vec![0; len as usize];
-        self.active.file.read_exact_at(&mut bytes, position.into()).ok()?;
+        self.segments.active.file.read_exact_at(&mut bytes, position.into()).ok()?;
         let is_intact = batches.all(|batch| {
             let bytes = &bytes[(batch.position - position) as usize..][..batch.size as usize];
             let is_intact =
                 batch.has_header(bytes) && crc32c::crc32c(&bytes[CRC_START as usize..]) == batch.crc;
             if !is_intact && let Ok(header) = BatchHeader::parse(bytes) {
-                self.note_if_replaced(batch.position, &header);
+                note_if_replaced(&self.segments, batch.position, &header);
             }
             is_intact
         });
-        let (file, position) = (Arc::clone(&self.active.file), position.into());
+        let (file, position) = (Arc::clone(&self.segments.active.file), position.into());
         is_intact
             .then(|| (Slice { file, position, len, start_offset: offset, next_offset: bound }, bytes.into()))
-    }
-
-    /// Notes the damage if a recent batch was replaced by another intact one, which no checksum shows.
-    pub(crate) fn note_if_replaced(&self, position: u32, found: &BatchHeader) {
-        let file = &*self.active.file;
-        if let Some(written) = self.active.tail.starting_at(found.base_offset).next()
-            && written.position == position && written.crc != found.crc
-            && crc_matches(file, position, found, &mut Vec::new()).unwrap_or(false)
-            // The check of a slice finds that the whole segment was replaced.
-            && !self.seals.head_of(self.active.base_offset).is_some_and(|crc| is_foreign(file, crc))
-        {
-            // Earlier batches may have been replaced too.
-            self.note_replaced(OffsetRange { start: self.active.base_offset, end: self.log_end_offset() });
-        }
     }
 
     /// Whether `bytes` have the headers that this log recently appended from `offset` on. Then they are not another log's.
     #[doc(hidden)]
     pub fn has_appended(&self, offset: Offset, mut bytes: &[u8]) -> bool {
-        for batch in self.active.tail.starting_at(offset) {
+        for batch in self.segments.active.tail.starting_at(offset) {
             match bytes.get(batch.size as usize..) {
                 Some(rest) if batch.has_header(bytes) => bytes = rest,
                 _ => break,
             }
         }
         bytes.is_empty()
+    }
+}
+
+/// Notes the damage if a recent batch was replaced by another intact one, which no checksum shows.
+pub(crate) fn note_if_replaced<D: Disk>(segments: &LogSegments<D>, position: u32, found: &BatchHeader) {
+    let file = &*segments.active.file;
+    if let Some(written) = segments.active.tail.starting_at(found.base_offset).next()
+            && written.position == position && written.crc != found.crc
+            && crc_matches(file, position, found, &mut Vec::new()).unwrap_or(false)
+            // The check of a slice finds that the whole segment was replaced.
+            && !segments.seals.head_of(segments.active.base_offset).is_some_and(|crc| is_foreign(file, crc))
+    {
+        // Earlier batches may have been replaced too.
+        segments
+            .note_replaced(OffsetRange { start: segments.active.base_offset, end: segments.end_offset() });
     }
 }
 

@@ -135,6 +135,10 @@ impl<D: Disk> TxnIndex<D> {
         self.file.clone()
     }
 
+    pub(crate) fn sync(&self, dir: &Path) -> Result<(), StorageError> {
+        self.file.as_ref().map_or(Ok(()), |file| file.sync_all().doing("sync an index in", dir))
+    }
+
     pub(crate) fn count(&self) -> u64 {
         self.checksums.len() as u64
     }

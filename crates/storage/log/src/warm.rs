@@ -2,19 +2,18 @@
 
 use std::sync::Arc;
 
-use semel_env::{Disk, DiskFile, Open};
+use semel_env::Disk;
 use semel_model::{Offset, OffsetRange};
-use semel_record::{BatchHeader, ControlRecord};
 
 use crate::{
-    digests::PrefixDigest,
-    error::{Doing, ReadError, StorageError},
-    index::{self, Entries, Entry, Lookup, OffsetEntry, TimeEntry},
+    aborted::AbortScan,
+    digests::{PrefixDigest, open_digests},
+    error::ReadError,
+    index::{self, Entries as _, Lookup, OffsetEntry, TimeEntry},
     mismatches::Mismatch,
-    names::{INDEX, LOG, TIME_INDEX},
-    partition::PartitionLog,
-    producers::read_control,
+    names::{INDEX, TIME_INDEX},
     scan::{Damage, Headers, Indexed, MaxTimestamp, Stop},
+    segments::LogSegments,
     txn_index::TxnIndex,
 };
 
@@ -94,66 +93,49 @@ impl<D: Disk> Cache<D> {
             self.next_hint = (self.next_hint + 1) % HINTS_MAX;
         }
     }
+
+    pub(crate) fn get(&mut self, base_offset: Offset) -> Option<Arc<Warm<D>>> {
+        let at = self.warm.iter().position(|warm| warm.base_offset == base_offset)?;
+        // Move to the front: the last one is the first to be forgotten.
+        self.warm[..=at].rotate_right(1);
+        Some(Arc::clone(&self.warm[0]))
+    }
+
+    pub(crate) fn insert(&mut self, warm: Arc<Warm<D>>) {
+        self.warm.insert(0, warm);
+        self.warm.truncate(WARM_MAX);
+    }
 }
 
-impl<D: Disk> PartitionLog<D> {
-    /// Opens a closed segment for reading, or finds it open. The first time its indexes are checked against the log,
-    /// and built again if they say anything else.
-    pub(crate) fn warm(&self, base_offset: Offset) -> Result<Arc<Warm<D>>, ReadError> {
-        {
-            let mut cache = self.cache();
-            if let Some(at) = cache.warm.iter().position(|warm| warm.base_offset == base_offset) {
-                // Move to the front: the last one is the first to be forgotten.
-                cache.warm[..=at].rotate_right(1);
-                return Ok(Arc::clone(&cache.warm[0]));
-            }
-        }
-        let warm = Arc::new(self.open_closed(base_offset)?);
-        let mut cache = self.cache();
-        cache.warm.insert(0, Arc::clone(&warm));
-        cache.warm.truncate(WARM_MAX);
-        Ok(warm)
-    }
-
-    /// Opens a closed segment's file. One that is gone is damage, and an empty file takes its place: what the log knows of its
-    /// aborted transactions still holds for the segments before it.
-    pub(crate) fn open_segment(&self, base_offset: Offset) -> Result<D::File, ReadError> {
-        let path = self.file_path(base_offset, LOG);
-        match self.disk.open_cached(&path, Open::Read) {
-            Err(cause) if cause.kind() == std::io::ErrorKind::NotFound && !self.failed => {
-                let (from, to) = (base_offset, self.segment_end(base_offset));
-                self.note_corrupt(OffsetRange { start: from, end: to });
-                self.disk.open_cached(&path, Open::Create).map_err(|_| ReadError::Corrupt { from, to })
-            }
-            opened => Ok(opened.doing("open", &path)?),
-        }
-    }
-
-    fn open_closed(&self, base_offset: Offset) -> Result<Warm<D>, ReadError> {
-        let file = self.open_segment(base_offset)?;
-        let closed = self.closed.get(&base_offset);
+impl<D: Disk> Warm<D> {
+    pub(crate) fn open(segments: &LogSegments<D>, base_offset: Offset) -> Result<Self, ReadError> {
+        let file = segments.open_segment(base_offset)?;
+        let closed = segments.closed.get(&base_offset);
         let size = closed.map_or(0, |closed| closed.size);
-        let mut indexes = (self.open_lookup(base_offset, INDEX), self.open_lookup(base_offset, TIME_INDEX));
+        let mut indexes = (
+            segments.files.open_lookup(base_offset, INDEX),
+            segments.files.open_lookup(base_offset, TIME_INDEX),
+        );
         let checked = closed.is_some_and(|closed| closed.max.get().is_some());
         let found = match &indexes {
             (Some(index), Some(times)) if checked => {
                 // Checked before in this process; only a file that was tampered with since could differ.
-                (index.len() > 0 || times.len() > 0 || size <= self.config.index_interval_bytes)
+                (index.len() > 0 || times.len() > 0 || size <= segments.index_interval_bytes())
                     .then_some(None)
             }
             (Some(index), Some(times)) => {
-                self.check_indexes(&file, base_offset, size, index, times)?.map(Some)
+                check_indexes(segments, &file, base_offset, size, index, times)?.map(Some)
             }
             _ => None,
         };
         let max = match found {
             Some(max) => max,
             None => {
-                let rebuilt = self.rebuild_indexes(&file, base_offset, size)?;
+                let rebuilt = rebuild_indexes(segments, &file, base_offset, size)?;
                 let max = rebuilt.tally.max;
                 indexes = (
-                    Some(self.store_lookup(base_offset, INDEX, rebuilt.index)),
-                    Some(self.store_lookup(base_offset, TIME_INDEX, rebuilt.times)),
+                    Some(segments.files.store_lookup(base_offset, INDEX, rebuilt.index)),
+                    Some(segments.files.store_lookup(base_offset, TIME_INDEX, rebuilt.times)),
                 );
                 Some(max)
             }
@@ -161,7 +143,7 @@ impl<D: Disk> PartitionLog<D> {
         if let (Some(closed), Some(max)) = (closed, max) {
             let _ = closed.max.set(max);
         }
-        let txn = self.open_txn_index(&file, base_offset, size)?;
+        let txn = AbortScan::new(segments, &file, base_offset, size).open_index()?;
         if let Some(closed) = closed {
             let _ = closed.has_aborted.set(txn.count() > 0);
         }
@@ -169,174 +151,113 @@ impl<D: Disk> PartitionLog<D> {
             (Some(index), Some(times)) => (index, times),
             _ => (Lookup::Memory(Vec::new()), Lookup::Memory(Vec::new())),
         };
-        Ok(Warm {
+        Ok(Self {
             base_offset,
             file: Arc::new(file),
             size,
             index,
             times,
-            digests: self.open_digests(base_offset),
+            digests: open_digests(segments, base_offset),
             txn,
         })
     }
-
-    /// `None` if the file is missing or can't be an index.
-    pub(crate) fn open_lookup<E: Entry>(&self, base_offset: Offset, kind: &str) -> Option<Lookup<D, E>> {
-        let path = self.file_path(base_offset, kind);
-        let entries: Vec<E> = index::load(&self.disk, &path, INDEX_BYTES_MAX)?;
-        let file = self.disk.open_cached(&path, Open::Read).ok()?;
-        Some(Lookup::file(path, file, entries.len()))
-    }
-
-    /// Writes an index anew and opens it; if that can't be done (the disk is full) it lives in memory.
-    fn store_lookup<E: Entry>(&self, base_offset: Offset, kind: &str, entries: Vec<E>) -> Lookup<D, E> {
-        let path = self.file_path(base_offset, kind);
-        let stored =
-            store_index(&self.disk, &path, &entries).and_then(|()| self.disk.open_cached(&path, Open::Read));
-        match stored {
-            Ok(file) => Lookup::file(path, file, entries.len()),
-            Err(_) => Lookup::Memory(entries),
-        }
-    }
-
-    /// Whether both indexes are complete and right as far as their last entries tell; the largest timestamp if so.
-    ///
-    /// Reads on from the last entries to the segment's end: a few KiB, unless timestamps are out of order.
-    fn check_indexes(
-        &self,
-        file: &D::File,
-        base_offset: Offset,
-        size: u32,
-        index: &Lookup<D, OffsetEntry>,
-        times: &Lookup<D, TimeEntry>,
-    ) -> Result<Option<MaxTimestamp>, ReadError> {
-        let last_index = index.len().checked_sub(1).map(|at| index.get(at)).transpose()?;
-        let last_time = times.len().checked_sub(1).map(|at| times.get(at)).transpose()?;
-        let time_start = match last_time {
-            Some(time) => index.last_where(|entry| entry.relative <= time.relative)?,
-            None => None,
-        };
-        let index_start = last_index.map_or(0, |entry| entry.position);
-        let start = time_start.map_or(0, |entry| entry.position).min(index_start);
-        if start > 0 && start >= size {
-            return Ok(None);
-        }
-        let mut headers = Headers::new(file, start, size).not_below(base_offset);
-        let mut tail = Indexed::new(base_offset, self.config.index_interval_bytes);
-        let (mut max, mut index_seen, mut time_seen) =
-            (MaxTimestamp::NONE, last_index.is_none(), last_time.is_none());
-        loop {
-            match headers.next() {
-                Ok(None) => break,
-                Ok(Some((position, header))) => {
-                    let relative = index::relative(base_offset, header.last_offset());
-                    if position >= index_start {
-                        index_seen |= last_index.is_some_and(|entry| {
-                            entry.position == position && relative == Some(entry.relative)
-                        });
-                        tail.add(position, &header);
-                    }
-                    max.add(&header);
-                    time_seen |= last_time.is_some_and(|entry| {
-                        relative == Some(entry.relative) && header.max_timestamp == entry.timestamp
-                    });
-                }
-                Err(Stop::Io(cause)) => return Err(self.read_failed(base_offset, cause)),
-                // The damage is found, and noted, by building the indexes again.
-                Err(Stop::Bad) => return Ok(None),
-            }
-        }
-        let complete = index_seen && time_seen && tail.index.is_empty();
-        let largest = last_time.map_or(MaxTimestamp::NONE, |time| MaxTimestamp {
-            timestamp: time.timestamp,
-            offset: base_offset.plus(i64::from(time.relative)),
-        });
-        Ok((complete && max.timestamp <= largest.timestamp).then_some(largest))
-    }
-
-    /// Builds both indexes from the log's batches. Damage is noted and passed over; it ends them only if nothing whole
-    /// is found behind it.
-    fn rebuild_indexes(&self, file: &D::File, base_offset: Offset, size: u32) -> Result<Indexed, ReadError> {
-        tracing::info!(log = %self.dir.display(), segment = %base_offset, "rebuilding indexes");
-        let mut indexed = Indexed::new(base_offset, self.config.index_interval_bytes);
-        let limit = self.segment_end(base_offset);
-        let mut headers = Headers::new(file, 0, size).not_below(base_offset).not_beyond(limit);
-        let mut buffer = Vec::new();
-        loop {
-            // Retention goes by these timestamps, and the indexes may have disagreed because one is damaged.
-            match headers.next_intact(&mut buffer) {
-                Ok(None) => break,
-                Ok(Some((position, header))) => indexed.add(position, &header),
-                Err(Stop::Io(cause)) => return Err(self.read_failed(base_offset, cause)),
-                Err(Stop::Bad) => {
-                    let next_offset = indexed.tally.next_offset;
-                    let damage = Damage { position: headers.position(), base_offset, next_offset, limit };
-                    let behind = headers
-                        .resume(damage, &self.stored_entries(base_offset))
-                        .map_err(|cause| self.read_failed(base_offset, cause))?;
-                    self.note_corrupt(OffsetRange { start: next_offset, end: behind.unwrap_or(limit) });
-                    match behind {
-                        Some(behind) => indexed.tally.next_offset = behind,
-                        None => break,
-                    }
-                }
-            }
-        }
-        let sealed =
-            self.seals.of(base_offset).filter(|seal| seal.size == size).and_then(|seal| seal.batches);
-        if sealed.zip(indexed.tally.digest).is_some_and(|(sealed, found)| sealed != found)
-            && !self.has_damage(base_offset, limit)
-        {
-            // It was not the indexes that were wrong. Which batches differ from those that were written can't be told.
-            self.note_corrupt(OffsetRange { start: base_offset, end: limit });
-        }
-        indexed.finish();
-        Ok(indexed)
-    }
-
-    /// The control record of a batch, if it is one of these and can be read.
-    pub(crate) fn control_of(
-        &self,
-        file: &D::File,
-        position: u32,
-        header: &BatchHeader,
-    ) -> Result<Option<ControlRecord>, ReadError> {
-        if !header.attributes.is_control() {
-            return Ok(None);
-        }
-        match read_control(file, position, header) {
-            Ok(control) => Ok(control),
-            Err(Stop::Io(cause)) => Err(self.read_failed(header.base_offset, cause)),
-            Err(Stop::Bad) => {
-                self.note_corrupt(OffsetRange { start: header.base_offset, end: header.base_offset.next() });
-                Ok(None)
-            }
-        }
-    }
-
-    pub(crate) fn read_failed(&self, base_offset: Offset, cause: std::io::Error) -> ReadError {
-        StorageError::new("read", &self.file_path(base_offset, LOG), cause).into()
-    }
-
-    /// The largest timestamp in a segment.
-    pub(crate) fn segment_max(&self, base_offset: Offset) -> Result<MaxTimestamp, ReadError> {
-        if base_offset >= self.active.base_offset {
-            return Ok(self.active.tally.max);
-        }
-        let Some(closed) = self.closed.get(&base_offset) else { return Ok(MaxTimestamp::NONE) };
-        if closed.max.get().is_none() {
-            self.warm(base_offset)?;
-        }
-        Ok(closed.max.get().copied().unwrap_or(MaxTimestamp::NONE))
-    }
 }
 
-/// Replaces an index file. Not synced: what a crash leaves of it is checked before it is used.
-pub(crate) fn store_index<D: Disk, E: Entry>(
-    disk: &D,
-    path: &std::path::Path,
-    entries: &[E],
-) -> std::io::Result<()> {
-    let file = disk.open(path, Open::Truncate)?;
-    file.write_all_at(&index::encode(entries), 0)
+/// Whether both indexes are complete and right as far as their last entries tell; the largest timestamp if so.
+///
+/// Reads on from the last entries to the segment's end: a few KiB, unless timestamps are out of order.
+fn check_indexes<D: Disk>(
+    segments: &LogSegments<D>,
+    file: &D::File,
+    base_offset: Offset,
+    size: u32,
+    index: &Lookup<D, OffsetEntry>,
+    times: &Lookup<D, TimeEntry>,
+) -> Result<Option<MaxTimestamp>, ReadError> {
+    let last_index = index.len().checked_sub(1).map(|at| index.get(at)).transpose()?;
+    let last_time = times.len().checked_sub(1).map(|at| times.get(at)).transpose()?;
+    let time_start = match last_time {
+        Some(time) => index.last_where(|entry| entry.relative <= time.relative)?,
+        None => None,
+    };
+    let index_start = last_index.map_or(0, |entry| entry.position);
+    let start = time_start.map_or(0, |entry| entry.position).min(index_start);
+    if start > 0 && start >= size {
+        return Ok(None);
+    }
+    let mut headers = Headers::new(file, start, size).not_below(base_offset);
+    let mut tail = Indexed::new(base_offset, segments.index_interval_bytes());
+    let (mut max, mut index_seen, mut time_seen) =
+        (MaxTimestamp::NONE, last_index.is_none(), last_time.is_none());
+    loop {
+        match headers.next() {
+            Ok(None) => break,
+            Ok(Some((position, header))) => {
+                let relative = index::relative(base_offset, header.last_offset());
+                if position >= index_start {
+                    index_seen |= last_index
+                        .is_some_and(|entry| entry.position == position && relative == Some(entry.relative));
+                    tail.add(position, &header);
+                }
+                max.add(&header);
+                time_seen |= last_time.is_some_and(|entry| {
+                    relative == Some(entry.relative) && header.max_timestamp == entry.timestamp
+                });
+            }
+            Err(Stop::Io(cause)) => return Err(segments.files.read_failed(base_offset, cause)),
+            // The damage is found, and noted, by building the indexes again.
+            Err(Stop::Bad) => return Ok(None),
+        }
+    }
+    let complete = index_seen && time_seen && tail.index.is_empty();
+    let largest = last_time.map_or(MaxTimestamp::NONE, |time| MaxTimestamp {
+        timestamp: time.timestamp,
+        offset: base_offset.plus(i64::from(time.relative)),
+    });
+    Ok((complete && max.timestamp <= largest.timestamp).then_some(largest))
+}
+
+/// Builds both indexes from the log's batches. Damage is noted and passed over; it ends them only if nothing whole
+/// is found behind it.
+fn rebuild_indexes<D: Disk>(
+    segments: &LogSegments<D>,
+    file: &D::File,
+    base_offset: Offset,
+    size: u32,
+) -> Result<Indexed, ReadError> {
+    tracing::info!(log = %segments.files.dir.display(), segment = %base_offset, "rebuilding indexes");
+    let mut indexed = Indexed::new(base_offset, segments.index_interval_bytes());
+    let limit = segments.segment_end(base_offset);
+    let mut headers = Headers::new(file, 0, size).not_below(base_offset).not_beyond(limit);
+    let mut buffer = Vec::new();
+    loop {
+        // Retention goes by these timestamps, and the indexes may have disagreed because one is damaged.
+        match headers.next_intact(&mut buffer) {
+            Ok(None) => break,
+            Ok(Some((position, header))) => indexed.add(position, &header),
+            Err(Stop::Io(cause)) => return Err(segments.files.read_failed(base_offset, cause)),
+            Err(Stop::Bad) => {
+                let next_offset = indexed.tally.next_offset;
+                let damage = Damage { position: headers.position(), base_offset, next_offset, limit };
+                let behind = headers
+                    .resume(damage, &segments.stored_entries(base_offset))
+                    .map_err(|cause| segments.files.read_failed(base_offset, cause))?;
+                segments.note_corrupt(OffsetRange { start: next_offset, end: behind.unwrap_or(limit) });
+                match behind {
+                    Some(behind) => indexed.tally.next_offset = behind,
+                    None => break,
+                }
+            }
+        }
+    }
+    let sealed =
+        segments.seals.of(base_offset).filter(|seal| seal.size == size).and_then(|seal| seal.batches);
+    if sealed.zip(indexed.tally.digest).is_some_and(|(sealed, found)| sealed != found)
+        && !segments.corrupt.overlaps(base_offset, limit)
+    {
+        // It was not the indexes that were wrong. Which batches differ from those that were written can't be told.
+        segments.note_corrupt(OffsetRange { start: base_offset, end: limit });
+    }
+    indexed.finish();
+    Ok(indexed)
 }

@@ -248,14 +248,9 @@ impl ClosedLog {
         // Only a manifest names the epoch of a tip.
         let is_start_exact =
             self.known.clean && self.history.tip.is_some_and(|tip| tip.leader_epoch != LeaderEpoch::NONE);
-        let (mut log, recovery) = PartitionLog::open_with(
-            dir.disk().clone(),
-            at.path,
-            opening.log,
-            self.known,
-            is_start_exact,
-            now,
-        )?;
+        let options = semel_log::OpenOptions { known: self.known, is_start_exact };
+        let (mut log, recovery) =
+            PartitionLog::open_with(dir.disk().clone(), at.path, opening.log, options, now)?;
         log.attach(dir.journal(), opening.id);
         log.set_cleaned_to(self.cleaned_to);
         log.set_awaits_checkpoint(!Regression::RollNotSynced.is_planted());
@@ -269,7 +264,7 @@ impl ClosedLog {
             .iter()
             .find(|range| is_start_exact && tip.is_some_and(|tip| range.end > tip.end_offset));
         if let Some(range) = foreign {
-            match log.truncate_and_keep(range.start, now) {
+            match log.truncate(range.start, semel_log::TruncateOptions { keeps_records: true }, now) {
                 Ok(path) => tracing::error!(
                     partition = %opening.name, to = %path.unwrap_or_default().display(),
                     "the last segment is not the one that was closed, so it is set aside"

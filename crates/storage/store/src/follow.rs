@@ -4,7 +4,10 @@ use std::cell::RefCell;
 
 use bytes::Bytes;
 use semel_env::Disk;
-use semel_log::{AppendError, ReadError, RetentionError, Slice, StorageError, TruncateError};
+use semel_log::{
+    AppendError, ReadError, RetentionError, Slice, StartOverOptions, StorageError, TruncateError,
+    TruncateOptions,
+};
 use semel_metadata::recovery::Objection;
 use semel_model::{EpochEnd, LeaderEpoch, Offset, Regression, Timestamp};
 use semel_partition::{
@@ -160,7 +163,7 @@ impl<D: Disk> Store<D> {
             _ if truncate_to >= tip.end_offset => {}
             Truncation::Discard => {}
             Truncation::SetAside => {
-                if let Some(path) = self.log.truncate_and_keep(to, now)? {
+                if let Some(path) = self.log.truncate(to, TruncateOptions { keeps_records: true }, now)? {
                     tracing::warn!(
                         from = %truncate_to, to = %tip.end_offset, %high_watermark, path = %path.display(),
                         "the leader was elected without these offsets, so they are set aside; read them with `semel log read`"
@@ -216,7 +219,7 @@ impl<D: Disk> Store<D> {
         if to < self.log.log_start_offset() {
             return self.restart_at(to, now);
         }
-        self.log.truncate_to(to, now)?;
+        self.log.truncate(to, TruncateOptions { keeps_records: false }, now)?;
         self.replica.truncated(self.log.log_end_offset());
         self.remember_producers(now)?;
         self.reopen_key_transactions().map_err(|cause| TruncateError::Storage(cause).into())
@@ -244,12 +247,8 @@ impl<D: Disk> Store<D> {
 
     pub(crate) fn restart_at(&mut self, offset: Offset, now: Timestamp) -> Result<(), FollowError> {
         // Else a large copy of the keys might never be of use: the leader's retention goes on while it is made.
-        let restarted = if self.has_imported_keys(offset) {
-            self.log.start_over_with_keys(offset, now)
-        } else {
-            self.log.truncate_fully_and_start_at(offset, now)
-        };
-        restarted.map_err(FollowError::StartOver)?;
+        let options = StartOverOptions { keeps_keys: self.has_imported_keys(offset) };
+        self.log.start_over(offset, options, now).map_err(FollowError::StartOver)?;
         self.replica.truncated(offset);
         self.replica.log_start_moved(offset);
         self.remember_producers(now)?;

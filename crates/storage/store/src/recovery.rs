@@ -64,7 +64,7 @@ impl<D: Disk> Store<D> {
     pub fn note_lost_markers(&mut self, id: TopicPartition, image: &ClusterImage) {
         let Some(recovery) = image.recovery(id) else { return };
         let start_of = |epoch: LeaderEpoch| {
-            let since = self.log.leader_epochs().iter().find(|entry| entry.leader_epoch >= epoch);
+            let since = self.log.epoch_history().iter().find(|entry| entry.leader_epoch >= epoch);
             since.map_or(self.log.log_end_offset(), |entry| entry.start_offset)
         };
         let unsynced = recovery.unclean_epoch.filter(|_| self.replica.completeness == Completeness::Unsynced);
@@ -77,7 +77,7 @@ impl<D: Disk> Store<D> {
 
     fn replica_log(&self) -> ReplicaLog {
         let end = self.log.log_end_offset();
-        let entries = self.log.leader_epochs();
+        let entries = self.log.epoch_history();
         let written = &entries[..entries.partition_point(|entry| entry.start_offset < end)];
         let last = &written[written.len().saturating_sub(EPOCHS_MAX)..];
         let ends = last.iter().skip(1).map(|next| next.start_offset).chain([end]);

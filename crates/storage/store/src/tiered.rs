@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use semel_env::Disk;
-use semel_log::{ReadError, RetentionError};
+use semel_log::{ReadError, RetentionError, RetentionLimits, TruncateOptions};
 use semel_metadata::{ClusterImage, Partition, tier::TierPointer};
 use semel_model::{LeaderEpoch, Millis, Offset, OffsetRange, Timestamp, TopicPartition};
 use semel_partition::{Error, RoleKind, TruncationRules};
@@ -99,7 +99,7 @@ impl<D: Disk> Store<D> {
             self.log.keep_all(now)?;
             self.restart_at(from, now)?;
         } else if valid_end < end {
-            self.log.truncate_and_keep(valid_end, now)?;
+            self.log.truncate(valid_end, TruncateOptions { keeps_records: true }, now)?;
             self.cut_to(valid_end, now)?;
         }
         self.replicate(&rest, now)?;
@@ -145,13 +145,14 @@ impl<D: Disk> Store<D> {
         let (start, log_end) = (replica.tier.end().max(log.log_start_offset()), log.log_end_offset());
         let active = |log: &semel_log::PartitionLog<D>| log.segments().last().unwrap_or(log_end);
         // While uploads fail, more segments would not help.
-        if start >= active(log) && log.expired_segments(now, log_end)?.active_too {
+        if start >= active(log) && log.expired_by(now, log_end, RetentionLimits::of(log.config()))?.active_too
+        {
             log.roll(now, &|| replica.snapshot_producers())?;
         }
         let end = match lag {
-            Some((age, bytes)) => {
-                log.segments().nth(log.expired_by(now, log_end, age, bytes)?.segments.len())
-            }
+            Some((age, bytes)) => log
+                .segments()
+                .nth(log.expired_by(now, log_end, RetentionLimits { age, bytes })?.segments.len()),
             None => Some(active(log)),
         };
         Ok(OffsetRange { start, end: end.unwrap_or(start).max(start) })

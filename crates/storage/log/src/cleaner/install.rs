@@ -8,9 +8,11 @@ use semel_model::Offset;
 use super::{CleanStats, Cleaned, Group};
 use crate::{
     checkpoint,
-    error::{Doing, StorageError},
+    error::{Doing as _, StorageError},
+    files::{read_lossy, remove_if_present},
     names::{self, CLEANED, INDEX, LOG, SNAPSHOT, SWAP, TIME_INDEX, TXN_INDEX},
-    partition::{Closed, PartitionLog, read_lossy},
+    partition::PartitionLog,
+    segments::{Closed, LogSegments},
 };
 
 pub(super) const KINDS: [&str; 4] = [LOG, INDEX, TIME_INDEX, TXN_INDEX];
@@ -22,27 +24,22 @@ impl<D: Disk> PartitionLog<D> {
     /// On an error the log refuses everything from then on: it must be opened again, which carries the swap to its end
     /// or takes it back.
     pub fn install_cleaned(&mut self, cleaned: Cleaned) -> Result<CleanStats, StorageError> {
-        let applicable = cleaned.truncations == self.truncations;
+        let applicable = cleaned.truncations == self.segments.truncations;
         let (install, drop): (Vec<Group>, Vec<Group>) = cleaned.groups.iter().copied().partition(|group| {
             applicable
                 && !group.unchanged
-                && self.closed.contains_key(&group.base_offset)
-                && self.closed.contains_key(&group.last_base_offset)
+                && self.segments.closed.contains_key(&group.base_offset)
+                && self.segments.closed.contains_key(&group.last_base_offset)
         });
         for group in drop {
             for kind in KINDS {
                 // What stays behind is swept by the next start.
-                let _ = self
-                    .disk
-                    .remove_file(&names::with_suffix(&self.file_path(group.base_offset, kind), CLEANED));
+                let path = names::with_suffix(&self.files.path(group.base_offset, kind), CLEANED);
+                let _ = self.files.disk.remove_file(&path);
             }
         }
         if !install.is_empty() {
-            let swapped = self.swap(&install);
-            if swapped.is_err() {
-                self.failed = true;
-            }
-            swapped?;
+            self.swap(&install).inspect_err(|_| self.files.fail())?;
         }
         if applicable {
             self.cleaned_to = self.cleaned_to.max(cleaned.cleaned_to);
@@ -51,53 +48,53 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     fn swap(&mut self, groups: &[Group]) -> Result<(), StorageError> {
-        let ends = groups.iter().map(|group| self.segment_end(group.last_base_offset));
-        self.keys_before_removal(ends.max().unwrap_or(Offset::ZERO))?;
-        self.sync_snapshots()?;
-        self.repair_snapshot_copy();
-        self.leave_journal()?;
-        if self.durable.place.is_some_and(|(segment, _)| segment != self.active.base_offset) {
-            self.durable.place = None;
+        let ends = groups.iter().map(|group| self.segments.segment_end(group.last_base_offset));
+        self.keys.before_removal(ends.max().unwrap_or(Offset::ZERO))?;
+        self.segments.snapshots.sync(&self.files)?;
+        self.segments.repair_snapshot_copy(&self.config);
+        self.durability.leave_journal()?;
+        if self.durability.end.place.is_some_and(|(segment, _)| segment != self.segments.active.base_offset) {
+            self.durability.end.place = None;
         }
+        let replaced_by = |group: &Group, segments: &LogSegments<D>| -> Vec<Offset> {
+            segments.closed.range(group.base_offset..=group.last_base_offset).map(|(base, _)| *base).collect()
+        };
         for group in groups {
-            self.closed
-                .range(group.base_offset..=group.last_base_offset)
-                .try_for_each(|(base, _)| self.unseal(*base))?;
+            replaced_by(group, &self.segments).into_iter().try_for_each(|base| self.segments.unseal(base))?;
         }
         // The new files' names must be there before the file that says they count.
-        self.disk.sync_dir(&self.dir).doing("sync", &self.dir)?;
-        let manifest = self.dir.join(SWAP);
+        self.files.sync_dir()?;
+        let manifest = self.files.dir.join(SWAP);
         let text = checkpoint::render(
             groups.iter().map(|group| format!("{} {}", group.base_offset, group.last_base_offset)),
         );
-        self.disk.write_atomic(&manifest, text.as_bytes()).doing("write", &manifest)?;
+        self.files.disk.write_atomic(&manifest, text.as_bytes()).doing("write", &manifest)?;
         for group in groups {
-            let replaced: Vec<Offset> = self
-                .closed
-                .range(group.base_offset..=group.last_base_offset)
-                .map(|(base, _)| *base)
-                .collect();
-            for base in replaced {
-                self.closed.remove(&base);
-                if base != group.base_offset && self.snapshots.last() != Some(&base) {
-                    self.snapshots.remove(&base);
+            for base in replaced_by(group, &self.segments) {
+                self.segments.closed.remove(&base);
+                if base != group.base_offset && self.segments.snapshots.offsets.last() != Some(&base) {
+                    self.segments.snapshots.offsets.remove(&base);
                     // One that stays is removed by the next start.
-                    let _ = self.unseal_snapshot(base);
+                    let _ = self.segments.snapshots.unseal(&self.files, base);
                 }
             }
             let max = OnceLock::from(group.max);
-            self.closed.insert(group.base_offset, Closed::new(group.seal.size, max));
+            self.segments.closed.insert(group.base_offset, Closed::new(group.seal.size, max));
         }
-        self.cache().clear();
+        self.segments.cache().clear();
         carry_out(
-            &self.disk,
-            &self.dir,
+            &self.files.disk,
+            &self.files.dir,
             &manifest,
             groups.iter().map(|g| (g.base_offset, g.last_base_offset)),
         )?;
-        groups.iter().try_for_each(|group| self.seal(group.seal))?;
-        groups.iter().try_for_each(|group| self.seal_head_as_found(group.base_offset))?;
-        self.dir_changes += u64::from(self.seals.is_enabled);
+        groups.iter().try_for_each(|group| self.segments.seal(group.seal))?;
+        groups
+            .iter()
+            .try_for_each(|group| self.segments.seals.seal_head_as_found(&self.files, group.base_offset))?;
+        if self.segments.seals.is_enabled {
+            self.files.changed();
+        }
         Ok(())
     }
 }
@@ -139,11 +136,7 @@ fn carry_out<D: Disk>(
                 names::parse_segment_file(&entry.name, kind).is_some_and(|at| base < at && at <= last)
             });
             if replaced {
-                let path = dir.join(&entry.name);
-                match disk.remove_file(&path) {
-                    Err(cause) if cause.kind() == io::ErrorKind::NotFound => {}
-                    removed => removed.doing("remove", &path)?,
-                }
+                remove_if_present(disk, &dir.join(&entry.name))?;
             }
         }
     }

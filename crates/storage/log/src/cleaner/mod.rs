@@ -15,8 +15,8 @@ mod rewrite;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use semel_env::{Disk, DiskFile};
-use semel_model::{Offset, Timestamp};
+use semel_env::{Disk, DiskFile as _};
+use semel_model::{Millis, Offset, Timestamp};
 use semel_record::{Batch, BatchError, BatchHeader, DecodeLimits, ProducerSnapshotEntry};
 
 pub(crate) use install::finish_swap;
@@ -30,6 +30,7 @@ use crate::{
     partition::PartitionLog,
     scan::{Headers, MaxTimestamp, Stop},
     seal::Seal,
+    segments::LogSegments,
     txn_index::AbortedTransaction,
 };
 
@@ -169,39 +170,38 @@ impl Cleaned {
 impl<D: Disk> PartitionLog<D> {
     /// The share of bytes that were never cleaned, of all that could be; 0 if there are none.
     pub fn dirty_ratio(&self, request: &CleanRequest) -> Result<f64, ReadError> {
-        let (first_dirty, end) = self.dirty_range(request)?;
-        Ok(self.ratio(first_dirty, end))
+        Ok(DirtyRange::of(self, request)?.ratio(&self.segments))
     }
 
     /// What there is to clean: nothing if the policy has no `compact`, if too little is dirty
     /// (`min.cleanable.dirty.ratio`) and nothing is too old (`max.compaction.lag.ms`), or if part of it is damaged.
     pub fn plan_cleaning(&self, request: CleanRequest) -> Result<Option<CleanPlan<D>>, ReadError> {
-        if !self.config.cleanup_policy.compact || self.failed {
+        if !self.config.cleanup_policy.compact || self.files.has_failed() {
             return Ok(None);
         }
-        let (first_dirty_offset, end) = self.dirty_range(&request)?;
-        let dirty_ratio = self.ratio(first_dirty_offset, end);
+        let dirty @ DirtyRange { start: first_dirty_offset, end } = DirtyRange::of(self, &request)?;
+        let dirty_ratio = dirty.ratio(&self.segments);
         if end <= first_dirty_offset {
             return Ok(None);
         }
-        if self.corrupt().iter().any(|range| range.start < end) {
+        if self.segments.corrupt.lock().iter().any(|range| range.start < end) {
             // Whatever is damaged might hold the last value of any key.
             return Ok(None);
         }
         let pays = request.force
             || dirty_ratio > self.config.min_cleanable_dirty_ratio
-            || self.is_overdue(first_dirty_offset, request.now)?;
+            || dirty.is_overdue(&self.segments, self.config.max_compaction_lag_ms, request.now)?;
         if !pays {
             return Ok(None);
         }
         let mut sources = Vec::new();
-        for (&base_offset, closed) in self.closed.range(..end) {
-            let file = self.open_segment(base_offset)?;
+        for (&base_offset, closed) in self.segments.closed.range(..end) {
+            let file = self.segments.open_segment(base_offset)?;
             sources.push(Source {
                 base_offset,
-                end_offset: self.segment_end(base_offset),
+                end_offset: self.segments.segment_end(base_offset),
                 size: closed.size,
-                seal: self.seals.of(base_offset),
+                seal: self.segments.seals.of(base_offset),
                 file: Arc::new(file),
             });
         }
@@ -209,28 +209,45 @@ impl<D: Disk> PartitionLog<D> {
         // No bound: only compaction makes them fewer.
         let aborted = self.aborted_transactions(first.base_offset, end, usize::MAX)?;
         Ok(Some(CleanPlan {
-            disk: self.disk.clone(),
-            dir: self.dir.clone(),
+            disk: self.files.disk.clone(),
+            dir: self.files.dir.clone(),
             config: self.config.clone(),
             request,
             sources,
             first_dirty_offset,
             aborted,
             replicated_end: end,
-            epoch_starts: self.epochs.entries().iter().skip(1).map(|entry| entry.start_offset).collect(),
-            truncations: self.truncations,
+            epoch_starts: self.epoch_history().iter().skip(1).map(|entry| entry.start_offset).collect(),
+            truncations: self.segments.truncations,
             dirty_ratio,
         }))
     }
 
-    /// From the first offset that was never cleaned to the first that may not be (exclusive), a segment's base.
-    fn dirty_range(&self, request: &CleanRequest) -> Result<(Offset, Offset), ReadError> {
-        let first_dirty = self.cleaned_to.max(self.log_start_offset);
-        let bound = request.last_stable_offset.min(self.flushed_end);
-        let lag = self.config.min_compaction_lag_ms;
+    /// Whether the active segment has held a record for longer than `max.compaction.lag.ms`: only closed ones are compacted.
+    #[must_use]
+    pub fn must_roll_to_compact(&self, now: Timestamp) -> bool {
+        // Counted from the segment's own start at the earliest, or records with old times would each get a segment.
+        let active = &self.segments.active;
+        let since = active.tally.first_timestamp.map_or(active.created, |first| first.max(active.created));
+        active.size > 0 && now.since(since) > self.config.max_compaction_lag_ms
+    }
+}
+
+/// From the first offset that was never cleaned to the first that may not be (exclusive), a segment's base.
+#[derive(Clone, Copy, Debug)]
+struct DirtyRange {
+    start: Offset,
+    end: Offset,
+}
+
+impl DirtyRange {
+    fn of(log: &PartitionLog<impl Disk>, request: &CleanRequest) -> Result<Self, ReadError> {
+        let first_dirty = log.cleaned_to.max(log.log_start_offset);
+        let bound = request.last_stable_offset.min(log.durability.flushed_end);
+        let lag = log.config.min_compaction_lag_ms;
         let mut end = first_dirty;
-        for &base in self.closed.keys() {
-            let segment_end = self.segment_end(base);
+        for &base in log.segments.closed.keys() {
+            let segment_end = log.segments.segment_end(base);
             if segment_end <= first_dirty {
                 continue;
             }
@@ -238,46 +255,39 @@ impl<D: Disk> PartitionLog<D> {
                 break;
             }
             if lag.get() > 0
-                && self.segment_max(base)?.timestamp > Timestamp(request.now.get().saturating_sub(lag.get()))
+                && log.segments.segment_max(base)?.timestamp
+                    > Timestamp(request.now.get().saturating_sub(lag.get()))
             {
                 break;
             }
             end = segment_end;
         }
-        Ok((first_dirty, end))
+        Ok(Self { start: first_dirty, end })
     }
 
-    fn ratio(&self, first_dirty: Offset, end: Offset) -> f64 {
+    fn ratio(self, segments: &LogSegments<impl Disk>) -> f64 {
         let (mut dirty, mut all) = (0_u64, 0_u64);
-        for (&base, closed) in self.closed.range(..end) {
+        for (&base, closed) in segments.closed.range(..self.end) {
             all += u64::from(closed.size);
-            if self.segment_end(base) > first_dirty {
+            if segments.segment_end(base) > self.start {
                 dirty += u64::from(closed.size);
             }
         }
         if all == 0 { 0.0 } else { dirty as f64 / all as f64 }
     }
 
-    /// Whether the active segment has held a record for longer than `max.compaction.lag.ms`: only closed ones are compacted.
-    #[must_use]
-    pub fn must_roll_to_compact(&self, now: Timestamp) -> bool {
-        // Counted from the segment's own start at the earliest, or records with old times would each get a segment.
-        let since = self
-            .active
-            .tally
-            .first_timestamp
-            .map_or(self.active.created, |first| first.max(self.active.created));
-        self.active.size > 0 && now.since(since) > self.config.max_compaction_lag_ms
-    }
-
     /// Whether the first dirty segment's first record has waited longer than `max.compaction.lag.ms`.
-    fn is_overdue(&self, first_dirty: Offset, now: Timestamp) -> Result<bool, ReadError> {
-        let lag = self.config.max_compaction_lag_ms;
+    fn is_overdue(
+        self,
+        segments: &LogSegments<impl Disk>,
+        lag: Millis,
+        now: Timestamp,
+    ) -> Result<bool, ReadError> {
         if lag.get() == i64::MAX {
             return Ok(false);
         }
-        let place = self.place_of(first_dirty)?;
-        let first = self.locate(&place, first_dirty)?;
+        let reader = segments.reader_at(self.start)?;
+        let first = reader.locate(self.start)?;
         Ok(first.is_some_and(|(_, header)| {
             header.max_timestamp >= Timestamp(0) && now.since(header.max_timestamp) > lag
         }))

@@ -15,15 +15,16 @@ use super::{
 };
 use crate::{
     checkpoint::Offsets,
+    corrupt::{add_range, read_corrupt, write_corrupt},
     error::{Doing, StorageError},
+    files::{LogFiles, remove_if_present},
     head_seal,
     log_dir::read_topic_id,
     names::{LOG, PartitionName, segment_file},
-    partition::{add_range, read_corrupt, write_corrupt},
+    recover,
     scan::{Headers, Stop},
-    seal,
     survey::segments,
-    truncate::read_truncated,
+    truncation_note::read_truncated,
 };
 
 /// Bytes of one read of the journal.
@@ -267,7 +268,7 @@ impl<D: Disk> Logs<'_, D> {
             .map_err(|cause| StorageError::new("write", &path(), cause))?;
         // The crash has taken the seals of this segment's first append.
         while let Some(last) = log.sealed_last.first().copied().filter(|last| *last < extent.segment) {
-            seal::remove(self.disk, &head_seal::last_path(&log.path, last))?;
+            remove_if_present(self.disk, &head_seal::last_path(&log.path, last))?;
             log.sealed_last.remove(&last);
             log.has_new_segment = true;
         }
@@ -282,7 +283,7 @@ impl<D: Disk> Logs<'_, D> {
         // The replay could write over the batch that gives another log's segment away.
         let names = self.disk.read_dir(&path).doing("list", &path)?.into_iter().map(|entry| entry.name);
         let names: BTreeSet<String> = names.collect();
-        head_seal::check(self.disk, &path, &names)?;
+        recover::set_foreign_aside(&LogFiles::new(self.disk.clone(), path.clone()), &names)?;
         let checkpointed = self.recovery_points.get(&name).copied().unwrap_or(Offset::ZERO);
         let truncated =
             read_truncated(self.disk, &path).map_or(checkpointed, |truncated| truncated.end_offset);

@@ -81,6 +81,11 @@ impl<D: Disk> Link<D> {
     pub(crate) fn sync_failed(&self) {
         self.journal.fail();
     }
+
+    /// Voids the log's entries.
+    pub(crate) fn leave(&self) -> Result<(), StorageError> {
+        self.journal.forget_slot(&self.slot, true)
+    }
 }
 
 /// The end of what is durable in a log, by a sync or by the journal.
@@ -140,12 +145,12 @@ impl<D: Disk> PartitionLog<D> {
     /// [`flushed_end`](Self::flushed_end).
     #[must_use]
     pub fn durable_end(&self) -> Offset {
-        self.durable.offset.max(self.flushed_end)
+        self.durability.end.offset.max(self.durability.flushed_end)
     }
 
     /// Lets the log use its directory's journal. It must be synced, and the journal must have [forgotten](Journal::forget) its name.
     pub fn attach(&mut self, journal: &Arc<Journal<D>>, id: TopicPartition) {
-        let name = self.dir.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let name = self.files.dir.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let slot = Arc::new(Slot {
             id,
             name: name.clone(),
@@ -153,15 +158,16 @@ impl<D: Disk> PartitionLog<D> {
             state: Mutex::default(),
         });
         lock(&journal.slots).insert(name, slot.clone());
-        self.journal = Some(Link { journal: journal.clone(), slot });
+        self.durability.journal = Some(Link { journal: journal.clone(), slot });
     }
 
     /// What to journal for all that was appended so far to be durable. `None` if the log has to be [synced](Self::flush_ticket)
     /// instead: `journal` is not its own or not in use, or there is so much that it is not worth writing twice.
     pub fn journal_ticket(&self, journal: &Arc<Journal<D>>) -> Option<JournalTicket<D>> {
-        let Link { slot, .. } = self.journal.as_ref().filter(|link| Arc::ptr_eq(&link.journal, journal))?;
-        let (segment, position) = self.durable.place?;
-        let (active, end_offset) = (&self.active, self.log_end_offset());
+        let Link { slot, .. } =
+            self.durability.journal.as_ref().filter(|link| Arc::ptr_eq(&link.journal, journal))?;
+        let (segment, position) = self.durability.end.place?;
+        let (active, end_offset) = (&self.segments.active, self.log_end_offset());
         let part = |file: &Arc<D::File>, segment, position, size: u32, end_offset| {
             let extent = Extent { topic_id: slot.id.topic, segment, position, end_offset };
             (size > position).then(|| Part { file: file.clone(), extent, len: size - position })
@@ -169,9 +175,10 @@ impl<D: Disk> PartitionLog<D> {
         let parts = if segment == active.base_offset {
             [None, part(&active.file, segment, position, active.size, end_offset)]
         } else {
-            let (_, closed) = self.closed.last_key_value().filter(|(base, _)| **base == segment)?;
+            let (_, closed) = self.segments.closed.last_key_value().filter(|(base, _)| **base == segment)?;
             let rest = if closed.size > position {
-                let unsynced = self.unsynced.last().filter(|last| last.end_offset == active.base_offset)?;
+                let unsynced =
+                    self.durability.unsynced.last().filter(|last| last.end_offset == active.base_offset)?;
                 part(&unsynced.file, segment, position, closed.size, unsynced.end_offset)
             } else {
                 None
@@ -182,34 +189,20 @@ impl<D: Disk> PartitionLog<D> {
             slot: slot.clone(),
             fence: lock(&slot.state).fence,
             parts,
-            end: self.end_now(),
-            needs_one_sync: self.dir_changes == self.dir_synced && !self.epoch_file.is_behind(),
+            end: self.segments.active.end(),
+            needs_one_sync: self.files.changes() == self.durability.dir_synced && !self.epochs.is_behind(),
         };
         (1..=journal.ticket_bytes_max()).contains(&ticket.bytes()).then_some(ticket)
     }
 
     /// Takes note of a ticket that was committed. False if it says nothing, as the log was truncated or compacted meanwhile.
     pub fn journaled(&mut self, ticket: &JournalTicket<D>) -> bool {
-        let is_own = self.journal.as_ref().is_some_and(|link| Arc::ptr_eq(&link.slot, &ticket.slot));
+        let is_own =
+            self.durability.journal.as_ref().is_some_and(|link| Arc::ptr_eq(&link.slot, &ticket.slot));
         let holds = is_own && lock(&ticket.slot.state).fence == ticket.fence;
         if holds {
-            self.advance_durable(ticket.end);
+            self.durability.advance(ticket.end);
         }
         holds
-    }
-
-    pub(crate) fn end_now(&self) -> DurableEnd {
-        DurableEnd { offset: self.log_end_offset(), place: Some((self.active.base_offset, self.active.size)) }
-    }
-
-    pub(crate) fn advance_durable(&mut self, to: DurableEnd) {
-        if to.offset >= self.durable.offset {
-            self.durable = to;
-        }
-    }
-
-    /// Before segments are cut or replaced: a replay must not write their old bytes into them. Waits for the disk if the journal has any.
-    pub(crate) fn leave_journal(&mut self) -> Result<(), StorageError> {
-        self.journal.as_ref().map_or(Ok(()), |link| link.journal.forget_slot(&link.slot, true))
     }
 }

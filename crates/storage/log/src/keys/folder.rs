@@ -21,6 +21,7 @@ use super::{
 };
 use crate::{
     error::{Doing as _, StorageError},
+    files::remove_if_present,
     names::{self, KEY_MANIFEST, KEY_RUN, TEMPORARY},
 };
 
@@ -122,7 +123,7 @@ impl<D: Disk> Folder<D> {
 
     /// For a run that no manifest lists. One that stays is removed with a later manifest.
     pub(super) fn remove_run(&mut self, id: u64) {
-        if remove(&self.disk, &self.run_path(id)).is_ok() {
+        if remove_if_present(&self.disk, &self.run_path(id)).is_ok() {
             self.runs.remove(&id);
         }
     }
@@ -133,10 +134,10 @@ impl<D: Disk> Folder<D> {
         let path = self.dir.join(KEY_MANIFEST);
         if self.has_runs() {
             unless_full(self.disk.write_atomic(&path, &empty.to_bytes()).doing("write", &path))?;
-            self.runs.iter().try_for_each(|id| remove(&self.disk, &self.run_path(*id)))?;
+            self.runs.iter().try_for_each(|id| remove_if_present(&self.disk, &self.run_path(*id)))?;
             self.sync()?;
         }
-        remove(&self.disk, &path)?;
+        remove_if_present(&self.disk, &path)?;
         self.sync()
     }
 
@@ -198,13 +199,6 @@ impl<D: Disk> Folder<D> {
 pub(super) fn changed(dir: &Path) -> StorageError {
     let cause = io::Error::new(io::ErrorKind::Interrupted, "they were truncated, moved or closed meanwhile");
     StorageError::new("use the idempotency keys in", dir, cause)
-}
-
-fn remove<D: Disk>(disk: &D, path: &Path) -> Result<(), StorageError> {
-    match disk.remove_file(path) {
-        Err(cause) if cause.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.doing("remove", path),
-    }
 }
 
 /// A run under its temporary name, which goes when this is dropped.

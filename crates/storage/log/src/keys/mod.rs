@@ -25,6 +25,7 @@ mod log;
 mod manifest;
 mod merge;
 mod positions;
+mod replay;
 mod run;
 mod scrub;
 mod seal;

@@ -76,7 +76,7 @@ impl Extent {
     pub fn of<D: Disk>(disk: &D, dir: &Path, is_clean: bool) -> Result<Self, StorageError> {
         let names: Vec<String> = files(disk, dir)?.collect();
         let bases = |kind: &'static str| names.iter().filter_map(move |name| parse_segment_file(name, kind));
-        let epochs = crate::partition::read_lossy(disk, &dir.join(LEADER_EPOCHS))?
+        let epochs = crate::files::read_lossy(disk, &dir.join(LEADER_EPOCHS))?
             .and_then(|text| LeaderEpochs::parse(&text).ok())
             .unwrap_or_default();
         let mut extent = Self {

@@ -146,7 +146,7 @@ impl Model {
         assert_eq!(log.log_start_offset(), Offset(0), "{case}");
         for (base, batch) in &self.batches {
             assert!(
-                served.contains(base) || log.has_damage(*base, base.next()),
+                served.contains(base) || log.segments.corrupt.overlaps(*base, base.next()),
                 "{case}: {base} is gone in silence"
             );
             if case.contains("index") && batch.header.record_count == 2 {
@@ -286,7 +286,7 @@ fn run(is_compacted: bool, moment: Moment, name: &str, fault: Fault) {
     log.close(&model.producers()).expect(case);
     let (mut log, recovery) = open(&disk, config(is_compacted), clean(end));
     let is_written_back = (fault, moment) == (Fault::Delete, Moment::Running)
-        && path(log.active.base_offset.get(), "log").ends_with(name);
+        && path(log.segments.active.base_offset.get(), "log").ends_with(name);
     assert_eq!(recovery.corrupt.is_empty(), !is_segment || is_written_back, "{case}");
     model.compare(&mut log, case);
 }
@@ -369,7 +369,7 @@ fn a_segment_that_is_added_anywhere_costs_nothing() {
 fn an_active_segment_that_is_deleted_while_open_is_written_back() {
     let (disk, mut log, model) = history(false, Moment::Running);
     assert!(!log.rescue_unlinked());
-    disk.remove_file(&path(log.active.base_offset.get(), "log")).unwrap();
+    disk.remove_file(&path(log.segments.active.base_offset.get(), "log")).unwrap();
     assert!(log.rescue_unlinked() && log.has_failed());
     disk.crash();
     let (mut log, recovery) = open(&disk, config(false), unclean(log.log_end_offset()));
@@ -381,7 +381,7 @@ fn an_active_segment_that_is_deleted_while_open_is_written_back() {
 fn a_deleted_active_segment_is_written_back_before_it_is_closed() {
     for rolls in [false, true] {
         let (disk, mut log, model) = history(false, Moment::Running);
-        disk.remove_file(&path(log.active.base_offset.get(), "log")).unwrap();
+        disk.remove_file(&path(log.segments.active.base_offset.get(), "log")).unwrap();
         if rolls {
             log.roll(NOW, &|| model.producers()).unwrap();
         }
@@ -405,7 +405,7 @@ fn another_logs_snapshot_is_not_used_in_place_of_one_or_beside_them() {
         overwrite(&disk, &path(end.get(), "snapshot"), &crate::snapshot::encode(&[]));
         let known = if moment == Moment::CleanStop { clean(end) } else { unclean(end) };
         let (log, _) = open(&disk, config(false), known);
-        assert_eq!(log.producers().offset, log.active.base_offset);
+        assert_eq!(log.producers().offset, log.segments.active.base_offset);
     }
 }
 
@@ -683,8 +683,14 @@ fn a_first_segment_that_is_lost_with_every_seal_does_not_move_the_start() {
         disk.remove_file(&Path::new(DIR).join(name)).unwrap();
     }
     disk.remove_file(&path(0, "log")).unwrap();
-    let (opened, recovery) =
-        Log::open_with(disk, DIR.into(), small(), clean(log.log_end_offset()), true, NOW).unwrap();
+    let (opened, recovery) = Log::open_with(
+        disk,
+        DIR.into(),
+        small(),
+        crate::OpenOptions { known: clean(log.log_end_offset()), is_start_exact: true },
+        NOW,
+    )
+    .unwrap();
     assert_eq!(opened.log_start_offset(), Offset(0));
     assert_eq!(recovery.corrupt, [OffsetRange { start: Offset(0), end: log.segments().nth(1).unwrap() }]);
 }
@@ -709,7 +715,7 @@ fn an_older_directory_that_is_copied_over_a_compacted_log_is_damage() {
         for _ in 0..2 {
             let opened = open(&disk, config.clone(), clean(log.log_end_offset())).0;
             assert!(
-                opened.has_damage(older_end, older_end.next()),
+                opened.segments.corrupt.overlaps(older_end, older_end.next()),
                 "{in_active}: {:?}",
                 opened.corrupt_ranges()
             );

@@ -328,7 +328,7 @@ fn a_reader_of_committed_records_does_not_open_all_that_lies_ahead() {
     let mut log = fresh(&disk, small());
     fill(&mut log, 200);
     assert!(log.segment_count() > 8);
-    for base_offset in log.closed.keys().skip(1) {
+    for base_offset in log.segments.closed.keys().skip(1) {
         disk.fail_path(&path(base_offset.get(), crate::names::LOG));
     }
     assert_eq!(log.aborted_transactions(Offset(0), Offset(1), 100).unwrap(), []);

@@ -112,7 +112,8 @@ fn truncated_records_are_kept_whole_and_for_a_while() {
     fill(&mut log, 40);
     let cut_off: Vec<u8> =
         contents(&log).into_iter().filter(|(base, _)| *base >= 10).flat_map(|(_, bytes)| bytes).collect();
-    let aside = log.truncate_and_keep(Offset(10), NOW).unwrap().unwrap();
+    let aside =
+        log.truncate(Offset(10), crate::TruncateOptions { keeps_records: true }, NOW).unwrap().unwrap();
     disk.crash_losing_all();
     assert_eq!(open(&disk, small(), unclean(Offset(80))).0.log_end_offset(), Offset(10));
     let segments = crate::survey::segments(&disk, &aside).unwrap();
@@ -130,7 +131,7 @@ fn a_damaged_log_is_kept_whole() {
     let mut log = fresh(&disk, small());
     fill(&mut log, 40);
     let all: Vec<u8> = contents(&log).into_iter().flat_map(|(_, bytes)| bytes).collect();
-    log.note_corrupt(semel_model::OffsetRange { start: Offset(0), end: Offset(2) });
+    log.segments.note_corrupt(semel_model::OffsetRange { start: Offset(0), end: Offset(2) });
     let aside = log.keep_all(NOW).unwrap().unwrap();
     disk.crash_losing_all();
     let (log, _) = open(&disk, small(), unclean(Offset(80)));

@@ -22,7 +22,9 @@ fn old_segments_go_and_the_active_one_is_rolled_first() {
     let all = log.expired_segments(NOW.plus(Millis(10_000)), end).unwrap();
     assert_eq!((all.segments.len(), all.active_too), (log.segment_count() - 1, true));
     let below = log.expired_segments(NOW.plus(Millis(10_000)), Offset(15)).unwrap();
-    assert!(!below.active_too && below.segments.iter().all(|base| log.segment_end(*base) <= Offset(15)));
+    assert!(
+        !below.active_too && below.segments.iter().all(|base| log.segments.segment_end(*base) <= Offset(15))
+    );
     let deleted = log.enforce_retention(NOW.plus(Millis(10_000)), end, &no_producers).unwrap();
     assert_eq!(deleted.segments, all.segments.len() + 1);
     assert_eq!((log.log_start_offset(), log.log_end_offset(), bases(&log)), (end, end, vec![end.get()]));
