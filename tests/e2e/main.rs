@@ -44,6 +44,7 @@ mod group_protocol;
 mod groups;
 mod health;
 mod histories;
+mod http_policy;
 mod import;
 mod java_eos;
 mod journal;

@@ -6,8 +6,8 @@ mod batch;
 #[allow(dead_code, unreachable_pub)]
 #[path = "../../../crates/chassis/transport/src/grpc/admission/messages.rs"]
 pub(crate) mod messages;
-#[allow(dead_code)]
-#[path = "../../../crates/broker/broker-rest/src/origin.rs"]
+#[allow(dead_code, unreachable_pub)]
+#[path = "../../../crates/chassis/transport/src/http/origin.rs"]
 mod origin;
 #[allow(dead_code)]
 #[path = "../../../crates/broker/broker-rest/src/parameters.rs"]
@@ -90,8 +90,9 @@ fn json_batch(data: &[u8]) -> Option<()> {
 /// The headers `Host` and `Origin`.
 fn origin_headers(data: &[u8]) -> Option<()> {
     let [host, origin] = fields(data);
-    OriginPolicy::new(&[], false).check(&headers(&[("host", host), ("origin", origin)])?).ok()?;
-    assert!(origin.ends_with(&[b"://", host].concat()), "another origin was allowed");
+    OriginPolicy::default().check(&headers(&[("host", host), ("origin", origin)])?).ok()?;
+    let own = [b"://", host].concat().to_ascii_lowercase();
+    assert!(origin.to_ascii_lowercase().ends_with(&own), "another origin was allowed");
     Some(())
 }
 

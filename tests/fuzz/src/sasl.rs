@@ -3,7 +3,7 @@
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use semel_model::{Millis, Timestamp};
 use semel_sasl::{
-    Bearer, Credential, Greeting, Mechanism, Plain, PrincipalRules,
+    Authorization, Bearer, Credential, Greeting, Mechanism, Plain, PrincipalRules,
     jwt::{KeySet, Validator},
     stateless,
 };
@@ -46,6 +46,7 @@ pub fn scram(bytes: &[u8]) {
 /// All of it as a message of PLAIN and of OAUTHBEARER, and as their headers; its first two lines as SCRAM's messages over gRPC.
 pub fn sasl_messages(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
+    let _ = Authorization::parse(&text).map(|header| header.claimed_user());
     for plain in [Plain::parse(bytes), Plain::parse_basic(bytes)].iter().flatten() {
         assert!(!plain.user().is_empty() && text.contains(plain.user()));
     }

@@ -5,6 +5,7 @@
 //!
 //! Start with [`Credential`], what is kept of a password; then [`Greeting`], the server's side of the exchange.
 
+mod authorization;
 mod compat;
 mod credential;
 mod exchange;
@@ -18,6 +19,8 @@ mod principal_rules;
 pub mod scram_client;
 pub mod stateless;
 
+#[doc(hidden)]
+pub use authorization::{AuthScheme, Authorization, InvalidAuthorization};
 pub use credential::{Credential, ITERATIONS, Mechanism, Unacceptable};
 pub use exchange::{Challenge, Denied, Greeting};
 pub use oauthbearer::Bearer;

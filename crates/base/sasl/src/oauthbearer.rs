@@ -10,7 +10,7 @@
 
 use std::fmt;
 
-use crate::{InvalidMessage, exchange::unescape};
+use crate::{AuthScheme, InvalidMessage, exchange::unescape};
 
 const SEPARATOR: char = '\u{1}';
 const MALFORMED: InvalidMessage = InvalidMessage::Malformed(Bearer::NAME);
@@ -51,9 +51,9 @@ impl Bearer {
 
     /// Reads HTTP's `Bearer TOKEN` (RFC 6750).
     pub fn parse_header(authorization: &str) -> Result<Self, InvalidMessage> {
-        let (scheme, token) = authorization.split_once(' ').ok_or(MALFORMED)?;
+        let (_, token) = authorization.split_once(' ').ok_or(MALFORMED)?;
         let token = token.trim_start_matches(' ');
-        if !scheme.eq_ignore_ascii_case("bearer")
+        if AuthScheme::of(authorization) != Some(AuthScheme::Bearer)
             || !(1..=Self::BYTES_MAX).contains(&token.len())
             || !token.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~+/=".contains(&byte))
         {

@@ -1,19 +1,19 @@
 //! The verification of one listener's logins.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
-use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use semel_broker_membership::Membership;
 use semel_env::{Clock as _, Entropy as _, RealClock, RealEntropy};
+use semel_identity::{
+    passwords::{PasswordCheck, PasswordVerifier},
+    workers::{Busy, TOKENS},
+};
 use semel_metadata::{ClusterImage, config::Effective};
 use semel_metrics::Registry;
 use semel_model::{ANONYMOUS, Millis};
 use semel_sasl::{
-    Bearer, Credential, Denied, Greeting, InvalidMessage, Mechanism, Plain,
+    AuthScheme, Authorization, Bearer, Credential, Denied, Greeting, InvalidAuthorization, InvalidMessage,
+    Mechanism, Plain,
     jwt::{InvalidToken, KeySet, Verified},
     stateless,
 };
@@ -22,7 +22,6 @@ use crate::{
     config::OAuthBearer,
     config::{Config, Error, duration},
     jwks::{self, Jwks},
-    workers::{PASSWORDS, TOKENS},
 };
 
 /// The largest message of SCRAM or PLAIN, in bytes.
@@ -34,9 +33,7 @@ pub struct Authenticator {
     image: Box<dyn Fn() -> Arc<ClusterImage> + Send + Sync>,
     issuer: Option<(Arc<OAuthBearer>, Jwks)>,
     clock: RealClock,
-    /// By user: the digest of the password that was verified last. Guesses, which keep the workers busy, then delay no user that is at work.
-    verified: Mutex<BTreeMap<Arc<str>, Vec<u8>>>,
-    digest_key: String,
+    passwords: PasswordVerifier,
 }
 
 /// A verified user.
@@ -118,14 +115,8 @@ impl Authenticator {
             let keys = Jwks::start(listener, oauthbearer.source.clone(), oauthbearer.refresh, metrics);
             (Arc::new(oauthbearer), keys)
         });
-        Self {
-            config,
-            image,
-            issuer,
-            clock: RealClock::new(),
-            verified: Mutex::default(),
-            digest_key: RealEntropy.uuid().to_string(),
-        }
+        let passwords = PasswordVerifier::new(if config.has_plain { &Mechanism::ALL } else { &config.scram });
+        Self { config, image, issuer, clock: RealClock::new(), passwords }
     }
 
     /// Whether [`new`](Self::new) would succeed. Contacts nobody.
@@ -151,7 +142,8 @@ impl Authenticator {
         let image = (self.image)();
         // The cluster's id is the same at every broker, and is told to no client before its login.
         let decoy = Credential::decoy(mechanism, image.cluster_id().unwrap_or_default().as_bytes(), user);
-        stored(&image, user, mechanism).unwrap_or(decoy)
+        let stored = image.user_configs(user).get(mechanism.name());
+        stored.and_then(|keys| Credential::parse(mechanism, keys).ok()).unwrap_or(decoy)
     }
 
     /// The first step of SCRAM over gRPC: the server-first-message, and how long the header that is made of it counts.
@@ -163,74 +155,56 @@ impl Authenticator {
         Ok((answer, duration(stateless::LIFETIME)))
     }
 
-    /// Verifies the `authorization` header of a gRPC call. `Basic` takes milliseconds, so its result is worth keeping.
-    pub async fn login(&self, authorization: &str, is_encrypted: bool) -> Result<Login, Refused> {
-        self.review(authorization, is_encrypted, None).await
-    }
-
-    /// The same for a header that was accepted `age` ago: whether its user still has that password, or its issuer that key.
+    /// Verifies the `Authorization` header of an HTTP request or a gRPC call. `is_confidential`: whether its connection may carry a password.
+    ///
+    /// For a header that was accepted `age` ago, it checks that the user still has that password, or the issuer that key.
     #[doc(hidden)]
-    pub async fn review(
+    pub async fn verify_header(
         &self,
-        authorization: &str,
-        is_encrypted: bool,
+        header: &str,
+        is_confidential: bool,
         age: Option<Duration>,
     ) -> Result<Login, Refused> {
-        let (scheme, rest) = authorization.split_once(' ').ok_or(Refused::Malformed)?;
-        let decode = |text: &str| BASE64.decode(text.trim()).map_err(|_| Refused::Malformed);
-        if scheme.eq_ignore_ascii_case("Bearer") {
-            self.verify_token(Bearer::parse_header(authorization)?).await
-        } else if scheme.eq_ignore_ascii_case("Basic") {
-            if !is_encrypted {
-                return Err(Refused::Unencrypted);
+        if !is_confidential && AuthScheme::of(header) == Some(AuthScheme::Basic) {
+            return Err(Refused::Unencrypted);
+        }
+        let authorization = Authorization::parse(header).map_err(|invalid| match invalid {
+            InvalidAuthorization::Malformed => Refused::Malformed,
+            InvalidAuthorization::Message(why) => why.into(),
+        })?;
+        match authorization {
+            Authorization::Bearer(bearer) => self.verify_token(bearer).await,
+            // Few HTTP clients know SCRAM, so every mechanism with passwords enables Basic.
+            Authorization::Basic(_) if !self.config.has_plain && self.config.scram.is_empty() => {
+                Err(Refused::NotEnabled(Plain::NAME))
             }
-            let plain = Plain::parse_basic(&decode(rest)?)?;
-            // One that is not recognised was changed or deleted, and busy workers must not keep it alive.
-            let is_final =
-                |why| if age.is_some() && why == Refused::Busy { Denied::Credentials.into() } else { why };
-            self.verify_password(plain).await.map_err(is_final)
-        } else {
-            let mechanism = Mechanism::named(&scheme.to_ascii_uppercase()).ok_or(Refused::Malformed)?;
-            let (first, last) = rest.split_once(' ').ok_or(Refused::Malformed)?;
-            let first = decode(first)?;
-            let (greeting, credential) = self.greet(mechanism, &first)?;
-            let user = greeting.user().to_owned();
-            let age = i64::try_from(age.unwrap_or_default().as_millis()).unwrap_or(0);
-            stateless::check(greeting, credential, &decode(last)?, self.clock.now().plus(Millis(-age)))?;
-            Ok(self.accept(&user, mechanism.name(), None))
+            Authorization::Basic(plain) => match self.password_login(plain).await {
+                // One that is not cached was changed or deleted, and busy workers must not keep it alive.
+                Err(Refused::Busy) if age.is_some() => Err(Denied::Credentials.into()),
+                result => result,
+            },
+            Authorization::Scram { mechanism, client_first, client_final } => {
+                let (greeting, credential) = self.greet(mechanism, &client_first)?;
+                let user = greeting.user().to_owned();
+                let age = i64::try_from(age.unwrap_or_default().as_millis()).unwrap_or(0);
+                stateless::check(greeting, credential, &client_final, self.clock.now().plus(Millis(-age)))?;
+                Ok(self.accept(&user, mechanism.name(), None))
+            }
         }
     }
 
     /// Whose password an `authorization` header says it proves, for the audit log of a refusal.
     #[must_use]
     pub fn claimed_user(authorization: &str) -> Option<String> {
-        let mut words = authorization.split(' ');
-        let (scheme, first) = (words.next()?, BASE64.decode(words.next()?).ok()?);
-        if scheme.eq_ignore_ascii_case("Basic") {
-            return Some(Plain::parse_basic(&first).ok()?.user().to_owned());
-        }
-        Some(Greeting::parse(&first).ok()?.user().to_owned())
+        Authorization::parse(authorization).ok()?.claimed_user()
     }
 
-    /// Verifies a password that came over TLS.
+    /// Verifies a SASL PLAIN message that came over TLS.
     pub async fn verify_password(&self, plain: Plain) -> Result<Login, Refused> {
         if !self.config.has_plain {
             return Err(Refused::NotEnabled(Plain::NAME));
         }
-        let (login, image) = (self.accept(plain.user(), Plain::NAME, None), (self.image)());
-        let keys = Mechanism::ALL.map(|mechanism| {
-            image.user_configs(plain.user()).get(mechanism.name()).map(|keys| keys.to_string())
-        });
-        let digest = plain.digest(&format!("{}{keys:?}", self.digest_key));
-        let verified = || self.verified.lock().unwrap_or_else(PoisonError::into_inner);
-        if verified().get(&login.user) == Some(&digest) {
-            return Ok(login);
-        }
-        if !PASSWORDS.run(move || plain.matches(|mechanism| stored(&image, plain.user(), mechanism))).await? {
-            return Err(Denied::Credentials.into());
-        }
-        verified().insert(login.user.clone(), digest);
-        Ok(login)
+        self.password_login(plain).await
     }
 
     /// Verifies a token. One that is signed by an unknown key waits for a new fetch of the keys.
@@ -240,13 +214,13 @@ impl Authenticator {
         let verify = |keys: Option<Arc<KeySet>>| {
             let (issuer, bearer, clock) = (issuer.clone(), bearer.clone(), self.clock);
             TOKENS.run(move || {
-                issuer.validator.verify_with(&issuer.rules, bearer.token(), keys.as_deref(), clock.now())
+                issuer.validator.validate(&issuer.rules, bearer.token(), keys.as_deref(), clock.now())
             })
         };
-        let mut verdict = verify(jwks.keys()).await?;
+        let mut verdict = verify(jwks.keys()).await.map_err(|Busy| Refused::Busy)?;
         if verdict == Err(InvalidToken::UnknownKey) {
             let keys = jwks.fresh_keys().await.ok_or(Refused::KeysUnavailable)?;
-            verdict = verify(Some(keys)).await?;
+            verdict = verify(Some(keys)).await.map_err(|Busy| Refused::Busy)?;
         }
         let Verified { subject, expires } = verdict?;
         bearer.check_identity(&subject)?;
@@ -261,6 +235,15 @@ impl Authenticator {
             // It has alternative names only.
             Some(_) if subject.is_empty() => Ok(ANONYMOUS.into()),
             Some(_) | None => Err(Refused::Unmapped),
+        }
+    }
+
+    async fn password_login(&self, plain: Plain) -> Result<Login, Refused> {
+        let login = self.accept(plain.user(), Plain::NAME, None);
+        match self.passwords.verify(&(self.image)(), plain).await {
+            Ok(PasswordCheck::Verified | PasswordCheck::Cached) => Ok(login),
+            Ok(PasswordCheck::Wrong) => Err(Denied::Credentials.into()),
+            Err(Busy) => Err(Refused::Busy),
         }
     }
 
@@ -287,8 +270,4 @@ impl Authenticator {
             lifetime: left.into_iter().chain(self.config.lifetime_max).min(),
         }
     }
-}
-
-fn stored(image: &ClusterImage, user: &str, mechanism: Mechanism) -> Option<Credential> {
-    Credential::parse(mechanism, image.user_configs(user).get(mechanism.name())?).ok()
 }

@@ -11,11 +11,11 @@
 //! Start with [`Authenticator`].
 
 mod authenticator;
+mod compat;
 mod config;
 mod jwks;
 #[cfg(test)]
 mod tests;
-mod workers;
 
 pub use authenticator::{Authenticator, Login, Refused};
 pub use config::{Config, Error};

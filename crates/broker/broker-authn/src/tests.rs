@@ -17,7 +17,9 @@ use semel_env::{Clock as _, RealClock};
 use semel_metadata::{ClusterImage, ConfigResource, Record, config::resolve_broker};
 use semel_metrics::Registry;
 use semel_model::{BrokerId, MetadataIndex};
-use semel_sasl::{Credential, Denied, Mechanism, jwt::InvalidToken, scram_client::ScramClient, stateless};
+use semel_sasl::{
+    Credential, Denied, Mechanism, Plain, jwt::InvalidToken, scram_client::ScramClient, stateless,
+};
 use serde_json::json;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
@@ -160,6 +162,18 @@ async fn a_password_counts_over_tls_only() {
         authenticator("").login(&basic("alice:pencil"), true).await,
         Err(Refused::NotEnabled("PLAIN"))
     );
+}
+
+#[tokio::test]
+async fn scram_enables_basic_for_its_own_credentials_and_not_sasl_plain() {
+    let [own, other] =
+        ["256", "512"].map(|bits| authenticator(&format!("sasl.enabled.mechanisms=SCRAM-SHA-{bits}")));
+    let basic = format!("Basic {}", STANDARD.encode("alice:pencil"));
+    assert_eq!(&*own.login(&basic, true).await.unwrap().user, "alice");
+    assert_eq!(own.login(&basic, false).await, Err(Refused::Unencrypted));
+    assert_eq!(other.login(&basic, true).await, Err(Denied::Credentials.into()));
+    let plain = Plain::parse(b"\0alice\0pencil").unwrap();
+    assert_eq!(own.verify_password(plain).await, Err(Refused::NotEnabled("PLAIN")));
 }
 
 #[tokio::test]

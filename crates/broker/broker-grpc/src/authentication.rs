@@ -95,7 +95,7 @@ impl AuthenticationApi {
         let refused = |why: Refused| refusal(why.to_string(), None);
         let outcome = match request.credential {
             Some(Credential::Authorization(header)) => {
-                match authenticator.review(&header, request.encrypted, age).await {
+                match authenticator.verify_header(&header, request.encrypted, age).await {
                     Ok(verified) => login(&verified.user, verified.lifetime),
                     // Clients do not repeat a login that was refused.
                     Err(why) if why.is_transient() => return Err(unavailable(why.to_string())),

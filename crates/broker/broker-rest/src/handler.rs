@@ -1,19 +1,17 @@
 //! The steps of every request: its origin, its route, its login, its operation.
 
-use axum::response::Response;
-use hyper::{body::Incoming, http::request::Parts};
+use axum::{extract::Request, response::Response};
+use hyper::http::request::Parts;
 use semel_broker_ops::{Origin, QuotaKind, RequestContext};
 use semel_budget::{Budget, buffer_bytes};
+use semel_transport::http::{self, Client, OriginPolicy, RequestBody};
 use serde_json::json;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     Backend,
-    body::RequestBody,
-    client::Client,
     login::{LISTENER, Login},
-    origin::OriginPolicy,
     parameters::{Parameters, single_header},
     problem::Problem,
     publish, read,
@@ -28,28 +26,18 @@ pub(crate) struct Handler {
     request_bytes: Budget,
     response_bytes: Budget,
     read_bytes: Budget,
-    pub(crate) stop: CancellationToken,
+    stop: CancellationToken,
 }
 
-impl Handler {
-    pub(crate) fn new(backend: Backend, allowed_hosts: &[String], stop: CancellationToken) -> Self {
-        let largest_request = backend.messaging.message_bytes_max().saturating_mul(4);
-        Self {
-            origins: OriginPolicy::new(allowed_hosts, semel_identity::tls::own().is_some()),
-            request_bytes: Budget::new("rest_request_bytes", buffer_bytes().max(largest_request)),
-            response_bytes: Budget::new("rest_response_bytes", buffer_bytes()),
-            read_bytes: Budget::new("rest_read_bytes", buffer_bytes()),
-            backend,
-            stop,
-        }
-    }
-
-    pub(crate) async fn respond(&self, client: &Client, request: hyper::Request<Incoming>) -> Response {
+#[tonic::async_trait]
+impl http::Handler for Handler {
+    async fn respond(&self, client: &Client, request: Request) -> Response {
         let (started, (head, incoming)) = (Instant::now(), request.into_parts());
         let mut body = RequestBody::new(incoming, &head.headers, self.backend.messaging.message_bytes_max());
         let route = self
             .origins
             .check(&head.headers)
+            .map_err(Problem::from)
             .and_then(|()| Operation::of(head.method.as_str(), head.uri.path()));
         let (name, result) = match route {
             Ok((operation, topic)) => {
@@ -63,6 +51,20 @@ impl Handler {
         metrics.requests.with_label_values(&[name, response.status().as_str()]).inc();
         metrics.request_seconds.with_label_values(&[name]).observe(started.elapsed().as_secs_f64());
         response
+    }
+}
+
+impl Handler {
+    pub(crate) fn new(backend: Backend, origins: OriginPolicy, stop: CancellationToken) -> Self {
+        let largest_request = backend.messaging.message_bytes_max().saturating_mul(4);
+        Self {
+            origins,
+            request_bytes: Budget::new("rest_request_bytes", buffer_bytes().max(largest_request)),
+            response_bytes: Budget::new("rest_response_bytes", buffer_bytes()),
+            read_bytes: Budget::new("rest_read_bytes", buffer_bytes()),
+            backend,
+            stop,
+        }
     }
 
     async fn serve(
@@ -118,7 +120,7 @@ impl Handler {
         let call = self.backend.messaging.direct(context)?;
         call.quotas().throttle(call.context(), QuotaKind::RequestTime).await;
         let response_memory = self.response_bytes.of(call.principal());
-        let (stop, disconnect) = (self.stop.clone(), client.disconnect.clone());
-        Ok(TopicRequest { topic, parameters, call, login, response_memory, stop, disconnect })
+        let (stop, client) = (self.stop.clone(), client.clone());
+        Ok(TopicRequest { topic, parameters, call, login, response_memory, stop, client })
     }
 }

@@ -11,8 +11,6 @@
 //! Start with `handler.rs`. `openapi.json` describes the API.
 
 mod batch;
-mod body;
-mod client;
 mod cursor;
 mod events;
 mod handler;
@@ -20,7 +18,6 @@ mod headers;
 mod listener;
 mod login;
 mod metrics;
-mod origin;
 mod parameters;
 mod problem;
 mod publish;

@@ -4,15 +4,13 @@ use std::{sync::Arc, time::Duration};
 
 use hyper::{HeaderMap, header};
 use semel_broker_authn::{Authenticator, Refused};
-use semel_identity::{
-    node::{self, Transport},
-    tls,
-};
+use semel_identity::node::{self, Transport};
 use semel_model::ANONYMOUS;
 use semel_runtime::audit;
+use semel_transport::http::{BASIC_CHALLENGE, Client, LOGIN_REQUIRED};
 use tokio::time::Instant;
 
-use crate::{Backend, client::Client, parameters::single_header, problem::Problem};
+use crate::{Backend, parameters::single_header, problem::Problem};
 
 /// The listener's name in the audit log.
 pub(crate) const LISTENER: &str = "REST";
@@ -41,21 +39,18 @@ pub(crate) fn is_required(authenticator: &Authenticator) -> bool {
 impl Login {
     pub(crate) async fn of(backend: &Backend, client: &Client, headers: &HeaderMap) -> Result<Self, Problem> {
         let (header, host) = (single_header(headers, "Authorization")?, Some(client.address));
-        let reason =
-            match Self::verify(&backend.authenticator, header, client.peer.certificate_subject()).await {
-                Ok(Some(login)) => {
-                    if *login.user != *ANONYMOUS && client.first_user.get() != Some(&login.user) {
-                        client.first_user.get_or_init(|| login.user.clone());
-                        audit::login(&login.user, "HTTP", LISTENER, host);
-                    }
-                    return Ok(login);
+        let reason = match Self::verify(&backend.authenticator, header, client).await {
+            Ok(Some(login)) => {
+                if *login.user != *ANONYMOUS && client.first_user.get() != Some(&login.user) {
+                    client.first_user.get_or_init(|| login.user.clone());
+                    audit::login(&login.user, "HTTP", LISTENER, host);
                 }
-                Ok(None) => {
-                    "log in with HTTP Basic authentication, a bearer token or a client certificate".to_owned()
-                }
-                Err(why) if why.is_transient() => return Err(Problem::unavailable(why.to_string())),
-                Err(why) => why.to_string(),
-            };
+                return Ok(login);
+            }
+            Ok(None) => LOGIN_REQUIRED.to_owned(),
+            Err(why) if why.is_transient() => return Err(Problem::unavailable(why.to_string())),
+            Err(why) => why.to_string(),
+        };
         audit::login_failed(
             header.and_then(Authenticator::claimed_user).as_deref(),
             "HTTP",
@@ -65,9 +60,8 @@ impl Login {
         );
         tokio::time::sleep(backend.failure_delay).await;
         let mut problem = Problem::unauthenticated(reason);
-        if tls::own().is_some() {
-            problem =
-                problem.with_header(header::WWW_AUTHENTICATE, r#"Basic realm="Semel", charset="UTF-8""#);
+        if client.peer.is_confidential() {
+            problem = problem.with_header(header::WWW_AUTHENTICATE, BASIC_CHALLENGE);
         }
         Err(problem)
     }
@@ -76,12 +70,13 @@ impl Login {
     async fn verify(
         authenticator: &Arc<Authenticator>,
         header: Option<&str>,
-        subject: Option<&str>,
+        client: &Client,
     ) -> Result<Option<Self>, Refused> {
-        let is_closed = node::own().is_closed();
+        let (is_closed, subject) = (node::own().is_closed(), client.peer.certificate_subject());
         // Where nobody logs in, the header may be meant for a proxy.
         if let Some(text) = header.filter(|_| authenticator.has_mechanisms()) {
-            let (now, login) = (Instant::now(), authenticator.login(text, tls::own().is_some()).await?);
+            let now = Instant::now();
+            let login = authenticator.verify_header(text, client.peer.is_confidential(), None).await?;
             // Without node authentication, the gRPC port admits nobody who has no certificate.
             if !is_closed && node::own().transport() == Transport::Tls && subject.is_none() {
                 return Ok(None);
@@ -110,7 +105,8 @@ impl Login {
         let age = header.verified_at.elapsed();
         let mut has_ended = header.lifetime.is_some_and(|lifetime| age >= lifetime);
         if !has_ended && header.reviewed_at.elapsed() >= REVIEW_INTERVAL {
-            let review = header.authenticator.review(&header.text, tls::own().is_some(), Some(age)).await;
+            // The connection was checked at the login.
+            let review = header.authenticator.verify_header(&header.text, true, Some(age)).await;
             has_ended = review.is_err_and(|why| !why.is_transient());
             header.reviewed_at = Instant::now();
         }

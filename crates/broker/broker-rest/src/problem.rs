@@ -10,6 +10,7 @@ use semel_proto::{
     error::reason,
     v1::{Error, ErrorCode},
 };
+use semel_transport::http::{BodyError, OriginError};
 use serde_json::{Value, json};
 
 use crate::response::response;
@@ -115,6 +116,37 @@ impl From<PublishError> for Problem {
             "the records may have been stored, and a retry without an idempotency key may duplicate them: {error}"
         );
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "OUTCOME_UNKNOWN", detail)
+    }
+}
+
+impl From<OriginError> for Problem {
+    fn from(error: OriginError) -> Self {
+        let forbidden = |code, detail| Self::new(StatusCode::FORBIDDEN, code, detail);
+        match error {
+            OriginError::Malformed(name) => {
+                Self::invalid(format!("the header {name} is given twice, or is not valid UTF-8"))
+            }
+            OriginError::Host(_) => forbidden(
+                "HOST_NOT_ALLOWED",
+                "the Host header is not allowed: use an IP address, or add the name to rest.allowed-hosts",
+            ),
+            OriginError::CrossOrigin => {
+                forbidden("ORIGIN_NOT_ALLOWED", "requests from web pages of another origin are not allowed")
+            }
+        }
+    }
+}
+
+impl From<BodyError> for Problem {
+    fn from(error: BodyError) -> Self {
+        let detail = error.to_string();
+        match error {
+            BodyError::TooLarge(_) => Self::new(StatusCode::PAYLOAD_TOO_LARGE, "MESSAGE_TOO_LARGE", detail),
+            BodyError::TimedOut => Self::new(StatusCode::REQUEST_TIMEOUT, "REQUEST_TIMED_OUT", detail)
+                .with_header(header::CONNECTION, "close"),
+            BodyError::OutOfMemory => Self::out_of_memory(),
+            BodyError::Broken(_) => Self::invalid(detail),
+        }
     }
 }
 

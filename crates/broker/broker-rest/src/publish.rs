@@ -9,12 +9,12 @@ use semel_broker_messaging::Conditions;
 use semel_broker_ops::QuotaKind;
 use semel_budget::Share;
 use semel_proto::v1;
+use semel_transport::http::RequestBody;
 use serde::Serialize;
 use tokio::time::{Instant, timeout};
 
 use crate::{
     batch::{self, record_header},
-    body::RequestBody,
     headers::idempotency_key,
     parameters::{Parameters, single_header},
     problem::Problem,

@@ -4,9 +4,10 @@ use bytes::Bytes;
 use semel_broker_messaging::DirectCall;
 use semel_broker_ops::CLIENT_THREADS;
 use semel_budget::Share;
+use semel_transport::http::Client;
 use tokio_util::sync::CancellationToken;
 
-use crate::{body, login::Login, parameters::Parameters, problem::Problem};
+use crate::{login::Login, parameters::Parameters, problem::Problem};
 
 /// JSON of up to this size is parsed or written on a network thread.
 const INLINE_BYTES_MAX: usize = 16 << 10;
@@ -19,7 +20,7 @@ pub(crate) struct TopicRequest {
     pub(crate) login: Login,
     pub(crate) response_memory: Share,
     pub(crate) stop: CancellationToken,
-    pub(crate) disconnect: CancellationToken,
+    pub(crate) client: Client,
 }
 
 impl TopicRequest {
@@ -58,6 +59,6 @@ impl TopicRequest {
 
     /// Counts a part of the response until it is sent.
     pub(crate) fn charged(&self, bytes: Vec<u8>) -> Bytes {
-        body::charged(bytes, &self.response_memory, self.disconnect.clone())
+        self.client.charged(bytes, &self.response_memory)
     }
 }

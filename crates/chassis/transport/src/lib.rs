@@ -1,5 +1,5 @@
 //! Internal to Semel.
-//! A node's ports and connections: the gRPC server and channels ([`grpc`]), the HTTP port ([`http`]) and bounded accepting ([`net`]).
+//! A node's ports and connections: the gRPC server and channels ([`grpc`]), the HTTP server ([`http`]) and bounded accepting ([`net`]).
 //!
 //! Invariants:
 //! - every listener has a bound on its connections, and no accept error makes it spin or stop;

@@ -69,6 +69,7 @@ pub struct Acceptor {
     tls: Option<(Tls, Speaks)>,
     /// Whether plain text is taken beside TLS.
     takes_both: bool,
+    is_on_loopback: bool,
 }
 
 impl Acceptor {
@@ -88,6 +89,7 @@ impl Acceptor {
         cut: CancellationToken,
     ) -> Self {
         Self {
+            is_on_loopback: listener.local_addr().is_ok_and(|address| address.ip().is_loopback()),
             listener,
             connections: Connections::new(budget, connections_max.max(1)),
             has_logins: true,
@@ -135,7 +137,8 @@ impl Acceptor {
                     let cut = self.cut.child_token();
                     let seat = self.connections.admit(self.has_logins, cut.clone()).await;
                     let peer = Peer::new(peer, Some(seat), cut.clone());
-                    return Connection { stream, peer, cut: Watcher::new(cut), is_metered: self.is_metered };
+                    let Self { is_metered, is_on_loopback, .. } = *self;
+                    return Connection { stream, peer, cut: Watcher::new(cut), is_metered, is_on_loopback };
                 }
                 Err(error) => error,
             };
@@ -181,6 +184,8 @@ pub struct Connection {
     peer: Peer,
     cut: Watcher,
     is_metered: bool,
+    /// Whether its listener is bound to a loopback address.
+    is_on_loopback: bool,
 }
 
 impl Drop for Connection {
@@ -221,7 +226,10 @@ impl AsyncRead for Connection {
             self.peer.buffers().received(&buf.filled()[before..]);
         }
         let Self { stream, peer, .. } = &*self;
-        peer.greeted(|| Handshake { is_encrypted: stream.is_encrypted(), subject: stream.peer_subject() });
+        peer.greeted(|| Handshake {
+            is_confidential: stream.is_encrypted() || self.is_on_loopback,
+            subject: stream.peer_subject(),
+        });
         Poll::Ready(Ok(()))
     }
 }

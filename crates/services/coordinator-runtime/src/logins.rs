@@ -15,6 +15,7 @@ use semel_proto::{
     },
     v1::{Error, ErrorCode},
 };
+use semel_sasl::AuthScheme;
 use semel_transport::grpc::LoginVerifier;
 use tokio::sync::watch;
 use tonic::Status;
@@ -72,5 +73,5 @@ impl LoginVerifier for BrokerLogins {
 
 fn has_password(request: &VerifyLoginRequest) -> bool {
     let Some(Credential::Authorization(header)) = &request.credential else { return false };
-    header.split(' ').next().is_some_and(|scheme| scheme.eq_ignore_ascii_case("Basic"))
+    AuthScheme::of(header) == Some(AuthScheme::Basic)
 }

@@ -1,4 +1,4 @@
-//! Threads for parsing and comparing schemas, and for hashing passwords.
+//! Threads for parsing and comparing schemas.
 
 use std::sync::LazyLock;
 

@@ -3,6 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, ValueEnum};
+use semel_transport::net;
 
 use crate::{
     Config, Console, DEFAULT_PORT, Logins, OidcConfig, StartError, Upstream, auth::ProviderOptions,
@@ -18,7 +19,7 @@ pub struct Arguments {
     /// The URL that users open, if it has a host name or goes through a proxy, such as https://semel.example.com
     #[arg(long, value_name = "URL")]
     url: Option<String>,
-    /// Additional host names to accept; localhost and IP addresses are always accepted
+    /// Public DNS names to accept without TLS; private names and IP addresses are always accepted
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     allow_host: Vec<String>,
     /// Serve HTTPS, with tls.crt and tls.key in this directory
@@ -72,7 +73,8 @@ impl Arguments {
     pub async fn bind(mut self, upstream: Upstream) -> Result<Console, StartError> {
         let options = std::mem::take(&mut self.provider);
         let registry = std::mem::take(&mut self.registry);
-        Console::bind_with(self.config(upstream)?, options).await?.with_registry_options(registry)
+        let config = self.config(upstream)?;
+        Console::new(net::bind(&config.listen).await, &config, options, registry)
     }
 
     /// Errors: the flags of the login contradict each other, or [`Config`] has no field for one of them.

@@ -13,7 +13,7 @@ pub struct Config {
     pub listen: String,
     /// Where browsers reach it, if that is by a name or through a proxy: `https://HOST[:PORT]`.
     pub url: Option<String>,
-    /// Further names that a request's `Host` may have. `localhost` and IP addresses always may.
+    /// Public DNS names that a request's `Host` may have without TLS. Private names and IP addresses are always accepted.
     pub allowed_hosts: Vec<String>,
     /// A folder with `tls.crt` and `tls.key`, to serve HTTPS.
     pub https_dir: Option<PathBuf>,

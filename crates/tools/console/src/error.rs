@@ -18,13 +18,16 @@ pub(crate) type Reply = Result<Json<Value>>;
 pub(crate) struct Failure {
     #[serde(skip)]
     pub(crate) status: StatusCode,
+    /// The cluster's error code, if the cluster refused the request.
+    #[serde(skip)]
+    pub(crate) cause: Option<ErrorCode>,
     code: String,
     pub(crate) message: String,
 }
 
 impl Failure {
     pub(crate) fn new(status: StatusCode, code: &str, message: impl Into<String>) -> Self {
-        Self { status, code: code.to_owned(), message: message.into() }
+        Self { status, cause: None, code: code.to_owned(), message: message.into() }
     }
 
     pub(crate) fn bad_request(message: impl Into<String>) -> Self {
@@ -71,10 +74,6 @@ impl Failure {
         self.status == StatusCode::SERVICE_UNAVAILABLE
     }
 
-    pub(crate) fn is_offset_out_of_range(&self) -> bool {
-        self.code == "OFFSET_OUT_OF_RANGE"
-    }
-
     fn of_cluster(error: &v1::Error, message: String) -> Self {
         use ErrorCode as E;
         let status = match error.error_code() {
@@ -93,7 +92,7 @@ impl Failure {
             _ if error.retriable => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::BAD_REQUEST,
         };
-        Self::new(status, &error.name, message)
+        Self { cause: Some(error.error_code()), ..Self::new(status, &error.name, message) }
     }
 }
 

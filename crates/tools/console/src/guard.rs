@@ -1,18 +1,19 @@
 //! What every request passes: the checks of its host, origin and CSRF token, the read-only mode, a time limit, and the headers that
 //! keep a browser from running anything but the console's own files.
 
-use std::{fmt, net::IpAddr, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
 use axum::{
     body::{HttpBody as _, to_bytes},
     extract::{Request, State},
-    http::{HeaderMap, HeaderValue, Method, header, uri::Authority},
+    http::{HeaderMap, HeaderValue, Method},
     middleware::Next,
     response::{IntoResponse as _, Response},
 };
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use hmac::{Hmac, Mac as _};
 use semel_http_client::Endpoint;
+use semel_transport::http::{Client, OriginError, OriginPolicy, charged};
 use sha2::Sha256;
 use subtle::ConstantTimeEq as _;
 
@@ -46,10 +47,8 @@ const RESPONSE_HEADERS: [(&str, &str); 7] = [
 
 /// The console as browsers see it: its names, its cookies and its CSRF tokens.
 pub(crate) struct Site {
-    /// `SCHEME://HOST[:PORT]` of [`Config::url`], as browsers write it.
-    public_origin: Option<String>,
-    /// In lower case.
-    hosts: Vec<String>,
+    origins: OriginPolicy,
+    /// Whether browsers reach it by TLS, which may end at a proxy.
     is_encrypted: bool,
     cookie_prefix: String,
     csrf: Hmac<Sha256>,
@@ -92,8 +91,8 @@ async fn serve(shared: &Shared, session: Option<&str>, request: Request, next: N
     let Some(session) = session.and_then(|id| shared.sessions.get(id, shared.monotonic())) else {
         return next.run(request).await;
     };
-    if let Some(peer) = request.extensions().get::<semel_transport::grpc::Peer>() {
-        peer.belongs_to(&*session);
+    if let Some(client) = request.extensions().get::<Client>() {
+        client.peer.belongs_to(&*session);
     }
     let _permit = shared.requests.of(&*session).acquire(1).await;
     let memory = memory::of(&session);
@@ -104,21 +103,22 @@ async fn serve(shared: &Shared, session: Option<&str>, request: Request, next: N
         return Response::from_parts(head, body);
     }
     match to_bytes(body, usize::MAX).await {
-        Ok(bytes) => Response::from_parts(head, memory::charged(&memory, bytes).into()),
+        Ok(bytes) => Response::from_parts(head, charged(bytes, &memory).into()),
         Err(error) => Failure::unavailable(error.to_string()).into_response(),
     }
 }
 
 fn admit(shared: &Shared, request: &Request) -> Result<()> {
     let (site, headers, path) = (&shared.site, request.headers(), request.uri().path());
-    let host = site.check_host(headers)?;
     if path.starts_with("/api/") {
-        site.check_origin(headers, host)?;
+        site.origins.check(headers)?;
+    } else {
+        site.origins.check_host(headers)?;
     }
     if matches!(*request.method(), Method::GET | Method::HEAD) {
         return Ok(());
     }
-    let token = text(headers, "x-csrf-token").unwrap_or_default();
+    let token = headers.get("x-csrf-token").and_then(|token| token.to_str().ok()).unwrap_or_default();
     if !is_same_secret(token, &site.csrf_token(site.session_id(headers))) {
         return Err(Failure::forbidden("the CSRF token is missing or out of date: reload the page"));
     }
@@ -128,10 +128,8 @@ fn admit(shared: &Shared, request: &Request) -> Result<()> {
 impl Site {
     pub(crate) fn new(config: &Config, port: u16) -> Result<Self, String> {
         let public = config.url.as_deref().map(public_url).transpose()?;
-        let listen = config.listen.parse::<Authority>().ok();
-        let mut hosts = vec!["localhost".to_owned()];
-        hosts.extend(listen.iter().map(|listen| listen.host().to_ascii_lowercase()));
-        hosts.extend(public.iter().filter_map(|url| url.uri().host()).map(str::to_ascii_lowercase));
+        let mut hosts = vec![config.listen.clone()];
+        hosts.extend(public.iter().filter_map(|url| url.uri().host()).map(str::to_owned));
         for name in &config.allowed_hosts {
             let name = name.trim();
             if name.is_empty()
@@ -141,12 +139,16 @@ impl Site {
                     "{name:?} is not a valid host name: omit the scheme, port and wildcards"
                 ));
             }
-            hosts.push(name.to_ascii_lowercase());
+            hosts.push(name.to_owned());
         }
         let is_encrypted = public.as_ref().map_or(config.https_dir.is_some(), Endpoint::is_encrypted);
         Ok(Self {
-            public_origin: public.as_ref().map(origin),
-            hosts,
+            origins: OriginPolicy {
+                is_encrypted: config.https_dir.is_some(),
+                allowed_hosts: hosts,
+                public_origin: public.as_ref().map(origin),
+                ..OriginPolicy::default()
+            },
             is_encrypted,
             // Cookies ignore ports, and one host may have several consoles.
             cookie_prefix: format!("{}semel-{port}", if is_encrypted { "__Host-" } else { "" }),
@@ -155,7 +157,7 @@ impl Site {
     }
 
     pub(crate) fn public_origin(&self) -> Option<&str> {
-        self.public_origin.as_deref()
+        self.origins.public_origin.as_deref()
     }
 
     pub(crate) const fn is_encrypted(&self) -> bool {
@@ -165,34 +167,8 @@ impl Site {
     /// The origin to which a browser that sent these headers is led back.
     pub(crate) fn origin(&self, headers: &HeaderMap) -> Result<String> {
         let scheme = if self.is_encrypted { "https" } else { "http" };
-        let host = self.check_host(headers)?;
-        Ok(self.public_origin.clone().unwrap_or_else(|| format!("{scheme}://{host}")))
-    }
-
-    /// Another site's name that resolves to the console's address (DNS rebinding) would make that site's scripts the console's own.
-    fn check_host<'a>(&self, headers: &'a HeaderMap) -> Result<&'a str> {
-        let host = text(headers, "host").unwrap_or_default();
-        let authority = host.parse::<Authority>().ok().filter(|_| !host.contains('@'));
-        let name = authority.as_ref().map_or("", Authority::host).to_ascii_lowercase();
-        if self.hosts.contains(&name) || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok() {
-            return Ok(host);
-        }
-        Err(Failure::forbidden(format!("the host name {name:?} is not allowed: add it with --allow-host")))
-    }
-
-    fn check_origin(&self, headers: &HeaderMap, host: &str) -> Result<()> {
-        let is_own = |origin: &HeaderValue| {
-            let origin = origin.to_str().unwrap_or_default();
-            let authority = origin.strip_prefix("https://").or_else(|| origin.strip_prefix("http://"));
-            Some(origin) == self.public_origin() || authority.is_some_and(|it| it.eq_ignore_ascii_case(host))
-        };
-        // A GET from another site has no Origin, and could start a search.
-        let is_own_site =
-            text(headers, "sec-fetch-site").is_none_or(|site| matches!(site, "same-origin" | "none"));
-        if is_own_site && headers.get(header::ORIGIN).is_none_or(is_own) {
-            return Ok(());
-        }
-        Err(Failure::forbidden("cross-origin requests are not allowed"))
+        let host = self.origins.check_host(headers)?.ok_or(OriginError::Malformed("Host"))?;
+        Ok(self.origins.public_origin.clone().unwrap_or_else(|| format!("{scheme}://{host}")))
     }
 
     /// Bound to the session, so that one user's token is of no use against another.
@@ -233,20 +209,27 @@ impl Site {
     }
 }
 
+impl From<OriginError> for Failure {
+    fn from(error: OriginError) -> Self {
+        Self::forbidden(match error {
+            OriginError::Malformed(name) => format!("the header {name} is invalid"),
+            OriginError::Host(name) => {
+                format!("the host name {name:?} is not allowed: add it with --allow-host")
+            }
+            OriginError::CrossOrigin => "cross-origin requests are not allowed".to_owned(),
+        })
+    }
+}
+
 impl fmt::Debug for Site {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Site").field("hosts", &self.hosts).finish_non_exhaustive()
+        f.debug_struct("Site").field("origins", &self.origins).finish_non_exhaustive()
     }
 }
 
 /// A comparison whose time tells nothing of the secret.
 pub(crate) fn is_same_secret(given: &str, expected: &str) -> bool {
     given.as_bytes().ct_eq(expected.as_bytes()).into()
-}
-
-/// A value that is not ASCII is returned as empty, so that it fails a check instead of skipping it.
-fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    headers.get(name).map(|value| value.to_str().unwrap_or_default())
 }
 
 fn public_url(url: &str) -> Result<Endpoint, String> {
@@ -273,6 +256,8 @@ fn origin(url: &Endpoint) -> String {
 
 #[cfg(test)]
 mod tests {
+    use axum::http::header;
+
     use super::*;
     use crate::Upstream;
 
@@ -291,11 +276,11 @@ mod tests {
     fn only_known_names_and_addresses_are_hosts() {
         let site = site("https://Console.example:443").unwrap();
         for host in ["localhost:1", "LOCALHOST", "127.0.0.1:1", "[::1]:1", "console.example"] {
-            assert!(site.check_host(&one("host", host)).is_ok(), "{host}");
+            assert!(site.origins.check_host(&one("host", host)).is_ok(), "{host}");
         }
         for host in ["", "other.example", "localhost.other.example", "127.0.0.1.other.example", "a@localhost"]
         {
-            assert!(site.check_host(&one("host", host)).is_err(), "{host}");
+            assert!(site.origins.check_host(&one("host", host)).is_err(), "{host}");
         }
     }
 
@@ -309,9 +294,11 @@ mod tests {
             ("http://localhost:2", false),
             ("null", false),
         ] {
-            assert_eq!(site.check_origin(&one("origin", origin), "localhost:1").is_ok(), is_own, "{origin}");
+            let mut headers = one("origin", origin);
+            headers.extend(one("host", "localhost:1"));
+            assert_eq!(site.origins.check(&headers).is_ok(), is_own, "{origin}");
         }
-        assert!(site.check_origin(&one("sec-fetch-site", "same-site"), "localhost:1").is_err());
+        assert!(site.origins.check(&one("sec-fetch-site", "same-site")).is_err());
     }
 
     #[test]

@@ -2,8 +2,7 @@
 
 use std::sync::LazyLock;
 
-use bytes::Bytes;
-use semel_budget::{Budget, Permit, Share, buffer_bytes};
+use semel_budget::{Budget, Share, buffer_bytes};
 
 use crate::auth::Session;
 
@@ -14,20 +13,4 @@ pub(crate) const ENCODING_BYTES: usize = 64 << 20;
 
 pub(crate) fn of(session: &Session) -> Share {
     RESPONSES.of(session)
-}
-
-/// The same bytes, which count until they are written.
-pub(crate) fn charged(share: &Share, bytes: Bytes) -> Bytes {
-    Bytes::from_owner(Charged { _permit: share.charge(bytes.len()), bytes })
-}
-
-struct Charged {
-    bytes: Bytes,
-    _permit: Permit,
-}
-
-impl AsRef<[u8]> for Charged {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
 }

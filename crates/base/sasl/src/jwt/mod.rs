@@ -3,6 +3,7 @@
 //! There is no way to skip the signature, the issuer, the audience or the expiry. Keys come from the [`KeySet`] alone: the headers by which
 //! a token brings its own (`jwk`, `jku`, `x5c`, `x5u`) are never read.
 
+mod compat;
 mod keys;
 mod rules;
 #[cfg(test)]
@@ -82,18 +83,8 @@ pub enum InvalidToken {
 
 impl Validator {
     /// Verifies a token at `now`, by the issuer's keys as far as they are known. Takes up to a millisecond for each key that is tried.
-    pub fn verify(
-        &self,
-        token: &str,
-        keys: Option<&KeySet>,
-        now: Timestamp,
-    ) -> Result<Verified, InvalidToken> {
-        self.verify_with(&ClaimRules::default(), token, keys, now)
-    }
-
-    /// Like [`verify`](Self::verify), with additional rules.
     #[doc(hidden)]
-    pub fn verify_with(
+    pub fn validate(
         &self,
         rules: &ClaimRules,
         token: &str,

@@ -64,7 +64,7 @@ fn a_required_claim_must_have_one_of_its_values() {
         let required = [(name.to_owned(), ["a", "true", "2"].map(String::from).to_vec())].into();
         let (rules, token) =
             (ClaimRules { required, ..ClaimRules::default() }, token(1, &json!({}), &json!({name: found})));
-        let verdict = validator().verify_with(&rules, &token, keys(&json!({})).ok().as_ref(), NOW);
+        let verdict = validator().validate(&rules, &token, keys(&json!({})).ok().as_ref(), NOW);
         assert_eq!(verdict.is_ok(), is_accepted, "{name}: {found}");
     }
 }

@@ -1,28 +1,26 @@
 //! Who a request comes from. The rules are those of the cluster's gRPC ports.
 
 mod delegated;
-mod passwords;
 
 use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 
-use hyper::HeaderMap;
+use axum::http::HeaderMap;
 use semel_budget::Principal;
 use semel_identity::node::{self, SCHEMA_READER_HEADER, Transport};
+use semel_identity::passwords::{PasswordCheck, PasswordVerifier};
 use semel_metadata::ClusterImage;
 use semel_model::ANONYMOUS;
 use semel_runtime::audit;
+use semel_sasl::{AuthScheme, Authorization, Mechanism};
 use semel_subjects::Response;
+use semel_transport::http::{Client, LOGIN_REQUIRED};
 
-use self::{
-    delegated::{Credential, DelegatedLogins},
-    passwords::Passwords,
-};
+use self::delegated::{Credential, DelegatedLogins};
 use crate::{Encryption, cluster::Cluster};
 
 /// The listener's name in the audit log.
 const LISTENER: &str = "REGISTRY";
 const FAILURE_DELAY: Duration = Duration::from_millis(100);
-const LOGIN_REQUIRED: &str = "log in with HTTP Basic authentication, a bearer token or a client certificate";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Login {
@@ -37,13 +35,6 @@ pub(crate) struct Caller {
     pub(crate) address: SocketAddr,
 }
 
-/// What a request and its connection have presented.
-pub(crate) struct Presented<'a> {
-    pub(crate) headers: &'a HeaderMap,
-    pub(crate) certificate_subject: Option<&'a str>,
-    pub(crate) address: SocketAddr,
-}
-
 enum LoginError {
     Refused {
         user: Option<String>,
@@ -54,7 +45,7 @@ enum LoginError {
 }
 
 pub(crate) struct Logins {
-    passwords: Passwords,
+    passwords: PasswordVerifier,
     delegated: DelegatedLogins,
     /// Whether client certificates were verified against the nodes' CA.
     has_node_ca: bool,
@@ -63,7 +54,7 @@ pub(crate) struct Logins {
 impl Logins {
     pub(crate) fn new(cluster: &Cluster, encryption: &Encryption) -> Self {
         Self {
-            passwords: Passwords::new(),
+            passwords: PasswordVerifier::new(&Mechanism::ALL),
             delegated: DelegatedLogins::new(cluster, encryption.certificates().is_some()),
             has_node_ca: matches!(encryption, Encryption::Node),
         }
@@ -72,43 +63,45 @@ impl Logins {
     pub(crate) async fn authenticate(
         &self,
         image: &ClusterImage,
-        presented: &Presented<'_>,
+        client: &Client,
+        headers: &HeaderMap,
     ) -> Result<Caller, Response> {
-        match self.verify(image, presented).await {
-            Ok(login) => Ok(Caller { login, address: presented.address }),
+        match self.verify(image, client, headers).await {
+            Ok(login) => Ok(Caller { login, address: client.address }),
             Err(LoginError::Unchecked(response)) => Err(response),
             Err(LoginError::Refused { user, reason }) => {
-                audit::login_failed(user.as_deref(), "HTTP", LISTENER, Some(presented.address), &reason);
+                audit::login_failed(user.as_deref(), "HTTP", LISTENER, Some(client.address), &reason);
                 tokio::time::sleep(FAILURE_DELAY).await;
                 Err(Response::error(401, 40101, reason))
             }
         }
     }
 
-    async fn verify(&self, image: &ClusterImage, presented: &Presented<'_>) -> Result<Login, LoginError> {
-        let (identity, address) = (node::own(), presented.address);
+    async fn verify(
+        &self,
+        image: &ClusterImage,
+        client: &Client,
+        headers: &HeaderMap,
+    ) -> Result<Login, LoginError> {
+        let (identity, address) = (node::own(), client.address);
         let requires_tls = identity.transport() == Transport::Tls;
         if !identity.is_closed() && image.access_control().is_none() {
-            if requires_tls && presented.certificate_subject.is_none() {
+            if requires_tls && client.peer.certificate_subject().is_none() {
                 return Err(refused("this cluster requires a client certificate"));
             }
             return Ok(Login::User(ANONYMOUS.into()));
         }
         // A header that is not text is a wrong one, not an absent one.
-        let header = |name: &str| presented.headers.get(name).map(|value| value.to_str().unwrap_or("?"));
+        let header = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
         let (node, reader) = (header(semel_sasl::node::HEADER), header(SCHEMA_READER_HEADER));
         let credential = match (
             header("authorization"),
-            presented.certificate_subject.filter(|subject| !subject.is_empty()),
+            client.peer.certificate_subject().filter(|subject| !subject.is_empty()),
         ) {
             _ if node.is_some_and(|proof| identity.accepts(proof)) => return Ok(Login::Node),
-            (Some(authorization), _) => match authorization.split_once(' ') {
-                Some((scheme, encoded)) if scheme.eq_ignore_ascii_case("Basic") => {
-                    return self.passwords.verify(image, encoded, address).await.map(Login::User);
-                }
-                Some((scheme, _)) if scheme.eq_ignore_ascii_case("Bearer") => {
-                    Credential::Token(authorization.to_owned())
-                }
+            (Some(authorization), _) => match AuthScheme::of(authorization) {
+                Some(AuthScheme::Basic) => return self.verify_basic(image, authorization, address).await,
+                Some(AuthScheme::Bearer) => Credential::Token(authorization.to_owned()),
                 _ => return Err(refused(LOGIN_REQUIRED)),
             },
             _ if reader.is_some_and(|proof| identity.accepts_schema_reader(proof)) => {
@@ -125,6 +118,29 @@ impl Logins {
             (None, None) => Credential::None,
         };
         self.delegated.verify(credential, address).await.map(Login::User)
+    }
+
+    /// It needs no broker. It needs no TLS either, because the registry's clients cannot use SCRAM instead.
+    async fn verify_basic(
+        &self,
+        image: &ClusterImage,
+        header: &str,
+        address: SocketAddr,
+    ) -> Result<Login, LoginError> {
+        let Ok(Authorization::Basic(plain)) = Authorization::parse(header) else {
+            return Err(refused("the Authorization header must have USER:PASSWORD in base64"));
+        };
+        let user = plain.user().to_owned();
+        match self.passwords.verify(image, plain).await {
+            Ok(PasswordCheck::Cached) => {}
+            Ok(PasswordCheck::Verified) => audit::login(&user, "Basic", LISTENER, Some(address)),
+            Ok(PasswordCheck::Wrong) => {
+                let reason = "invalid user name or password".to_owned();
+                return Err(LoginError::Refused { user: Some(user), reason });
+            }
+            Err(busy) => return Err(LoginError::Unchecked(Response::error(503, 50002, busy.to_string()))),
+        }
+        Ok(Login::User(user.into()))
     }
 }
 

@@ -1,28 +1,22 @@
 //! From an HTTP request to a call of the service, and back.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use bytes::Bytes;
-use http_body_util::Full;
-use hyper::{
-    StatusCode,
-    body::Incoming,
-    header::{self, HeaderName, HeaderValue},
-    http::request::Parts,
+use axum::{
+    body::Body,
+    http::{HeaderName, HeaderValue, Method, StatusCode, header, request::Parts},
 };
 use semel_access::Authorizer;
 use semel_budget::{Budget, Principal, buffer_bytes};
 use semel_metadata::access::AccessControl;
 use semel_metrics::Registry;
-use semel_subjects::{HttpRequest, Request, Response};
-use semel_transport::grpc::Peer;
+use semel_subjects::{BODY_BYTES_MAX, HttpRequest, Request, Response};
+use semel_transport::http::{self, BodyError, Client, Listener, OriginError, OriginPolicy, RequestBody};
 use tokio::time::{Instant, timeout_at};
-use tokio_util::sync::CancellationToken;
 
-use super::{body, origin::OriginPolicy};
 use crate::{
     Config,
-    logins::{Logins, Presented},
+    logins::Logins,
     metrics::Metrics,
     service::{Call, Service},
     store::Store,
@@ -42,47 +36,22 @@ pub(super) struct Handler {
     metrics: Metrics,
 }
 
-/// The other end of a connection.
-pub(super) struct Client {
-    pub(super) peer: Peer,
-    pub(super) address: SocketAddr,
-    pub(super) disconnect: CancellationToken,
-}
-
 /// What has become known about a request, however it ends.
 struct Attribution {
     principal: Principal,
     operation: &'static str,
 }
 
-impl Handler {
-    pub(super) fn new(config: Config, bound: SocketAddr, registry: &Registry) -> Self {
-        let metrics = Metrics::new(registry);
-        let store = Store::new(&config, metrics.clone());
-        let authorizer = Authorizer::new(registry, AccessControl::of_file(&config.settings));
-        let checks_host = bound.ip().is_loopback() && config.encryption.certificates().is_none();
-        Self {
-            logins: Logins::new(&store.cluster, &config.encryption),
-            service: Arc::new(Service::new(store, authorizer)),
-            origins: OriginPolicy { allowed_hosts: config.allowed_hosts, checks_host },
-            request_bytes: Budget::new("registry_request_bytes", buffer_bytes()),
-            metrics,
-        }
-    }
-
-    pub(super) async fn respond(
-        &self,
-        client: &Client,
-        request: hyper::Request<Incoming>,
-    ) -> hyper::Response<Full<Bytes>> {
-        let (started, (head, mut unread)) = (Instant::now(), request.into_parts());
+#[tonic::async_trait]
+impl http::Handler for Handler {
+    async fn respond(&self, client: &Client, request: axum::extract::Request) -> axum::response::Response {
+        let (started, (head, body)) = (Instant::now(), request.into_parts());
+        let mut unread = RequestBody::new(body, &head.headers, BODY_BYTES_MAX);
         let deadline = started + REQUEST_TIMEOUT;
         let mut known = Attribution { principal: Principal::Unauthenticated, operation: "unknown" };
         let (Ok(response) | Err(response)) =
             by(deadline, self.serve(client, &head, &mut unread, deadline, &mut known)).await;
-        if !head.headers.contains_key(header::EXPECT) {
-            body::discard(unread).await;
-        }
+        unread.discard().await;
         let status = StatusCode::from_u16(response.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         self.metrics.requests.with_label_values(&[known.operation, status.as_str()]).inc();
         self.metrics
@@ -90,36 +59,60 @@ impl Handler {
             .with_label_values(&[known.operation])
             .observe(started.elapsed().as_secs_f64());
         let memory = self.service.response_bytes.of(known.principal);
-        encode(&head, status, body::charged(response.body, &memory, client.disconnect.clone()))
+        encode(&head, status, client.charged(response.body.into_bytes(), &memory).into())
+    }
+}
+
+impl Handler {
+    pub(super) fn new(config: Config, listener: &Listener, registry: &Registry) -> Self {
+        let metrics = Metrics::new(registry);
+        let store = Store::new(&config, metrics.clone());
+        let authorizer = Authorizer::new(registry, AccessControl::of_file(&config.settings));
+        Self {
+            logins: Logins::new(&store.cluster, &config.encryption),
+            service: Arc::new(Service::new(store, authorizer)),
+            origins: OriginPolicy {
+                is_encrypted: listener.is_encrypted(),
+                // Its clients on a network have never had to list their names for it.
+                serves_unlisted_hosts: !listener.address().ip().is_loopback(),
+                origin_hosts: config.allowed_hosts.clone(),
+                allowed_hosts: config.allowed_hosts,
+                public_origin: None,
+            },
+            request_bytes: Budget::new("registry_request_bytes", buffer_bytes()),
+            metrics,
+        }
     }
 
     async fn serve(
         &self,
         client: &Client,
         head: &Parts,
-        unread: &mut Incoming,
+        unread: &mut RequestBody,
         deadline: Instant,
         known: &mut Attribution,
     ) -> Result<Response, Response> {
-        self.origins.check(&head.headers)?;
+        // Other sites may link to a schema.
+        if head.method == Method::GET && head.headers.get("sec-fetch-dest").is_some_and(|to| to == "document")
+        {
+            self.origins.check_host(&head.headers).map_err(forbidden)?;
+        } else {
+            self.origins.check(&head.headers).map_err(forbidden)?;
+        }
         let store = &self.service.store;
         // The cause is only logged: the caller is not authenticated yet.
         if !store.cluster.has_caught_up() && store.current().await.is_err() && !store.cluster.has_caught_up()
         {
             return Err(Response::error(503, 50001, "the registry has not reached a controller yet"));
         }
-        let presented = Presented {
-            headers: &head.headers,
-            certificate_subject: client.peer.certificate_subject(),
-            address: client.address,
-        };
-        let caller = self.logins.authenticate(&store.cluster.image(), &presented).await?;
+        let caller = self.logins.authenticate(&store.cluster.image(), client, &head.headers).await?;
         known.principal = caller.principal();
         client.peer.belongs_to(caller.principal());
 
         let memory = self.request_bytes.of(caller.principal());
         let admitted = memory.acquire(REQUEST_BYTES).await;
-        let (bytes, buffered) = body::read(unread, &memory).await?;
+        let mut buffered = memory.charge(0);
+        let bytes = unread.read(&mut buffered).await.map_err(unreadable)?;
         let request = if bytes.is_empty() {
             parse(head, &bytes)?
         } else {
@@ -150,10 +143,32 @@ async fn by(
     deadline: Instant,
     work: impl Future<Output = Result<Response, Response>>,
 ) -> Result<Response, Response> {
-    let timed_out = |_| {
-        Response::error(503, 50002, "the request timed out; a requested change may still have been applied")
+    timeout_at(deadline, work).await.map_err(|_| timed_out())?
+}
+
+fn timed_out() -> Response {
+    Response::error(503, 50002, "the request timed out; a requested change may still have been applied")
+}
+
+fn forbidden(error: OriginError) -> Response {
+    let message = match error {
+        OriginError::Host(_) | OriginError::Malformed("Host") => {
+            "the Host header is not allowed: use localhost or an IP address, or add the name to rest.allowed-hosts"
+        }
+        OriginError::CrossOrigin | OriginError::Malformed(_) => {
+            "requests from web pages are not allowed, unless their host is in rest.allowed-hosts"
+        }
     };
-    timeout_at(deadline, work).await.map_err(timed_out)?
+    Response::error(403, 403, message)
+}
+
+fn unreadable(error: BodyError) -> Response {
+    match error {
+        BodyError::TooLarge(_) => Response::error(413, 413, error.to_string()),
+        BodyError::TimedOut => timed_out(),
+        BodyError::OutOfMemory => Response::error(503, 503, error.to_string()),
+        BodyError::Broken(_) => Response::error(400, 400, error.to_string()),
+    }
 }
 
 fn parse(head: &Parts, body: &[u8]) -> Result<Request, Response> {
@@ -166,8 +181,8 @@ fn parse(head: &Parts, body: &[u8]) -> Result<Request, Response> {
     })
 }
 
-fn encode(request: &Parts, status: StatusCode, body: Bytes) -> hyper::Response<Full<Bytes>> {
-    let mut response = hyper::Response::new(Full::new(body));
+fn encode(request: &Parts, status: StatusCode, body: Body) -> axum::response::Response {
+    let mut response = axum::response::Response::new(body);
     *response.status_mut() = status;
     let mut set = |name, value| drop(response.headers_mut().insert(name, HeaderValue::from_static(value)));
     set(header::CONTENT_TYPE, semel_subjects::content_type(text_of(request, header::ACCEPT)));
@@ -176,7 +191,7 @@ fn encode(request: &Parts, status: StatusCode, body: Bytes) -> hyper::Response<F
     set(header::X_CONTENT_TYPE_OPTIONS, "nosniff");
     set(header::CACHE_CONTROL, "no-store");
     match status {
-        StatusCode::UNAUTHORIZED => set(header::WWW_AUTHENTICATE, r#"Basic realm="Semel", charset="UTF-8""#),
+        StatusCode::UNAUTHORIZED => set(header::WWW_AUTHENTICATE, http::BASIC_CHALLENGE),
         StatusCode::SERVICE_UNAVAILABLE => set(header::RETRY_AFTER, "1"),
         _ => {}
     }

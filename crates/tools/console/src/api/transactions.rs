@@ -157,7 +157,7 @@ impl Transaction {
         let inspector = cluster.inspector();
         let calls: Vec<_> = filters
             .into_iter()
-            .map(|filter| tokio::time::timeout(GROUPS_TIMEOUT, Box::pin(inspector.groups(filter))))
+            .map(|filter| tokio::time::timeout(GROUPS_TIMEOUT, inspector.groups(filter)))
             .collect();
         let mut found = join_all(calls).await.into_iter().map(|result| {
             let response = result.ok().and_then(Result::ok);

@@ -1,6 +1,6 @@
 //! Who the caller is, logging in by password, and logging out.
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use axum::{
     Extension, Json,
@@ -10,6 +10,7 @@ use axum::{
 };
 use semel_client::{Cluster, Credentials};
 use semel_registry_client::Authorization;
+use semel_transport::http::Client;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -58,7 +59,7 @@ pub(crate) async fn session(
 
 pub(crate) async fn login(
     State(shared): State<Arc<Shared>>,
-    Extension(peer): Extension<IpAddr>,
+    Extension(client): Extension<Client>,
     headers: HeaderMap,
     Body(given): Body<Password>,
 ) -> Result<Response> {
@@ -73,7 +74,7 @@ pub(crate) async fn login(
     }
     let registry_login = RegistryLogin::Password(Authorization::basic(&given.user, &given.password));
     let login = {
-        let (permit, shared) = (shared.login_permit(peer).await?, Arc::clone(&shared));
+        let (permit, shared) = (shared.login_permit(client.address.ip()).await?, Arc::clone(&shared));
         // A task of its own: hanging up must not end the delay.
         tokio::spawn(async move {
             let _permit = permit;

@@ -11,6 +11,7 @@ use axum::{
     response::{AppendHeaders, IntoResponse as _, Redirect, Response},
 };
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use semel_transport::http::Client;
 use serde::Deserialize;
 
 use super::{Provider, login::open_session, provider::form};
@@ -52,11 +53,13 @@ pub(crate) async fn begin(
 
 pub(crate) async fn callback(
     State(shared): State<Arc<Shared>>,
-    Extension(peer): Extension<IpAddr>,
+    Extension(client): Extension<Client>,
     headers: HeaderMap,
     Params(given): Params<Callback>,
 ) -> Response {
-    Box::pin(finish(&shared, peer, &headers, given)).await.unwrap_or_else(|failure| failed(&failure))
+    Box::pin(finish(&shared, client.address.ip(), &headers, given))
+        .await
+        .unwrap_or_else(|failure| failed(&failure))
 }
 
 async fn lead_to_provider(shared: &Shared, headers: &HeaderMap, next: &str) -> Result<Response> {

@@ -122,7 +122,7 @@ impl PartitionScan {
         let step = match window.scan.step(BUFFERED_MAX).await {
             Ok(step) => step.unwrap_or_default(),
             // Retention has deleted the oldest records since the search began.
-            Err(failure) if failure.is_offset_out_of_range() => {
+            Err(failure) if failure.cause == Some(v1::ErrorCode::OffsetOutOfRange) => {
                 let logs = Logs::inspect(cluster, &self.topic, &[self.partition], 1).await?.available;
                 let start = logs.iter().map(|log| log.log_start_offset).find(|start| *start > from);
                 self.unread.start = start.ok_or(failure)?;

@@ -131,7 +131,7 @@ impl Position {
                     partition: PartitionIndex(log.partition),
                     at: At::Time(time),
                 };
-                let found = Box::pin(cluster.find_offset(&query, Isolation::ReadUncommitted)).await?;
+                let found = cluster.find_offset(&query, Isolation::ReadUncommitted).await?;
                 found.offset.map_or(log.high_watermark, |offset| offset.get())
             }
         };

@@ -9,6 +9,7 @@ use axum::{
 };
 use bytes::Bytes;
 use semel_budget::{Permit, Share};
+use semel_transport::http::charged;
 use serde::Serialize;
 use serde_json::json;
 use tokio::sync::mpsc;
@@ -52,10 +53,8 @@ impl Output {
     pub(super) async fn flush(&mut self) {
         if !self.buffer.is_empty() {
             // The task ends when the browser has left.
-            let _ = self
-                .pieces
-                .send(Ok(memory::charged(&self.memory, std::mem::take(&mut self.buffer).into())))
-                .await;
+            let _ =
+                self.pieces.send(Ok(charged(std::mem::take(&mut self.buffer).into(), &self.memory))).await;
         }
     }
 }

@@ -9,6 +9,7 @@ use semel_proto::internal::v1::{
     verify_login_response::{self, Outcome},
 };
 use semel_runtime::audit;
+use semel_sasl::AuthScheme;
 use subtle::ConstantTimeEq as _;
 use tokio::{sync::Semaphore, time::Instant};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
@@ -66,18 +67,8 @@ impl Credential<&str> {
 
     /// For the audit log; never a part of the header itself.
     fn mechanism(self) -> &'static str {
-        const SCHEMES: [(&str, &str); 4] = [
-            ("Basic", "PLAIN"),
-            ("Bearer", "OAUTHBEARER"),
-            ("SCRAM-SHA-256", "SCRAM-SHA-256"),
-            ("SCRAM-SHA-512", "SCRAM-SHA-512"),
-        ];
         match self {
-            Self::Header(header) => {
-                let scheme = header.split(' ').next().unwrap_or_default();
-                let known = SCHEMES.iter().find(|(name, _)| name.eq_ignore_ascii_case(scheme));
-                known.map_or("unknown", |(_, mechanism)| mechanism)
-            }
+            Self::Header(header) => AuthScheme::of(header).map_or("unknown", AuthScheme::mechanism),
             Self::Certificate(_) => "certificate",
             Self::Anonymous | Self::Missing => "none",
         }
@@ -228,7 +219,7 @@ impl Logins {
         }
         let (asked, mechanism, host) =
             (Instant::now(), credential.as_ref().mechanism(), Some(peer.address()));
-        let encrypted = peer.0.handshake.get().is_some_and(|handshake| handshake.is_encrypted);
+        let encrypted = peer.is_confidential();
         let (outcome, until) = match ask(&**verifier, credential.clone(), encrypted).await {
             Ok(Outcome::Login(login)) => {
                 let ends = login.lifetime_ms.and_then(|ms| asked.checked_add(Duration::from_millis(ms)));

@@ -51,7 +51,7 @@ pub(super) struct PeerState {
 /// What a connection's start has shown.
 #[derive(Debug, Default)]
 pub(crate) struct Handshake {
-    pub(crate) is_encrypted: bool,
+    pub(crate) is_confidential: bool,
     /// Of a certificate that a trusted CA has issued.
     pub(crate) subject: Option<String>,
 }
@@ -88,6 +88,14 @@ impl Peer {
     #[must_use]
     pub fn certificate_subject(&self) -> Option<&str> {
         self.0.handshake.get()?.subject.as_deref()
+    }
+
+    /// Whether a password may travel on it: it has TLS, or its listener is bound to loopback. The client's own address proves
+    /// nothing, because sidecars and port forwarders relay the network's traffic from loopback.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_confidential(&self) -> bool {
+        self.0.handshake.get().is_some_and(|handshake| handshake.is_confidential)
     }
 
     pub(crate) fn closed(&self) {

@@ -2,6 +2,7 @@
 
 use super::logins::Credential;
 use semel_identity::node::{Identity, Transport};
+use semel_sasl::AuthScheme;
 
 /// Who a method is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,7 +91,8 @@ pub(super) fn decide<'a>(
     }
     if !identity.is_closed() {
         // An open node has no other mechanism, and a proxy in front of it may add headers of its own.
-        return match shown.authorization.filter(|header| has_clients && header.starts_with("SCRAM-")) {
+        let is_scram = |header: &str| matches!(AuthScheme::of(header), Some(AuthScheme::Scram(_)));
+        return match shown.authorization.filter(|header| has_clients && is_scram(header)) {
             _ if audience == Audience::Nodes => Decision::Node,
             Some(header) => verify(Credential::Header(header)),
             None => Decision::Anonymous,

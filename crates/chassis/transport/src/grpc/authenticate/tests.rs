@@ -75,7 +75,10 @@ type Kept = Arc<parking_lot::Mutex<Body>>;
 impl Connection {
     fn new(identity: Identity, subject: Option<&str>) -> Self {
         let peer = Peer::new(([127, 0, 0, 1], 1).into(), None, Default::default());
-        peer.greeted(|| Handshake { is_encrypted: subject.is_some(), subject: subject.map(str::to_owned) });
+        peer.greeted(|| Handshake {
+            is_confidential: subject.is_some(),
+            subject: subject.map(str::to_owned),
+        });
         Self { identity: Box::leak(Box::new(identity)), verifier: Some(Arc::default()), peer }
     }
 

@@ -14,13 +14,23 @@ use semel_runtime::health::Health;
 use tokio::{net::TcpListener, sync::Semaphore};
 use tokio_util::sync::CancellationToken;
 
-use crate::net::Acceptor;
+use super::{Limits, Listener};
 
 /// The most connections to this port at a time.
 pub const CONNECTIONS_MAX: usize = 256;
 
 /// How long open requests may take after the stop.
 pub const GRACE: Duration = Duration::from_secs(2);
+
+/// A scraper may keep its connection idle for any time, and a service mesh may use HTTP/2.
+const LIMITS: Limits = Limits {
+    connections_max: CONNECTIONS_MAX,
+    head_timeout: None,
+    head_bytes_max: 408 << 10,
+    has_http2: true,
+    stop_grace: GRACE,
+    ..Limits::new("http_connections")
+};
 
 /// `/metrics`, `/metrics/catalog`, `/livez`, `/readyz` and `/startupz`, to be merged with a role's own routes.
 pub fn router(registry: Registry, health: Health) -> Router {
@@ -42,21 +52,11 @@ pub fn serve(
     routes: Router,
     stop: CancellationToken,
 ) -> impl Future<Output = io::Result<()>> + Send {
-    let cut = CancellationToken::new();
-    let acceptor = Acceptor::shared("http_connections", listener, CONNECTIONS_MAX, cut.clone());
-    let cut = cut.drop_guard();
-    let server = axum::serve(acceptor, routes).with_graceful_shutdown(stop.clone().cancelled_owned());
-    semel_runtime::boxed(async move {
-        let _cut = cut;
-        let grace = async {
-            stop.cancelled().await;
-            tokio::time::sleep(GRACE).await;
-        };
-        tokio::select! {
-            result = server => result,
-            () = grace => Ok(()),
-        }
-    })
+    let serving = Listener::new(listener, None, LIMITS).map(|bound| bound.serve(Arc::new(routes), stop));
+    async {
+        serving?.await;
+        Ok(())
+    }
 }
 
 struct Sources {
