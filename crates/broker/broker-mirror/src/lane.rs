@@ -21,8 +21,6 @@ pub(crate) struct State {
     pub(crate) core: PartitionMirror,
     /// The partition in the source, if it has a leader.
     pub(crate) target: Option<Target>,
-    /// The last that the source had.
-    pub(crate) source_epoch: Option<LeaderEpoch>,
     /// The connection that copies it, and the source's leader epoch. An answer by an earlier route is dropped.
     pub(crate) route: Option<(u64, LeaderEpoch)>,
 }
@@ -44,7 +42,7 @@ impl Lane {
             leader_epoch,
             is_back: !topic.cut_offsets.is_empty(),
             is_stopped: topic.stopped.is_some(),
-            state: Mutex::new(State { core, target: None, source_epoch: None, route: None }),
+            state: Mutex::new(State { core, target: None, route: None }),
         })
     }
 

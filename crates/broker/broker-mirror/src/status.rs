@@ -33,14 +33,9 @@ pub(crate) async fn describe(
         topics,
         problems: [reports.problems, errors].concat(),
         alarm: mirror.alarm.clone().unwrap_or_default(),
-        evidence: evidence(mirror),
+        evidence: pb::Evidence::decode(&*mirror.evidence).ok().filter(|_| !mirror.evidence.is_empty()),
         copied: reports.copied,
     }
-}
-
-/// Of its last cutover or rollback.
-pub(crate) fn evidence(mirror: &Mirror) -> Option<pb::Evidence> {
-    pb::Evidence::decode(&*mirror.evidence).ok().filter(|_| !mirror.evidence.is_empty())
 }
 
 fn topic_status(

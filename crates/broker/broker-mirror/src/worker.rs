@@ -146,10 +146,8 @@ impl Worker {
                 Ok(metadata) => target(image, lane, metadata),
                 Err(why) => state.target.clone().ok_or_else(|| why.clone()),
             };
-            if let Ok(Target { leader_epoch, .. }) = found
-                && state.source_epoch.replace(leader_epoch) != Some(leader_epoch)
-            {
-                state.core.source_leader_changed();
+            if let Ok(Target { leader_epoch, .. }) = found {
+                state.core.set_source_epoch(leader_epoch);
             }
             state.target = found.as_ref().ok().cloned();
             if let Err(why) = found {

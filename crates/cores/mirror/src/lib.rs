@@ -7,12 +7,13 @@
 //!   both clusters, or the same table if the topic is compacted. Otherwise the topic stops with a reason.
 //! - Topics move only in a state that both clusters had at one moment, with no open transaction.
 //!
-//! Start with [`PartitionMirror`], which a partition's leader runs, and then [`proof`].
+//! Start with [`PartitionMirror`], which a partition's leader runs, and then [`proof`] and [`cutover`].
 
 mod batches;
 pub mod catalog;
 mod comparer;
 mod copier;
+pub mod cutover;
 mod fault;
 mod log;
 mod partition;
@@ -26,4 +27,4 @@ pub use copier::Step;
 pub use fault::Fault;
 pub use log::{Bounds, Local, OpenTransaction, Read};
 pub use partition::{Job, Now, PartitionMirror, Report};
-pub use writer::{Next, Write};
+pub use writer::{ENDS_AGE_MAX, Next, Write};

@@ -56,6 +56,7 @@ pub struct PartitionMirror {
     copier: Copier,
     writer: Writer,
     comparer: Comparer,
+    source_epoch: Option<LeaderEpoch>,
     source_end: Option<(Offset, Timestamp)>,
     skipped: i64,
     /// What an earlier leader may have skipped after the checkpoint, where that would leave stale values in the source.
@@ -92,6 +93,7 @@ impl PartitionMirror {
                 compared..if is_back { compared } else { local.log_end },
                 stored.source_epoch,
             ),
+            source_epoch: None,
             source_end: stored.source_end,
             skipped: stored.skipped,
             maybe_skipped: if is_back && topic.is_compacted {
@@ -135,9 +137,11 @@ impl PartitionMirror {
         self.confirmed = None;
     }
 
-    /// The source has restarted, or has another leader.
-    pub fn source_leader_changed(&mut self) {
-        self.comparer.repeat_tail();
+    /// Notes the source's leader epoch. It changes when the source restarts, or has another leader.
+    pub fn set_source_epoch(&mut self, leader_epoch: LeaderEpoch) {
+        if self.source_epoch.replace(leader_epoch) != Some(leader_epoch) {
+            self.comparer.repeat_tail();
+        }
     }
 
     /// A step has failed, or its outcome is unknown.
@@ -184,28 +188,24 @@ impl PartitionMirror {
         self.copier.fetch_offset(local)
     }
 
-    /// The offset at which [`fetched`](Self::fetched) needs a read of the local log, up to its log end.
-    #[must_use]
-    pub fn last_batch_offset(&self, local: &Local) -> Option<Offset> {
-        self.copier.needs_last_batch(local).then(|| local.log_end.plus(-1))
-    }
-
     /// That fetch was out of range, and `source` is the source's log up to its high watermark.
     pub fn out_of_range(&mut self, local: &Local, source: Range<Offset>, now: Now) -> Result<(), Fault> {
         (self.confirmed, self.source_end) = (None, Some((source.end, now.wall)));
         self.copier.out_of_range(local, source, now.monotonic)
     }
 
-    /// What to do with the result of that fetch, if anything.
+    /// What to do with the result of that fetch, if anything. `read_local` reads the local batch at an offset, replicated or not.
     pub fn fetched(
         &mut self,
         topic: &MirroredTopic,
         local: &Local,
-        last: Option<&Read>,
+        read_local: &dyn Fn(Offset) -> Result<Read, Fault>,
         read: Read,
         now: Now,
     ) -> Result<Option<Step>, Fault> {
-        let (source, last) = (read.bounds, last.and_then(|last| last.batches.first()));
+        let last =
+            self.copier.needs_last_batch(local).then(|| read_local(local.log_end.plus(-1))).transpose()?;
+        let (source, last) = (read.bounds, last.as_ref().and_then(|last| last.batches.first()));
         self.source_end = Some((source.end, now.wall));
         let step = self.copier.fetched(local, last, read, topic.is_compacted, now.monotonic)?;
         if std::mem::take(&mut self.copier.outdates_comparison) {

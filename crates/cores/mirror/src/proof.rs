@@ -6,7 +6,10 @@
 
 use std::{cmp::Ordering, collections::BTreeMap, time::Duration};
 
-use semel_metadata::{ClusterImage, mirror::Position};
+use semel_metadata::{
+    ClusterImage,
+    mirror::{Position, Progress},
+};
 use semel_model::{LeaderEpoch, Offset, TopicPartition};
 
 use crate::{Report, catalog::some_of};
@@ -172,9 +175,29 @@ pub fn force(
     })
 }
 
-/// A partition as the controller stores it.
+/// The positions to store for the next leaders: those of the topics that have advanced, or are being compared again.
 #[must_use]
-pub fn position(partition: TopicPartition, report: &Report, source: Option<&SourceEnd>) -> Position {
+pub fn checkpoint(
+    image: &ClusterImage,
+    name: &str,
+    reports: &BTreeMap<TopicPartition, Report>,
+) -> Vec<Position> {
+    let mut positions = Vec::new();
+    for (topic, mirrored) in image.topics_of_mirror(name) {
+        let reported = || topic.iter().filter_map(|(id, _)| Some(position(id, reports.get(&id)?, None)));
+        let offsets = |progress: Progress| (progress.compared, progress.source_end.map(|(end, _)| end));
+        if mirrored.needs_recheck
+            || reported()
+                .any(|one| offsets(one.progress) != offsets(mirrored.progress_of(one.partition.partition)))
+        {
+            positions.extend(reported());
+        }
+    }
+    positions
+}
+
+/// A partition as the controller stores it.
+fn position(partition: TopicPartition, report: &Report, source: Option<&SourceEnd>) -> Position {
     Position {
         partition,
         leader_epoch: report.leader_epoch,

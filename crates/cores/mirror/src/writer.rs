@@ -18,6 +18,8 @@ use crate::{
     fault::Suspicion,
 };
 
+/// Older ends of the source's are dropped: a response that was held up must not count towards the time that lost markers get to settle.
+pub const ENDS_AGE_MAX: Duration = Duration::from_secs(2);
 /// A writer's id is this plus the offset at which it began. No cluster hands out such ids.
 const PRODUCER_IDS_FROM: i64 = 0x5E3E << 48;
 /// A new id begins above this epoch, which leaves room for retries.

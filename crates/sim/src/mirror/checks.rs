@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 
 use semel_metadata::mirror::Phase;
-use semel_mirror::Fault;
+use semel_mirror::{
+    Fault,
+    catalog::{groups::Offsets, offsets::Committed},
+};
 use semel_model::{MetadataIndex, Offset, TopicPartition};
 
 use super::{
@@ -11,12 +14,16 @@ use super::{
     Side::{self, Source, Target},
     State,
 };
-use crate::truth::{
-    Truth,
-    mirrored::{FullLog, Records, difference},
+use crate::{
+    cluster::SOURCE,
+    truth::{
+        Truth,
+        mirrored::{FullLog, Records, difference},
+    },
 };
 
 const SAME_RECORDS: &str = "both clusters have the same committed records at a proven move";
+const NOTHING_LEFT: &str = "a proven cutover takes all that the source had when the logs were closed";
 const NO_SPLIT: &str = "a move splits no transaction";
 const NOTHING_ABORTED: &str = "a copy never shows an aborted record";
 const NO_COLLISION: &str = "a write after the cutover is stored once, whatever its producer id";
@@ -31,6 +38,14 @@ impl State {
     pub(super) fn end(&self, side: Side, id: TopicPartition) -> Offset {
         let (truth, id) = self.truth(side, id);
         truth.end(id)
+    }
+
+    /// The workers' group offsets in the source.
+    pub(super) fn source_offsets(&self) -> Offsets {
+        let truth = &self.source.cluster.world.truth;
+        let committed = |id| Committed { offset: truth.consumed(id), metadata: String::new() };
+        let inputs = self.partitions.values().filter(|id| id.topic == truth.topics.source);
+        inputs.map(|id| ((SOURCE.to_owned(), id.partition.0), committed(*id))).collect()
     }
 
     fn truth(&self, side: Side, id: TopicPartition) -> (&Truth, TopicPartition) {
@@ -55,10 +70,12 @@ impl State {
         let Some(mirror) = self.target.image.mirror(NAME).cloned() else { return };
         let before = std::mem::replace(&mut self.phase, mirror.phase);
         self.source.cluster.world.truth.has_foreign_records = mirror.phase > Phase::Promoted;
+        if before.precedes_cutover() && !mirror.phase.precedes_cutover() {
+            self.promoted(mirror.is_forced);
+        }
         for id in self.ids() {
-            if before.precedes_cutover() && !mirror.phase.precedes_cutover() {
-                self.promoted_at = Some(self.now());
-                self.check_cutover(id, mirror.is_forced);
+            if mirror.phase == Phase::Copying {
+                self.source_ends.insert(id, self.end(Source, id));
             } else if before != mirror.phase && mirror.phase == Phase::RolledBack {
                 self.check_move(id, self.end(Target, id));
             }
@@ -73,7 +90,7 @@ impl State {
             }
         }
         if let Some(alarm) = mirror.alarm.as_ref().filter(|_| !mirror.is_forced)
-            && self.cut.iter().all(|(id, cut)| self.end(Source, *id) <= *cut)
+            && !self.has_source_grown()
         {
             self.fail("the alarm is raised only if the source has grown", None, alarm.clone());
         }
@@ -87,6 +104,26 @@ impl State {
                 format!("{:?}, {:?}\n{}", self.phase, self.ending, reports.collect::<Vec<_>>().join("\n"));
             self.fail("the topics move when all faults are over", None, seen);
         }
+    }
+
+    fn promoted(&mut self, is_forced: bool) {
+        let cut = |id: TopicPartition| Some((id, self.target.image.mirrored(id.topic)?.cut_of(id.partition)));
+        (self.cut, self.promoted_at) = (self.ids().into_iter().filter_map(cut).collect(), Some(self.now()));
+        self.ids().into_iter().for_each(|id| self.check_cutover(id, is_forced));
+        if is_forced {
+            return;
+        }
+        if let Some((id, end)) = self.source_ends.iter().find(|(id, end)| **end > self.cut[id]) {
+            self.fail(NOTHING_LEFT, Some(*id), format!("the cut is at {}, not at {end}", self.cut[id]));
+        }
+        if !self.has_source_grown() && self.copied_offsets != self.source_offsets() {
+            let seen = format!("{:?} in place of {:?}", self.copied_offsets, self.source_offsets());
+            self.fail("group offsets move with their topics", None, seen);
+        }
+    }
+
+    fn has_source_grown(&self) -> bool {
+        self.cut.iter().any(|(id, cut)| self.end(Source, *id) > *cut)
     }
 
     fn check_cutover(&mut self, id: TopicPartition, is_forced: bool) {

@@ -1,9 +1,11 @@
 //! The tasks of a mirrored partition's leader: copying in either direction, and comparing (the shell is `broker-mirror`).
 
-use std::{cell::RefCell, collections::BTreeMap, rc::Rc, time::Duration};
+use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
 
 use semel_metadata::mirror::{MirrorChange, MirroredTopic, Phase};
-use semel_mirror::{Bounds, Fault, Job, Local, Next, Now, PartitionMirror, Read, Report, Write};
+use semel_mirror::{
+    Bounds, ENDS_AGE_MAX, Fault, Job, Local, Next, Now, PartitionMirror, Read, Report, Write,
+};
 use semel_model::{LeaderEpoch, MetadataIndex, Offset, TopicPartition};
 use semel_partition::{
     Isolation::{self, LogEnd, ReadCommitted, ReadUncommitted},
@@ -17,8 +19,6 @@ use super::{
 };
 use crate::{Flaw, broker::Broker, message::Fetched, world::World};
 
-/// Older ends of the source's are not acted on.
-const ENDS_AGE_MAX: Duration = Duration::from_secs(2);
 /// Below the smallest segment.
 const BATCH_BYTES_MAX: usize = 900;
 
@@ -133,6 +133,7 @@ impl Leader {
         // It stays with a leader of the source until a call fails, even if that leader was replaced.
         let known = route.map_or_else(|| sim.route(Side::Source, id), Ok)?;
         *route = Some(known);
+        self.mirror.borrow_mut().set_source_epoch(known.leader_epoch);
         match job {
             Job::Copy if self.of.is_back => self.copy_back(known, view.now, sim).await,
             Job::Copy => self.copy(known, &view, sim).await,
@@ -150,17 +151,11 @@ impl Leader {
         if sim.with(|state| state.has(Flaw::GapsUnsearched)) {
             local.open.clear();
         }
-        let last = self
-            .mirror
-            .borrow()
-            .last_batch_offset(&local)
-            .map(|at| self.read_local(at, LogEnd, sim))
-            .transpose()?;
         let end = fetched.high_watermark;
         let step = self.mirror.borrow_mut().fetched(
             &topic,
             &local,
-            last.as_ref(),
+            &|at| self.read_local(at, LogEnd, sim),
             read(offset, fetched, true)?,
             sent.now,
         )?;

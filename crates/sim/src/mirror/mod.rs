@@ -1,32 +1,34 @@
 //! Two clusters, each with its own faults, and a mirror between them.
 //!
 //! Both advance by one tick in turn. Between ticks the mirror's tasks are polled in a fixed order: `leader` for each partition,
-//! the `supervisor`, and the `clients` of the second cluster. They reach brokers through a cluster's `network`.
+//! the `operator`, who runs the product's cutover over a `shell`, and the `clients` of the second cluster. They reach brokers
+//! through a cluster's `network`.
 
 mod checks;
 mod clients;
 mod leader;
 mod network;
+mod operator;
 mod setup;
-mod supervisor;
+mod shell;
 
 use std::{
     cell::RefCell,
     collections::BTreeMap,
-    pin::Pin,
     rc::Rc,
     task::{Context, Poll, Waker},
     time::Duration,
 };
 
 use semel_metadata::{ClusterImage, mirror::Phase};
+use semel_mirror::catalog::groups::Offsets;
 use semel_model::{Offset, TopicPartition};
 
 use self::{
     leader::{Leader, Leadership},
     setup::Plan,
 };
-use crate::{Flaw, Outcome, cluster::Cluster, controller::Controller, random::Random};
+use crate::{Flaw, Outcome, cluster::Cluster, controller::Controller, random::Random, tasks::Task};
 
 const NAME: &str = "m";
 const TICK: Duration = Duration::from_millis(10);
@@ -49,8 +51,6 @@ pub enum MirrorEnding {
     /// A delayed request took an offset in the source, and copying back stopped.
     StoppedBack,
 }
-
-type Task<'a> = Pin<Box<dyn Future<Output = ()> + 'a>>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Side {
@@ -75,7 +75,11 @@ struct State {
     is_source_replaced: bool,
     /// The phase up to which moves have been checked.
     phase: Phase,
-    /// The ends that the supervisor has last proposed for the cutover.
+    /// The source's ends when the target's logs were last open.
+    source_ends: BTreeMap<TopicPartition, Offset>,
+    /// The workers' group offsets in the target.
+    copied_offsets: Offsets,
+    /// The ends at the cutover.
     cut: BTreeMap<TopicPartition, Offset>,
     promoted_at: Option<Duration>,
     has_stopped: bool,
@@ -116,10 +120,10 @@ impl Simulation {
         let mut leaders: BTreeMap<Leadership, Vec<Task<'_>>> = BTreeMap::new();
         let mut others: Vec<Task<'_>> =
             vec![Box::pin(self.consume()), Box::pin(self.write(0)), Box::pin(self.write(1))];
-        let mut supervisor: Task<'_> = Box::pin(self.supervise());
-        while self.with(State::tick) && is_pending(&mut supervisor) {
+        let mut operator: Task<'_> = Box::pin(self.operate());
+        while self.with(State::tick) && is_pending(&mut operator) {
             if self.with(|state| state.goes_wrong(1)) {
-                supervisor = Box::pin(self.supervise());
+                operator = Box::pin(self.operate());
             }
             let current = self.with(State::update_leaders);
             leaders.retain(|leadership, _| current.contains_key(leadership));

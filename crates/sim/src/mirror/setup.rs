@@ -83,6 +83,8 @@ impl State {
             leaders: BTreeMap::new(),
             is_source_replaced: false,
             phase: Phase::Copying,
+            source_ends: BTreeMap::new(),
+            copied_offsets: BTreeMap::new(),
             cut: BTreeMap::new(),
             promoted_at: None,
             has_stopped: false,

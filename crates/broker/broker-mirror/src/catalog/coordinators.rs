@@ -1,33 +1,17 @@
 //! Sends the same requests to the coordinators of either cluster.
 
-use std::{collections::BTreeMap, fmt, ops::RangeInclusive};
+use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use semel_broker_ops::RequestContext;
 use semel_kafka_client::{Cluster, To};
 use semel_kafka_wire::{ApiKey, ApiRequest, ErrorCode, messages::FindCoordinatorRequest};
 use semel_metadata::{CoordinatorKind, shard_of};
 
-use super::{BATCH, SOURCE_REQUESTS_MAX, ask, metadata_of, newest, together};
+use super::{BATCH, SOURCE_REQUESTS_MAX, Side, ask, metadata_of, newest, together};
 use crate::node::Node;
 
 /// Commits in flight share a flush.
 const LOCAL_REQUESTS_MAX: usize = 128;
-
-/// One of a mirror's two clusters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Side {
-    Source,
-    Here,
-}
-
-impl fmt::Display for Side {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Source => "at the source",
-            Self::Here => "in this cluster",
-        })
-    }
-}
 
 /// A broker of the source, or a shard here. Keys with the same route can share a request.
 pub(super) type Route = i32;

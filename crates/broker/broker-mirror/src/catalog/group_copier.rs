@@ -15,15 +15,15 @@ use semel_kafka_wire::{
 };
 use semel_metadata::config::broker::OFFSETS_RETENTION_MINUTES;
 use semel_mirror::catalog::{
+    groups::{CopyMode, Ends, Groups, GroupsCopied, Offsets},
     offsets::{Committed, Facts, Rule, Seen, Step, decide},
     some_of,
 };
 use semel_model::Offset;
 
 use super::{
-    Groups, Side, broker_settings,
+    Side, broker_settings,
     coordinators::{Coordinators, Route},
-    groups::Offsets,
     together,
 };
 use crate::node::Node;
@@ -33,23 +33,6 @@ const COMMIT_OFFSETS_MAX: usize = 200;
 
 type Partition = (String, i32);
 type Write<'a> = (&'a Partition, Committed);
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CopyMode {
-    Follow,
-    /// After the cutover: only what has moved at the source since this copier last saw it.
-    ChangesOnly,
-    DryRun,
-}
-
-#[derive(Clone, Debug, Default)]
-pub(crate) struct GroupsCopied {
-    /// The number of groups.
-    pub(crate) in_sync: usize,
-    pub(crate) warnings: Vec<String>,
-    /// The groups that are behind at the destination, and have members there.
-    pub(crate) blocked: Vec<String>,
-}
 
 /// Copies one mirror's group offsets, and remembers which offsets here are its own copies.
 #[derive(Clone, Default)]
@@ -100,7 +83,7 @@ impl GroupCopier {
         cluster: &Cluster,
         to: Side,
         groups: &Groups,
-        ends: &BTreeMap<(String, i32), Offset>,
+        ends: &Ends,
         mode: CopyMode,
     ) -> Result<GroupsCopied, String> {
         let destination = Coordinators { node, cluster, side: to };

@@ -1,6 +1,6 @@
 //! Reads the groups of either cluster, with their offsets.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use semel_kafka_client::{Cluster, Target};
 use semel_kafka_wire::{
@@ -14,7 +14,11 @@ use semel_kafka_wire::{
     },
 };
 use semel_metadata::{CoordinatorKind, mirror::Mirror};
-use semel_mirror::catalog::{offsets::Committed, selection::Selection};
+use semel_mirror::catalog::{
+    groups::{Groups, Offsets},
+    offsets::Committed,
+    selection::Selection,
+};
 use semel_model::Offset;
 
 use super::{
@@ -23,22 +27,6 @@ use super::{
     metadata_of, mirrored_names, together,
 };
 use crate::node::Node;
-
-/// By topic and partition.
-pub(super) type Offsets = BTreeMap<(String, i32), Committed>;
-
-/// The selected groups of one side that have offsets on mirrored topics.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Groups {
-    pub(crate) offsets: BTreeMap<String, Offsets>,
-    /// With offsets in an open transaction, or unreadable at the moment.
-    pub(crate) unstable: Vec<String>,
-    /// With members.
-    pub(crate) active: Vec<String>,
-    /// Those that the mirror's user may not describe, whatever they read.
-    pub(super) denied: Vec<String>,
-    pub(super) share_groups: BTreeSet<String>,
-}
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Listed {
@@ -58,14 +46,6 @@ pub(super) struct GroupOffsets {
 }
 
 type Fetched = BTreeMap<String, Result<GroupOffsets, ErrorCode>>;
-
-impl Groups {
-    /// The groups whose offsets have changed, appeared or disappeared.
-    pub(crate) fn moved_since(&self, earlier: &Self) -> Vec<String> {
-        let ids: BTreeSet<_> = self.offsets.keys().chain(earlier.offsets.keys()).collect();
-        ids.into_iter().filter(|&id| self.offsets.get(id) != earlier.offsets.get(id)).cloned().collect()
-    }
-}
 
 /// Errors: the list of groups may be incomplete.
 pub(crate) async fn read_groups(

@@ -17,14 +17,13 @@ use semel_metadata::{
     ClusterImage,
     config::{Effective, resolve_broker},
 };
-pub(crate) use semel_mirror::catalog::selection::validate;
+pub(crate) use semel_mirror::catalog::{Side, selection::validate};
 
 pub(crate) use self::{
     acls::acls,
     check::check,
-    coordinators::Side,
-    group_copier::{CopyMode, GroupCopier},
-    groups::{Groups, read_groups},
+    group_copier::GroupCopier,
+    groups::read_groups,
     topics::{topics, unmirrored_topics},
     transactions::open_transactions,
 };

@@ -6,7 +6,7 @@ use semel_broker_replicas::Isolation;
 use semel_kafka_client::{Connection, Error, Position};
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::config::topic::MAX_MESSAGE_BYTES;
-use semel_mirror::{Fault, Next, Write};
+use semel_mirror::{ENDS_AGE_MAX, Fault, Next, Write};
 
 use super::round::{Facts, IDLE, Link, Turn, list_offsets, refused};
 
@@ -32,8 +32,7 @@ pub(super) async fn round(
     }
     let turns = link.turns(|core, local| (polls || !core.has_copied_back(local)).then_some(()));
     let ends = list_offsets(connection, turns, [Position::HighWatermark, Position::LogEnd]).await?;
-    // An answer that was held up must not count towards the time that lost markers get to settle.
-    if node.clock.monotonic() > now.monotonic + 5 * POLL {
+    if node.clock.monotonic() > now.monotonic + ENDS_AGE_MAX {
         return Ok(IDLE);
     }
     let (mut bytes, mut marker_count, bytes_max) = (0, 0, link.bytes_max() as usize);

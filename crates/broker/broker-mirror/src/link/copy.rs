@@ -39,11 +39,8 @@ pub(super) async fn round(
             Err(ErrorCode::OffsetOutOfRange) => return Ok(Some(())),
             result => result.map_err(refused)?.verify()?,
         };
-        let last = core
-            .last_batch_offset(local)
-            .map(|offset| lane.read(offset, Isolation::LogEnd, 1))
-            .transpose()?;
-        let Some(Step { start, batches }) = core.fetched(topic, local, last.as_ref(), read, now)? else {
+        let read_local = |offset| lane.read(offset, Isolation::LogEnd, 1);
+        let Some(Step { start, batches }) = core.fetched(topic, local, &read_local, read, now)? else {
             return Ok(None);
         };
         MirroredLog(&lane.partition).follow_source_start(lane.leader_epoch, start).map_err(retry)?;

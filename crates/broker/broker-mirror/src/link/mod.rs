@@ -15,30 +15,31 @@ use std::{
 
 use semel_kafka_client::{Cluster, Error};
 use semel_mirror::Job;
+use semel_model::Backoff;
 use tokio::time::sleep;
 
 use self::round::Link;
 pub(crate) use self::round::{Key, Shared};
 
-const RECONNECT_AFTER: std::ops::Range<Duration> = Duration::from_millis(100)..Duration::from_secs(2);
+const RECONNECT: Backoff = Backoff { first: Duration::from_millis(100), max: Duration::from_secs(2) };
 
 /// Runs until it is dropped.
 pub(crate) async fn run(shared: Arc<Shared>, source: Arc<Cluster>, key: Key) {
     static CONNECTIONS: AtomicU64 = AtomicU64::new(0);
-    let mut pause = RECONNECT_AFTER.start;
+    let mut failures = 0;
     loop {
         let mut link = Link::new(&shared, key, CONNECTIONS.fetch_add(1, Ordering::Relaxed));
-        let Err(error) = serve(&mut link, &source, &mut pause).await;
+        let Err(error) = serve(&mut link, &source, &mut failures).await;
         link.fail_all(&error);
-        sleep(pause).await;
-        pause = (pause * 2).min(RECONNECT_AFTER.end);
+        failures = failures.saturating_add(1);
+        sleep(RECONNECT.delay(failures)).await;
     }
 }
 
 async fn serve(
     link: &mut Link<'_>,
     source: &Cluster,
-    pause: &mut Duration,
+    failures: &mut u32,
 ) -> Result<std::convert::Infallible, Error> {
     let mut connection = source.connect(link.key.broker).await?;
     let (mut unreplicated, mut polled_at) = (Vec::new(), Duration::ZERO);
@@ -48,7 +49,7 @@ async fn serve(
             Key { is_back: true, .. } => back::round(link, &mut connection, &mut polled_at).await?,
             Key { is_back: false, .. } => copy::round(link, &mut connection, &mut unreplicated).await?,
         };
-        *pause = RECONNECT_AFTER.start;
+        *failures = 0;
         link.rest(rest).await;
     }
 }

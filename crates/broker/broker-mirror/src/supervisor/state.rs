@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use semel_kafka_client::{Cluster, Metadata, Position, Target, TopicMetadata};
 use semel_metadata::ClusterImage;
-use semel_mirror::{Report, proof::SourceEnd};
-use semel_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
+use semel_mirror::proof::SourceEnd;
+use semel_model::{LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 use semel_proto::mirror_v1::Copied;
 
 use crate::{catalog::GroupCopier, node::Node, schemas::SchemaCopier};
@@ -55,7 +55,7 @@ impl Supervisor {
     }
 
     /// Every partition of the mirrored topics, also those that only the source has.
-    fn targets(
+    pub(super) fn targets(
         &self,
         image: &ClusterImage,
         metadata: &Metadata,
@@ -77,17 +77,7 @@ impl Supervisor {
     }
 
     /// Of the partitions whose leaders answer.
-    pub(super) async fn source_starts(
-        &self,
-        image: &ClusterImage,
-    ) -> Result<BTreeMap<TopicPartition, Offset>, String> {
-        let (ids, targets) = self.targets(image, &self.mirrored_metadata(image).await?);
-        let starts = self.source.list_offsets(&targets, Position::Earliest).await;
-        Ok(ids.into_iter().zip(starts).filter_map(|((id, _), start)| Some((id, start.ok()?))).collect())
-    }
-
-    /// Of the partitions whose leaders answer.
-    pub(super) async fn source_ends(
+    pub(super) async fn list_ends(
         &self,
         image: &ClusterImage,
         metadata: &Metadata,
@@ -100,27 +90,6 @@ impl Supervisor {
             Some((id, SourceEnd { stable: stable.ok()?, end: end.ok()?, leader_epoch }))
         })
         .collect()
-    }
-
-    /// Up to where each partition is the same in both clusters, so that a group's offset means the same. Stopped topics are left out.
-    pub(super) fn common_ends(
-        &self,
-        image: &ClusterImage,
-        reports: &BTreeMap<TopicPartition, Report>,
-    ) -> BTreeMap<(String, i32), Offset> {
-        let mut ends = BTreeMap::new();
-        for (topic, mirrored) in
-            image.topics_of_mirror(&self.name).filter(|(_, mirrored)| mirrored.stopped.is_none())
-        {
-            for (id, _) in topic.iter() {
-                let copied = reports
-                    .get(&id)
-                    .and_then(|report| Some(report.local.bounds.end.min(report.progress.source_end?.0)));
-                let end = copied.or(mirrored.cut_offsets.get(id.partition.0 as usize).copied());
-                ends.extend(end.map(|end| ((topic.name.to_string(), id.partition.0), end)));
-            }
-        }
-        ends
     }
 }
 

@@ -11,12 +11,15 @@ use semel_metadata::{
     ClusterImage,
     mirror::{Mirror, MirrorChange, Phase, SourceTopic},
 };
-use semel_mirror::proof;
+use semel_mirror::{
+    catalog::groups::{CopyMode, common_ends},
+    cutover, proof,
+};
 use semel_model::{Offset, TopicId};
 
 use super::state::{Supervisor, same_topic};
 use crate::{
-    catalog::{self, CopyMode, Side},
+    catalog::{self, Side},
     reports::Reports,
 };
 
@@ -33,7 +36,9 @@ impl Supervisor {
         let mut problems = Vec::new();
         let reports = Reports::gather(&self.node, &image, &self.name).await;
         match mirror.phase {
-            Phase::Promoting | Phase::RollingBack => problems.extend(self.reopen(mirror).await.err()),
+            Phase::Promoting | Phase::RollingBack => {
+                problems.extend(cutover::reopen(self, mirror).await.err())
+            }
             Phase::Forcing | Phase::RolledBack => {}
             _ if mirror.spec.paused => {}
             Phase::Copying | Phase::CopyingBack => {
@@ -58,16 +63,6 @@ impl Supervisor {
             .filter(|_| is_needed);
         self.status.lock().problems = problems;
         self.record_trouble(mirror, trouble).await;
-    }
-
-    /// Undoes the last step of a move that has failed, or whose supervisor has.
-    pub(super) async fn reopen(&self, mirror: &Mirror) -> Result<(), String> {
-        let phase = match mirror.phase {
-            Phase::Promoting => Phase::Copying,
-            Phase::RollingBack => Phase::CopyingBack,
-            _ => return Ok(()),
-        };
-        self.node.change(&self.name, mirror.revision, MirrorChange::Enter(phase)).await.map(drop)
     }
 
     /// Gives the side that is copied to the other's topics and partitions. Returns the problems of single topics.
@@ -148,7 +143,7 @@ impl Supervisor {
     ) -> Result<(), String> {
         let groups = catalog::read_groups(&self.node, &self.source, Side::Source, &self.name, mirror).await?;
         let (ends, is_final) =
-            (self.common_ends(image, &reports.partitions), !mirror.phase.precedes_cutover());
+            (common_ends(image, &self.name, &reports.partitions), !mirror.phase.precedes_cutover());
         let mode = if is_final { CopyMode::ChangesOnly } else { CopyMode::Follow };
         let copied = self.groups.copy(&self.node, &self.source, Side::Here, &groups, &ends, mode).await?;
         if !is_final {
@@ -167,7 +162,7 @@ impl Supervisor {
             return Ok(());
         }
         let metadata = self.mirrored_metadata(image).await?;
-        let grown = proof::alarm(image, &self.name, &self.source_ends(image, &metadata).await);
+        let grown = proof::alarm(image, &self.name, &self.list_ends(image, &metadata).await);
         match grown.or(self.recreated(image, &metadata).await) {
             Some(alarm) => {
                 self.node.change(&self.name, mirror.revision, MirrorChange::Alarm(alarm.clone())).await?;
@@ -287,24 +282,7 @@ impl Supervisor {
             return Ok(());
         }
         self.checkpointed_at = now;
-        let mut positions = Vec::new();
-        for (topic, mirrored) in image.topics_of_mirror(&self.name) {
-            let reported = || {
-                topic
-                    .iter()
-                    .filter_map(|(id, _)| Some(proof::position(id, reports.partitions.get(&id)?, None)))
-            };
-            let offsets = |progress: semel_metadata::mirror::Progress| {
-                (progress.compared, progress.source_end.map(|(end, _)| end))
-            };
-            if mirrored.needs_recheck
-                || reported().any(|one| {
-                    offsets(one.progress) != offsets(mirrored.progress_of(one.partition.partition))
-                })
-            {
-                positions.extend(reported());
-            }
-        }
+        let positions = proof::checkpoint(image, &self.name, &reports.partitions);
         if !positions.is_empty() {
             self.node.change(&self.name, mirror.revision, MirrorChange::Checkpoint(positions)).await?;
         }

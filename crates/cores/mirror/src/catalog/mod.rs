@@ -2,13 +2,32 @@
 
 pub mod acls;
 pub mod findings;
+pub mod groups;
 pub mod offsets;
 pub mod selection;
 pub mod settings;
 #[cfg(test)]
 mod tests;
 
-use std::fmt::Display;
+use std::fmt::{self, Display};
+
+/// One of a mirror's two clusters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Side {
+    /// The cluster that the topics come from.
+    Source,
+    /// This cluster.
+    Here,
+}
+
+impl Display for Side {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Source => "at the source",
+            Self::Here => "in this cluster",
+        })
+    }
+}
 
 /// The first few of a list, for a message. Names come from another cluster, so control characters are escaped.
 pub fn some_of(items: impl IntoIterator<Item = impl Display>) -> String {

@@ -121,9 +121,9 @@ impl Pair {
             };
             damage(&mut bytes);
             let read = Read::new(offset, bytes.into(), bounds, aborted, true)?;
-            let last =
-                pair.mirror.last_batch_offset(&local).and_then(|offset| pair.read(&pair.here, offset, false));
-            let Some(step) = pair.mirror.fetched(&pair.topic, &local, last.as_ref(), read, pair.now)? else {
+            let last = pair.read(&pair.here, local.log_end.plus(-1), false);
+            let read_local = |_| Ok(last.clone().unwrap());
+            let Some(step) = pair.mirror.fetched(&pair.topic, &local, &read_local, read, pair.now)? else {
                 return Ok(());
             };
             for batch in step.batches {

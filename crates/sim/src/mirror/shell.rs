@@ -1,0 +1,162 @@
+//! The simulated clusters as the shell of [`semel_mirror::cutover`]. Under a [`Flaw`] it lies to the cutover.
+
+use std::{cell::RefCell, collections::BTreeMap, sync::Arc, time::Duration};
+
+use semel_metadata::{
+    ClusterImage,
+    mirror::{Mirror, MirrorChange, Phase},
+};
+use semel_mirror::{
+    Now, Report,
+    catalog::{
+        Side,
+        groups::{CopyMode, Ends, Groups, GroupsCopied},
+    },
+    cutover::{Basis, CallResult, Shell},
+    proof::{Observation, SourceEnd},
+};
+use semel_model::{MetadataIndex, Offset, TopicPartition};
+use semel_partition::Isolation::{ReadCommitted, ReadUncommitted};
+
+use super::{NAME, Side::Source, Simulation};
+use crate::Flaw;
+
+const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(2);
+const REPORTS_TIMEOUT: Duration = Duration::from_millis(500);
+/// Long enough for a writer to get between the proof and the closing of the logs.
+const COPY_TIME: Duration = Duration::from_millis(500);
+
+/// The shell of one attempt.
+pub(super) struct SimShell<'a> {
+    sim: &'a Simulation,
+    last: RefCell<Observation>,
+}
+
+impl<'a> SimShell<'a> {
+    pub(super) fn new(sim: &'a Simulation) -> Self {
+        Self { sim, last: RefCell::default() }
+    }
+
+    fn repeats_last_observation(&self) -> bool {
+        self.sim.with(|state| state.has(Flaw::LastObservationSkipped) && state.phase == Phase::RollingBack)
+    }
+}
+
+impl Shell for SimShell<'_> {
+    fn name(&self) -> &str {
+        NAME
+    }
+
+    fn image(&self) -> Arc<ClusterImage> {
+        self.sim.with(|state| Arc::new(state.target.image.clone()))
+    }
+
+    fn now(&self) -> Now {
+        self.sim.with(|state| Now { monotonic: state.now(), wall: state.target.cluster.world.true_time() })
+    }
+
+    async fn sleep(&self, span: Duration) {
+        self.sim.sleep(span).await;
+    }
+
+    /// The controller's response is read from the metadata.
+    async fn change(&self, revision: MetadataIndex, change: MirrorChange) -> CallResult<MetadataIndex> {
+        let sim = self.sim;
+        let phase = match &change {
+            MirrorChange::Enter(phase) => *phase,
+            // The forced cutover then counts as a proven one.
+            MirrorChange::Force(_) if sim.with(|state| state.has(Flaw::SourceUnobserved)) => {
+                return Ok(revision);
+            }
+            MirrorChange::Force(_) => Phase::Forcing,
+            _ if sim.with(|state| state.phase.precedes_cutover()) => Phase::Promoted,
+            _ => Phase::RolledBack,
+        };
+        sim.with(|state| state.change(Some(revision), change));
+        let revised =
+            sim.wait(CONTROLLER_TIMEOUT, |state| Some(state.mirror()).filter(|now| now.revision != revision));
+        match revised.await {
+            Some(now) if now.phase == phase && !sim.with(|state| state.goes_wrong(100)) => Ok(now.revision),
+            _ => Err("refused, or no response".to_owned()),
+        }
+    }
+
+    async fn reports(&self, image: &ClusterImage) -> BTreeMap<TopicPartition, Report> {
+        if !self.repeats_last_observation() {
+            let complete = self.sim.wait(REPORTS_TIMEOUT, |state| {
+                let reports = &mut self.last.borrow_mut().reports;
+                *reports = state.reports(image.index());
+                (reports.len() == state.partitions.len()).then_some(())
+            });
+            complete.await;
+        }
+        self.last.borrow().reports.clone()
+    }
+
+    async fn source_ends(&self, _: &ClusterImage) -> CallResult<BTreeMap<TopicPartition, SourceEnd>> {
+        if self.repeats_last_observation()
+            || self.sim.with(|state| state.has(Flaw::SourceUnobserved) && state.phase.precedes_cutover())
+        {
+            return Ok(self.last.borrow().source.clone());
+        }
+        let (mut ends, which) = (BTreeMap::new(), [Some(ReadCommitted), Some(ReadUncommitted)]);
+        for id in self.sim.with(|state| state.ids()) {
+            let Ok(route) = self.sim.route(Source, id) else { break };
+            let Ok((stable, end)) = self.sim.list_offsets(route, which).await else { break };
+            ends.insert(id, SourceEnd { stable, end, leader_epoch: route.leader_epoch });
+        }
+        self.last.borrow_mut().source.clone_from(&ends);
+        Ok(ends)
+    }
+
+    async fn source_starts(&self, _: &ClusterImage) -> CallResult<BTreeMap<TopicPartition, Offset>> {
+        self.sim.with(|state| {
+            Ok(state.partitions.keys().map(|&id| (id, state.log(Source, id).start())).collect())
+        })
+    }
+
+    /// Only the source has coordinators.
+    async fn open_transactions(&self, side: Side) -> CallResult<Vec<String>> {
+        let has_some = self.sim.with(|state| state.source.cluster.world.truth.has_unfinished_transactions());
+        Ok(Vec::from_iter((has_some && side == Side::Source).then(|| "some".to_owned())))
+    }
+
+    async fn groups(&self, side: Side, _: &Mirror) -> CallResult<Groups> {
+        let offsets = self.sim.with(|state| match side {
+            Side::Source => state.source_offsets(),
+            Side::Here => state.copied_offsets.clone(),
+        });
+        Ok(Groups { offsets: [("workers".to_owned(), offsets)].into(), ..Groups::default() })
+    }
+
+    async fn copy_groups(
+        &mut self,
+        to: Side,
+        groups: &Groups,
+        _: &Ends,
+        mode: CopyMode,
+    ) -> CallResult<GroupsCopied> {
+        self.sleep(COPY_TIME).await;
+        if to == Side::Here && mode != CopyMode::DryRun {
+            self.sim
+                .with(|state| state.copied_offsets.extend(groups.offsets.values().flat_map(Clone::clone)));
+        }
+        Ok(GroupsCopied::default())
+    }
+
+    async fn copy_acls_and_schemas(&mut self, _: &Mirror) -> CallResult<()> {
+        Ok(())
+    }
+
+    async fn copy_topics(&mut self, _: &Mirror) -> CallResult<Vec<String>> {
+        Ok(Vec::new())
+    }
+
+    fn evidence(&self, _: &Mirror, _: &ClusterImage, _: &Observation, _: Basis) -> Vec<u8> {
+        Vec::new()
+    }
+
+    fn ends_in(&self, _: &[u8]) -> Ends {
+        Ends::new()
+    }
+}
