@@ -47,6 +47,8 @@ pub(crate) const TABLE: &str = "table";
 pub(crate) const ORDERS: &str = "orders";
 /// What conditional writers race for.
 const LEDGER: &str = "ledger";
+/// What producers send again under new epochs.
+const RESENT: &str = "resent";
 
 /// Every process and what is between them.
 pub(crate) struct Cluster {
@@ -84,6 +86,9 @@ impl Cluster {
         }
         if aim.is_none() && flaw.is_none() && crate::has_damage(seed) {
             settings.add_damage(&mut random);
+        }
+        if aim.is_none() && flaw.is_none() && crate::has_resends(seed) {
+            settings.tasks.extend([Task::Resend, Task::Resend]);
         }
         if aim.is_none() {
             settings.journal_bytes = [0, 32 << 10, 512 << 10][(seed % 3) as usize];
@@ -212,6 +217,9 @@ impl Cluster {
         if settings.tasks.iter().any(|task| matches!(task, Task::Race(_))) {
             topics.push(topic(LEDGER, 1, minimum, durability));
         }
+        if settings.tasks.iter().any(|task| matches!(task, Task::Resend)) {
+            topics.push(topic(RESENT, 1, minimum, durability));
+        }
         let count = topics.len();
         let request = Request::CreateTopics(CreateTopics { topics, validate_only: false });
         let brokers = usize::from(settings.brokers);
@@ -245,6 +253,7 @@ impl Cluster {
             table: id(TABLE),
             orders: id(ORDERS),
             ledger: id(LEDGER),
+            resent: id(RESENT),
         };
         self.world.truth.keep_keys_for(self.world.settings.key_window);
     }

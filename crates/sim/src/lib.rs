@@ -224,7 +224,7 @@ pub struct Outcome {
     pub accepted: u64,
     /// Offsets that members of the streams group committed.
     pub streams_commits: u64,
-    /// Orders that were acknowledged again under their idempotency keys.
+    /// Orders that were acknowledged again under their idempotency keys, and batches that were recognised under a new epoch.
     pub duplicates: u64,
     /// Conditional appends that won, and that were told at once that they had lost.
     pub conditional: (u64, u64),
@@ -273,6 +273,13 @@ pub const fn has_keys(seed: u64) -> bool {
 #[must_use]
 pub const fn has_deletions(seed: u64) -> bool {
     seed % 20 == 18 && !has_damage(seed)
+}
+
+/// Whether a seed also has producers that send batches again under new epochs, as librdkafka does.
+#[doc(hidden)]
+#[must_use]
+pub const fn has_resends(seed: u64) -> bool {
+    seed % 20 == 13
 }
 
 /// Runs a seed. With `history_lines` above 0 the last of what happened is told (of a violation, what concerns it), which costs time.
@@ -343,7 +350,7 @@ fn outcome(world: &world::World, history_lines: usize) -> Outcome {
         committed: world.truth.transactions().0,
         accepted: world.truth.accepted(),
         streams_commits: world.truth.streams_commit_count(),
-        duplicates: world.truth.duplicates(),
+        duplicates: world.truth.duplicates() + world.truth.resends,
         conditional: world.truth.entries(),
         messaging: world.truth.messaging.counts,
         mirror: None,

@@ -45,6 +45,8 @@ pub(crate) enum Message {
     /// The follower has stored the producers that this flow began with.
     HasProducers(TopicPartition, u64),
     Produce(Produce),
+    /// The same by Kafka's protocol.
+    KafkaProduce(Produce, Library),
     Produced(u64, Result<Offset, Refused>),
     Fetch(Fetch),
     Fetched(u64, Result<Fetched, semel_partition::Error>),
@@ -111,6 +113,13 @@ pub(crate) struct Produce {
     pub(crate) batch: Bytes,
     /// After this long it is answered that nobody knows.
     pub(crate) timeout: Duration,
+}
+
+/// Which Kafka client a producer behaves as.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Library {
+    Java,
+    Librdkafka,
 }
 
 /// Why a broker does not do what it was asked.

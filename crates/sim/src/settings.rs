@@ -319,6 +319,7 @@ impl Settings {
                 | Task::Streams(_)
                 | Task::Order(_)
                 | Task::Race(_)
+                | Task::Resend
                 | Task::Messaging(_) => false,
             });
             self.tasks.iter_mut().for_each(|task| {

@@ -234,7 +234,8 @@ impl Broker {
             }
             Message::HasProducers(id, flow) => running.has_producers(stream, id, flow),
             Message::Parts(parts) => running.take(stream, parts, world),
-            Message::Produce(produce) => running.produce(stream, produce, world),
+            Message::Produce(produce) => running.produce(stream, produce, None, world),
+            Message::KafkaProduce(produce, library) => running.produce(stream, produce, Some(library), world),
             Message::Fetch(fetch) => running.fetch(stream, fetch, world),
             Message::Find(find) => running.find(stream, find, world),
             Message::DeleteRecords(id, before) => running.delete_records(id, before, world),

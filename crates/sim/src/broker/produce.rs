@@ -13,7 +13,7 @@ use semel_record::{
 };
 use semel_store::{
     Protocol, Store, ToWrite, WriteError,
-    produced::{Appended, Asked, Conditions, Produced, Taken, Verified},
+    produced::{Appended, Asked, Conditions, KafkaClient, ProduceOptions, Produced, Taken, Verified},
 };
 use semel_txn::{Partition, Producer, verification};
 
@@ -25,7 +25,7 @@ use super::{
 use crate::{
     Flaw,
     client::MESSAGE_BYTES,
-    message::{Answer, Ask, Message, Produce, Question, Refused, partition_error},
+    message::{Answer, Ask, Library, Message, Produce, Question, Refused, partition_error},
     world::{StreamId, World},
 };
 
@@ -65,7 +65,13 @@ impl Running {
         }
     }
 
-    pub(super) fn produce(&mut self, stream: StreamId, produce: Produce, world: &mut World) {
+    pub(super) fn produce(
+        &mut self,
+        stream: StreamId,
+        produce: Produce,
+        library: Option<Library>,
+        world: &mut World,
+    ) {
         let Produce { call, partition: id, claim, batch, timeout } = produce;
         self.answers.expect(stream, call, world.now + timeout);
         let Some(hosted) = self.partitions.get_mut(&id) else {
@@ -93,10 +99,17 @@ impl Running {
         let produced = Produced { batch, acks: Acks::All, claim, now: world.wall(self.me), conditions };
         let mut trouble = None;
         let Hosted { store, verifications, .. } = hosted;
-        let taken: Result<Taken, Refused> =
-            store.produce(verifications, produced, || (stream, call), &mut |store, to| {
+        let may_resend = || library == Some(Library::Librdkafka);
+        let kafka = library.map(|_| KafkaClient { connection: stream.0, may_resend: &may_resend });
+        // This broker does not remember whom it has refused.
+        let taken = if kafka.is_some() && store.may_have_overtaken(verifications, &header, || true) {
+            Err(Refused::Code(ErrorCode::NotEnoughReplicas))
+        } else {
+            let options = ProduceOptions { kafka, veto: None };
+            store.produce_with(verifications, produced, options, || (stream, call), &mut |store, to| {
                 write(store, to, &mut trouble)
-            });
+            })
+        };
         world.history.note(world.now, Some(self.me), Some(id), || {
             let (producer, epoch, sequence) =
                 (header.producer_id, header.producer_epoch, header.base_sequence);

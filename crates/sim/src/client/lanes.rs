@@ -13,7 +13,7 @@ use semel_store::Claim;
 
 use super::{BACKOFF, leader};
 use crate::{
-    message::{Message, Produce, Refused},
+    message::{Library, Message, Produce, Refused},
     world::{NodeId, StreamId, World},
 };
 
@@ -162,7 +162,10 @@ impl Lanes {
                 world.send(
                     *me,
                     stream,
-                    Message::Produce(Produce { call, partition: *id, claim, batch, timeout }),
+                    Message::KafkaProduce(
+                        Produce { call, partition: *id, claim, batch, timeout },
+                        Library::Java,
+                    ),
                 );
             }
         }

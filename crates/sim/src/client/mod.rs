@@ -16,6 +16,7 @@ mod messaging;
 mod producer;
 mod racer;
 mod reading;
+mod resender;
 mod service;
 mod sharer;
 mod single;
@@ -29,8 +30,8 @@ use std::{sync::Arc, time::Duration};
 use semel_model::{BrokerId, LeaderEpoch, TopicId, TopicPartition};
 
 use self::{
-    consumer::Consumer, messaging::MessagingHost, producer::Producer, racer::Racer, service::Service,
-    sharer::Sharer, streams::StreamsInstance, updater::Updater, worker::Worker,
+    consumer::Consumer, messaging::MessagingHost, producer::Producer, racer::Racer, resender::Resender,
+    service::Service, sharer::Sharer, streams::StreamsInstance, updater::Updater, worker::Worker,
 };
 pub(crate) use self::{
     consumer::Habit,
@@ -72,6 +73,8 @@ pub(crate) enum Task {
     Order(Delivery),
     /// Appends to the ledger conditionally.
     Race(RetryBy),
+    /// Sends batches again under new epochs.
+    Resend,
     /// Calls Publish, Subscribe and Process at this broker.
     Messaging(BrokerId),
 }
@@ -99,6 +102,7 @@ enum Running {
     Streams(StreamsInstance),
     Service(Box<Service>),
     Racer(Box<Racer>),
+    Resender(Box<Resender>),
     Messaging(Box<MessagingHost>),
 }
 
@@ -137,6 +141,7 @@ impl Client {
             Task::Order(delivery) => {
                 Running::Service(Box::new(Service::new(self.me, *delivery, self.is_closing, world)))
             }
+            Task::Resend => Running::Resender(Box::new(Resender::new(self.me, world))),
             Task::Race(retry_by) => {
                 Running::Racer(Box::new(Racer::new(self.me, *retry_by, self.is_closing, world)))
             }
@@ -162,6 +167,7 @@ impl Client {
                 | Running::Worker(_)
                 | Running::Sharer(_)
                 | Running::Streams(_)
+                | Running::Resender(_)
                 | Running::Messaging(_),
             )
             | None => {}
@@ -178,6 +184,7 @@ impl Client {
             Some(Running::Streams(instance)) => instance.turn(self.is_closing, world),
             Some(Running::Service(service)) => service.turn(world),
             Some(Running::Racer(racer)) => racer.turn(world),
+            Some(Running::Resender(resender)) => resender.turn(self.is_closing, world),
             Some(Running::Messaging(host)) => host.turn(self.is_closing, world),
             None => {}
         }
@@ -196,6 +203,7 @@ impl Client {
             Some(Running::Streams(instance)) => instance.receive(message, world),
             Some(Running::Service(service)) => service.receive(message, world),
             Some(Running::Racer(racer)) => racer.receive(&message, world),
+            Some(Running::Resender(resender)) => resender.receive(&message, world),
             Some(Running::Messaging(host)) => host.receive(message, world),
             None => {}
         }
@@ -211,6 +219,7 @@ impl Client {
             Some(Running::Streams(instance)) => instance.broken(stream, world),
             Some(Running::Service(service)) => service.broken(stream, world),
             Some(Running::Racer(racer)) => racer.broken(stream, world),
+            Some(Running::Resender(resender)) => resender.broken(stream),
             Some(Running::Messaging(host)) => host.broken(stream),
             None => {}
         }
@@ -226,6 +235,7 @@ impl Client {
             Some(Running::Streams(instance)) => instance.is_done(world),
             Some(Running::Service(service)) => service.is_done(),
             Some(Running::Racer(racer)) => racer.is_done(),
+            Some(Running::Resender(resender)) => resender.is_done(),
             Some(Running::Messaging(host)) => host.is_done(world),
             Some(Running::Worker(_) | Running::Updater(_)) => Ok(()),
             None => Err(format!("client {} is down", self.me)),
@@ -244,6 +254,7 @@ impl Client {
                 | Running::Sharer(_)
                 | Running::Service(_)
                 | Running::Racer(_)
+                | Running::Resender(_)
                 | Running::Messaging(_),
             )
             | None => None,

@@ -10,7 +10,7 @@ use semel_store::Claim;
 
 use super::{calls::Calls, leader};
 use crate::{
-    message::{Message, Produce},
+    message::{Library, Message, Produce},
     world::{NodeId, StreamId, World},
 };
 
@@ -28,6 +28,8 @@ pub(super) enum Sent {
 pub(super) struct SingleProducer {
     partition: TopicPartition,
     claim: Option<Arc<Claim>>,
+    /// Half of them use Kafka's protocol.
+    is_kafka: bool,
     /// For each the number of records that it sends.
     calls: Calls<i32>,
     identity: Option<(ProducerId, ProducerEpoch)>,
@@ -36,7 +38,8 @@ pub(super) struct SingleProducer {
 
 impl SingleProducer {
     pub(super) fn new(me: NodeId, partition: TopicPartition, claim: Option<Arc<Claim>>) -> Self {
-        Self { partition, claim, calls: Calls::new(me), identity: None, sequence: Sequence(0) }
+        let is_kafka = me.at() % 2 == 1;
+        Self { partition, claim, is_kafka, calls: Calls::new(me), identity: None, sequence: Sequence(0) }
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -71,7 +74,14 @@ impl SingleProducer {
         let (partition, claim, timeout) =
             (self.partition, self.claim.clone(), world.settings.request_timeout);
         if let Some((to, _)) = leader(partition, LeaderEpoch::NONE, world) {
-            let produce = |call| Message::Produce(Produce { call, partition, claim, batch, timeout });
+            let produce = |call| {
+                let produce = Produce { call, partition, claim, batch, timeout };
+                if self.is_kafka {
+                    Message::KafkaProduce(produce, Library::Java)
+                } else {
+                    Message::Produce(produce)
+                }
+            };
             self.calls.make(to, records, timeout, produce, world);
         }
     }

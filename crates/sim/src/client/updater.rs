@@ -5,7 +5,7 @@ use semel_record::BatchBuilder;
 
 use super::{calls::Calls, leader};
 use crate::{
-    message::{Message, Produce},
+    message::{Library, Message, Produce},
     world::{NodeId, StreamId, Timer, World},
 };
 
@@ -50,7 +50,9 @@ impl Updater {
             batch.push(world.wall(self.me), Some(&key), value.as_ref().map(|value| &value[..]), &[]);
         }
         let Ok(batch) = batch.build().map(|batch| batch.bytes) else { return };
-        let produce = |call| Message::Produce(Produce { call, partition, claim: None, batch, timeout });
+        let produce = |call| {
+            Message::KafkaProduce(Produce { call, partition, claim: None, batch, timeout }, Library::Java)
+        };
         self.calls.make(to, (), timeout, produce, world);
     }
 

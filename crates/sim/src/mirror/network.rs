@@ -10,7 +10,7 @@ use semel_store::Ending;
 
 use super::{Side, Simulation};
 use crate::{
-    message::{Fetch, Fetched, Find, Message, Produce},
+    message::{Fetch, Fetched, Find, Library, Message, Produce},
     world::NodeId,
 };
 
@@ -99,7 +99,7 @@ impl Simulation {
             batch: batch.bytes.clone(),
             timeout: TIMEOUT,
         };
-        match self.call(route, vec![Message::Produce(produce)]).await?.pop() {
+        match self.call(route, vec![Message::KafkaProduce(produce, Library::Java)]).await?.pop() {
             Some(Message::Produced(_, Ok(offset))) => Ok(offset),
             other => Err(retry(other)),
         }

@@ -78,6 +78,8 @@ pub(crate) struct Truth {
     pub(crate) has_damage: bool,
     /// Records for which a producer got its receipt.
     pub(crate) receipts: u64,
+    /// Batches that were recognised under a new epoch.
+    pub(crate) resends: u64,
 }
 
 /// Which topic is which.
@@ -95,6 +97,8 @@ pub(crate) struct Topics {
     pub(crate) orders: TopicId,
     /// With one partition, and conditional appends alone.
     pub(crate) ledger: TopicId,
+    /// With one partition, whose producers behave as librdkafka does.
+    pub(crate) resent: TopicId,
 }
 
 impl Topics {
@@ -125,6 +129,7 @@ impl Default for Topics {
             table: TopicId::ZERO,
             orders: TopicId::ZERO,
             ledger: TopicId::ZERO,
+            resent: TopicId::ZERO,
         }
     }
 }
@@ -222,6 +227,7 @@ impl Truth {
         }
         known.batches.push(seen);
         known.under.push(under);
+        self.resends += u64::from(header.repeated_offset().is_some());
         if let Some(log) = self.mirrored.get_mut(&id) {
             log.push(batch);
         }

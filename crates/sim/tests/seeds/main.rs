@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use semel_model::Regression;
 use semel_sim::{
-    Flaw, MirrorEnding, has_damage, has_deletions, has_streams, is_wide, run, run_aimed, run_messaging,
-    run_mirror,
+    Flaw, MirrorEnding, has_damage, has_deletions, has_resends, has_streams, is_wide, run, run_aimed,
+    run_messaging, run_mirror,
 };
 
 /// How much time these seeds simulate, at least.
@@ -68,6 +68,15 @@ fn one_broker_with_damaged_files_breaks_no_promise() {
 #[test]
 fn a_topic_that_is_deleted_and_restored_breaks_no_promise() {
     for seed in (1..).filter(|seed| has_deletions(*seed)).take(2) {
+        let outcome = run(seed, None, 0);
+        assert_eq!(outcome.violation, None, "scripts/simulate --seed {seed} --replay 200");
+        assert!(outcome.duplicates > 0, "seed {seed} has shown nothing");
+    }
+}
+
+#[test]
+fn batches_that_are_sent_again_under_a_new_epoch_are_stored_once() {
+    for seed in (1..).filter(|seed| has_resends(*seed)).take(2) {
         let outcome = run(seed, None, 0);
         assert_eq!(outcome.violation, None, "scripts/simulate --seed {seed} --replay 200");
         assert!(outcome.duplicates > 0, "seed {seed} has shown nothing");

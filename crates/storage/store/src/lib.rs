@@ -27,7 +27,6 @@ pub mod first_copy;
 pub mod follow;
 mod instances;
 pub mod invariants;
-mod kafka_producers;
 mod key_snapshot;
 mod keys;
 mod lifecycle;

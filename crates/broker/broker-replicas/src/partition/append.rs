@@ -17,7 +17,7 @@ use semel_partition::Acks;
 use semel_record::{BatchHeader, idempotency::Inspected};
 use semel_store::{
     Refusal, ToWrite,
-    produced::{self, Conditions, Produced, Taken, Verified},
+    produced::{self, Conditions, KafkaClient, ProduceOptions, Produced, Taken, Verified},
 };
 use tokio::sync::oneshot;
 
@@ -202,10 +202,9 @@ impl Appender<'_> {
         let is_new = batch.header.is_idempotent() && !store.replica.knows_producer(producer_id);
         // One that does not lead says that instead, so that the client looks for the leader.
         if is_new && store.replica.role() == semel_partition::RoleKind::Leader {
-            // Its earlier batches may also have gone to another leader.
-            let may_lack_batches = store.replica.leader_epoch() > LeaderEpoch::FIRST
-                || refused.was_early(principal, producer_id);
-            if may_lack_batches && verifications.may_have_overtaken(&batch.header) {
+            if store.may_have_overtaken(verifications, &batch.header, || {
+                refused.was_early(principal, producer_id)
+            }) {
                 let why = format!(
                     "producer {producer_id} is unknown to this partition: it must send its first unacknowledged batch again"
                 );
@@ -230,9 +229,10 @@ impl Appender<'_> {
             connection.is_some_and(|(_, is_librdkafka)| is_librdkafka)
                 || refused.was_rejected(principal, producer_id, self.0.clock.monotonic())
         };
-        let kafka = connection.map(|(connection, _)| (connection, &may_resend as &dyn Fn() -> bool));
-        let screened = faults.map_or(Ok(()), |faults| {
-            store.screen(verifications, &produced, kafka, |duplicates| {
+        let kafka = connection.map(|(connection, _)| KafkaClient { connection, may_resend: &may_resend });
+        let header = batch.header;
+        let mut veto = faults.map(|faults| {
+            move |duplicates: &[Duplicate]| {
                 let Some(refusal) = faults.refusal(duplicates) else { return Ok(()) };
                 let metrics = &self.0.metrics;
                 let counter = if refusal.code.retriable() {
@@ -242,14 +242,12 @@ impl Appender<'_> {
                 };
                 counter.inc();
                 metrics.registry_outage.note(&faults, &refusal, self.0.clock.monotonic());
-                retrying.note(&batch.header, &refusal, self.0.clock.monotonic());
+                retrying.note(&header, &refusal, self.0.clock.monotonic());
                 Err(NotAppended::from(refusal))
-            })
+            }
         });
-        let taken = screened.and_then(|()| match kafka {
-            Some(kafka) => store.produce_for_kafka(verifications, produced, kafka, waiter, put),
-            None => store.produce(verifications, produced, waiter, put),
-        });
+        let options = ProduceOptions { kafka, veto: veto.as_mut().map(|veto| veto as _) };
+        let taken = store.produce_with(verifications, produced, options, waiter, put);
         let outcome = match taken {
             Ok(Taken::Done(appended)) => Ok(appended),
             Ok(Taken::Waits(asked)) => {

@@ -1,15 +1,19 @@
 //! What producers append. Most of it goes into the log at once; the first batch of a transaction waits until its coordinator
 //! has answered, and what its producer sends meanwhile waits behind it, in order (KIP-890).
 
+mod compat;
+mod kafka;
+
 use std::{collections::VecDeque, sync::Arc};
 
 use semel_env::Disk;
 use semel_model::{LeaderEpoch, Offset, Timestamp};
 use semel_partition::{
-    Acks, AppendContext, Error, Held, Question, Settled, TransactionVerification, Verdict, Verifications,
+    Acks, AppendContext, Error, Held, Question, RoleKind, Settled, TransactionVerification, Verdict,
+    Verifications,
     idempotency::{Duplicate, Rejection},
 };
-use semel_record::{Batch, idempotency::Placement};
+use semel_record::{Batch, BatchHeader, idempotency::Placement};
 
 use crate::{
     Store,
@@ -76,6 +80,29 @@ pub struct Produced {
     pub now: Timestamp,
     /// Its idempotency keys, and where it may land.
     pub conditions: Conditions,
+}
+
+/// What applies to a batch besides its own [`Conditions`].
+#[doc(hidden)]
+pub struct ProduceOptions<'a, E> {
+    /// Set if it came by Kafka's protocol.
+    pub kafka: Option<KafkaClient<'a>>,
+    /// It is not called for a batch that stores nothing anyway, such as a retry.
+    pub veto: Option<Veto<'a, E>>,
+}
+
+/// May refuse a batch, given those of its records that are stored already.
+#[doc(hidden)]
+pub type Veto<'a, E> = &'a mut dyn FnMut(&[Duplicate]) -> Result<(), E>;
+
+/// The Kafka client that has sent a batch.
+#[doc(hidden)]
+#[derive(Clone, Copy)]
+pub struct KafkaClient<'a> {
+    /// It must differ from that of an earlier batch whose response the client may lack.
+    pub connection: u64,
+    /// Whether the producer may send such a batch again under a new epoch, as librdkafka does.
+    pub may_resend: &'a dyn Fn() -> bool,
 }
 
 /// Where a batch stands.
@@ -152,8 +179,53 @@ impl<D: Disk> Store<D> {
     /// Checks a producer's batch and appends it, or keeps it in `verifications` for the one whom `waiter` makes. The order of
     /// calls is the order in the log, per producer also while a transaction's coordinator is asked.
     ///
-    /// Errors: [`Refusal::Partition`], [`Refusal::Rejected`], [`Refusal::TooManyWait`].
-    pub fn produce<W, E: From<Refusal>>(
+    /// Errors: [`Refusal::Partition`], [`Refusal::Rejected`], [`Refusal::TooManyWait`], and those of the options' `veto`.
+    #[doc(hidden)]
+    pub fn produce_with<W, E: From<Refusal>>(
+        &mut self,
+        verifications: &mut Verifications<Work<W>>,
+        produced: Produced,
+        ProduceOptions { kafka, veto }: ProduceOptions<'_, E>,
+        waiter: impl FnOnce() -> W,
+        put: Put<'_, D, E>,
+    ) -> Result<Taken, E> {
+        if let Some(client) = kafka
+            && let Some(original) = self.first_attempt(&produced, client)?
+        {
+            return self.append_repeat(&produced, &original, put).map(Taken::Done);
+        }
+        if let Some(veto) = veto {
+            self.screen(verifications, &produced, veto)?;
+        }
+        let (header, now, end) = (produced.batch.header, produced.now, self.replica.log_end_offset());
+        let batch = (kafka.is_some() && self.may_take_no_offsets(&produced)).then(|| produced.batch.clone());
+        let mut taken = self.put_or_hold(verifications, produced, waiter, put)?;
+        if let Some(client) = kafka.filter(|_| self.replica.log_end_offset() > end) {
+            self.replica.note_connection(&header, client.connection);
+        } else if let (Taken::Done(appended), Some(batch)) = (&mut taken, batch) {
+            self.make_consecutive(appended, &batch, now, put)?;
+        }
+        Ok(taken)
+    }
+
+    /// Whether a batch is refused for now, because its producer is new to this leader and an earlier batch may be missing.
+    /// `was_refused` tells whether this broker has recently given the producer a retriable error.
+    #[doc(hidden)]
+    pub fn may_have_overtaken<W>(
+        &self,
+        verifications: &mut Verifications<Work<W>>,
+        header: &BatchHeader,
+        was_refused: impl FnOnce() -> bool,
+    ) -> bool {
+        header.is_idempotent()
+            && !self.replica.knows_producer(header.producer_id)
+            && self.replica.role() == RoleKind::Leader
+            // Its earlier batches may also have gone to another leader.
+            && (self.replica.leader_epoch() > LeaderEpoch::FIRST || was_refused())
+            && verifications.may_have_overtaken(header)
+    }
+
+    fn put_or_hold<W, E: From<Refusal>>(
         &mut self,
         verifications: &mut Verifications<Work<W>>,
         produced: Produced,
@@ -184,21 +256,12 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// Lets `veto` refuse a batch before it is produced under the same lock. `veto` gets the records that are stored already. It is not
-    /// called for a batch that stores nothing anyway, such as a retry. `kafka` is as for [`produce_for_kafka`](Self::produce_for_kafka).
-    #[doc(hidden)]
-    pub fn screen<W, E: From<Refusal>>(
+    fn screen<W, E: From<Refusal>>(
         &self,
         verifications: &mut Verifications<Work<W>>,
         produced: &Produced,
-        kafka: Option<(u64, &dyn Fn() -> bool)>,
-        veto: impl FnOnce(&[Duplicate]) -> Result<(), E>,
+        veto: Veto<'_, E>,
     ) -> Result<(), E> {
-        if let Some((connection, may_resend)) = kafka
-            && self.first_attempt(produced, connection, may_resend)?.is_some()
-        {
-            return Ok(());
-        }
         let header = &produced.batch.header;
         let context = AppendContext {
             verification: not_verified(produced.claim.as_deref()),
