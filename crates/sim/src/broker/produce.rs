@@ -102,7 +102,7 @@ impl Running {
         let may_resend = || library == Some(Library::Librdkafka);
         let kafka = library.map(|_| KafkaClient { connection: stream.0, may_resend: &may_resend });
         // This broker does not remember whom it has refused.
-        let taken = if kafka.is_some() && store.may_have_overtaken(verifications, &header, || true) {
+        let taken = if store.may_have_overtaken(verifications, &header, || true) {
             Err(Refused::Code(ErrorCode::NotEnoughReplicas))
         } else {
             let options = ProduceOptions { kafka, veto: None };

@@ -65,6 +65,10 @@ impl Resender {
         let Some((to, _)) = leader(self.partition, LeaderEpoch::NONE, world) else { return };
         let is_retry = !self.unacknowledged.is_empty();
         if !is_retry && !is_closing {
+            if world.goes_wrong(20) {
+                self.calls.hang_up(world);
+                *self = Self::new(self.me, world);
+            }
             self.unacknowledged.end += 1 + world.random.below(IN_FLIGHT_MAX);
         }
         let raises_epoch = self.epoch < i16::MAX && world.goes_wrong(if is_retry { 500 } else { 50 });
@@ -73,9 +77,11 @@ impl Resender {
         }
         // A retry with its old sequence goes alone, so that nothing overtakes it.
         let count = if is_retry && !raises_epoch { 1 } else { i32::MAX };
+        // The first batch may have gone to an earlier leader.
+        let astray = usize::from(!is_retry && world.goes_wrong(50));
         let (id, epoch) = (ProducerId(self.id.cast_signed()), ProducerEpoch(self.epoch));
         let (partition, timeout) = (self.partition, world.settings.request_timeout);
-        for (number, at) in self.unacknowledged.clone().zip(0..count) {
+        for (number, at) in self.unacknowledged.clone().zip(0..count).skip(astray) {
             let mut builder = BatchBuilder::new().producer(id, epoch, self.sequence.plus(at));
             builder.push(self.timestamp, None, Some(&value_of((self.id, number), 0)), &[]);
             let batch = builder.build().expect("a small record makes a batch").bytes;

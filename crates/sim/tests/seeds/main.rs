@@ -129,10 +129,10 @@ fn long_mirror_flaws_are_found() {
     const SEEDS: u64 = 100;
     for (flaw, pinned, invariant) in [
         (Flaw::ComparisonSkipped, 1, "the same committed records"),
-        (Flaw::SourceUnobserved, 8, "splits no transaction"),
+        (Flaw::SourceUnobserved, 10, "splits no transaction"),
         (Flaw::ForeignProducersKept, 2, "whatever its producer id"),
         (Flaw::GapsUnsearched, 1, "the topics move"),
-        (Flaw::LastObservationSkipped, 3, "move"),
+        (Flaw::LastObservationSkipped, 4, "move"),
     ] {
         let found = (pinned..pinned + SEEDS).find(|seed| {
             run_mirror(*seed, Some(flaw), 0)
