@@ -8,7 +8,10 @@ mod location;
 mod marker;
 
 use bytes::Bytes;
-use semel_backup::{Cut, CutName, Extent, KeyFile, ObjectId, PartitionCopy, decode_copies, encode_copies};
+use semel_backup::{
+    CutManifest, CutName, Extent, KeyFile, ObjectId, PartitionCopy, decode_copies, decode_cut, encode_copies,
+    encode_cut,
+};
 use semel_metadata::tier::TierPointer;
 use semel_model::{
     LeaderEpoch, MetadataIndex, Millis, Offset, OffsetRange, PartitionIndex, Timestamp, TopicId,
@@ -116,9 +119,12 @@ fn rewrite_list(list: List, pointer: &TierPointer) {
 
 /// A cut without its checksum.
 fn cut(data: &[u8]) -> Option<()> {
-    let cut = Cut::parse(CUT, &with_crc(data)).ok()?;
+    let cut = decode_cut(CUT, &with_crc(data)).ok()?;
     let _ = cut.bytes();
-    assert_eq!(Cut::parse(CUT, &cut.to_bytes().expect("a cut that was read is consistent")).ok(), Some(cut));
+    assert_eq!(
+        decode_cut(CUT, &encode_cut(&cut).expect("a cut that was read is consistent")).ok(),
+        Some(cut)
+    );
     Some(())
 }
 
@@ -174,9 +180,13 @@ pub(crate) fn seeds() -> Vec<(&'static str, Vec<u8>)> {
         ..PartitionCopy::default()
     };
     let id = TopicPartition { topic: TopicId::from_bytes([1; 16]), partition: PartitionIndex(0) };
-    let cut =
-        Cut { name: CUT, cluster_id: "c1".to_owned(), image: vec![extent], partitions: [(id, copy)].into() };
-    let bytes = cut.to_bytes().expect("the cut is consistent");
+    let cut = CutManifest {
+        name: CUT,
+        cluster_id: "c1".to_owned(),
+        image: vec![extent],
+        partitions: [(id, copy)].into(),
+    };
+    let bytes = encode_cut(&cut).expect("the cut is consistent");
     vec![
         ("tier-object", [format!("a{entry}\x1e").as_bytes(), &batches, &trailer, &[0; 32]].concat()),
         ("tier-upload", [b"b", &batches[..]].concat()),

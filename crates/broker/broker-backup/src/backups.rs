@@ -108,14 +108,6 @@ impl Backups {
         }
     }
 
-    /// Before a cut is written or anything is deleted: this broker may have been replaced without knowing it.
-    pub(crate) async fn confirm(&self, duty: Duty) -> Result<(), String> {
-        let is_confirmed = self.membership.reach_read_index().await && self.duty() == duty;
-        is_confirmed
-            .then_some(())
-            .ok_or_else(|| "the controllers have not confirmed that this broker takes the cuts".to_owned())
-    }
-
     pub(crate) fn interval(&self) -> Duration {
         self.membership.settings.duration(SEMEL_BACKUP_INTERVAL_MS)
     }

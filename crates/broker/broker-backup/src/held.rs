@@ -2,8 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use semel_backup::{Copies, PartitionCopy, plan::LeaderLog};
+use semel_backup::{Copies, PartitionCopy};
 use semel_broker_replicas::{Isolation, Partition};
+use semel_cut::copy::LeaderLog;
 use semel_env::RealDisk;
 use semel_log::{EpochEntry, HeldSlice, LogHold, keys::HeldKeys};
 use semel_metadata::tier::TierPointer;

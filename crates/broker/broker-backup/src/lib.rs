@@ -5,7 +5,7 @@
 //!
 //! Nothing waits for the object store under a partition's lock or while commits are paused.
 //!
-//! Start with `taker.rs`, then `held.rs` and `upload.rs`.
+//! The taker's decisions are in [`semel_cut`], and `taker.rs` does its I/O. For a leader's part, read `held.rs` and `upload.rs`.
 
 mod api;
 mod backups;
@@ -14,6 +14,7 @@ mod holds;
 mod metrics;
 mod peers;
 mod reader;
+mod store;
 mod sweeper;
 mod taker;
 mod tasks;

@@ -1,28 +1,15 @@
 //! The calls that the broker which takes a cut makes to the leaders, itself included.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
-
-use futures::future::{join_all, try_join_all};
-use semel_backup::{Copies, encode_copies};
-use semel_cut::{End, Leaders};
-use semel_model::{BrokerId, LeaderEpoch, Offset, TopicPartition, causes::one_line};
+use semel_backup::{Copies, decode_copies, encode_copies};
+use semel_cut::{End, LeaderCall, LeaderUpload, Prepared};
+use semel_model::{BrokerId, LeaderEpoch, Offset, causes::one_line};
 use semel_proto::{
     internal::v1::{self as pb, backup_peer_service_client::BackupPeerServiceClient},
-    metadata::topic_id_bytes,
+    metadata::{decode_batch, topic_id_bytes},
 };
 use semel_transport::grpc::{Channel, ChannelPool};
-use tokio::time::timeout;
 
 use crate::{Backups, api::MESSAGE_BYTES_MAX};
-
-/// Beyond an upload's time limit, for the objects that it has begun.
-const UPLOAD_GRACE: Duration = Duration::from_secs(180);
-const ABANDON_TIMEOUT: Duration = Duration::from_millis(500);
-/// Shared objects stay for the retention period, and for so many cuts at least.
-const REPACK_CUTS_MIN: u64 = 32;
 
 type Client = BackupPeerServiceClient<Channel>;
 
@@ -36,85 +23,62 @@ impl<'a> Peers<'a> {
         Self { backups, channels: ChannelPool::default() }
     }
 
-    /// The partitions' start offsets, and whether another broker has attempted a cut since this one's last.
     pub(crate) async fn prepare(
         &self,
-        attempt: u64,
-        leaders: &Leaders,
-        number: u64,
-        copies: &Copies,
-    ) -> Result<(BTreeMap<TopicPartition, Offset>, bool), String> {
-        let me = self.backups.membership.id;
-        let kept_cuts = self.backups.retention().as_millis() / self.backups.interval().as_millis().max(1);
-        let calls = leaders.partitions.iter().map(|(broker, ids)| async move {
-            let copies: Copies =
-                ids.iter().map(|id| (*id, copies.get(id).cloned().unwrap_or_default())).collect();
-            let request = pb::PrepareCutRequest {
-                attempt,
-                broker_id: me.0,
-                copies: encode_copies(&copies),
-                repack_below: number.saturating_sub(REPACK_CUTS_MIN.max(kept_cuts as u64)),
-                metadata_index: leaders.index.0,
-            };
-            let response = self.call(*broker, async |mut client| client.prepare_cut(request).await).await?;
-            Ok::<_, String>((copies, response))
-        });
-        let (mut starts, mut was_replaced) = (BTreeMap::new(), false);
-        for (copies, response) in try_join_all(calls).await? {
-            starts.extend(copies.into_keys().zip(response.log_start_offsets.into_iter().map(Offset)));
-            was_replaced |= response.previous_broker_id.is_some_and(|previous| previous != me.0);
-        }
-        Ok((starts, was_replaced))
+        call: &LeaderCall,
+        copies: Copies,
+        repack_below: u64,
+    ) -> Result<Prepared, String> {
+        let request = pb::PrepareCutRequest {
+            attempt: call.attempt,
+            broker_id: self.backups.membership.id.0,
+            copies: encode_copies(&copies),
+            repack_below,
+            metadata_index: call.index.0,
+        };
+        let response = self.call(call.leader, async |mut client| client.prepare_cut(request).await).await?;
+        Ok(Prepared {
+            starts: copies.into_keys().zip(response.log_start_offsets.into_iter().map(Offset)).collect(),
+            previous_taker: response.previous_broker_id.map(BrokerId),
+        })
     }
 
-    pub(crate) async fn note_ends(
-        &self,
-        attempt: u64,
-        leaders: &Leaders,
-    ) -> Result<BTreeMap<TopicPartition, End>, String> {
-        let calls = leaders.partitions.iter().map(|(broker, ids)| async move {
-            let partitions = ids
-                .iter()
-                .map(|id| pb::CutPartition { topic_id: topic_id_bytes(id.topic), partition: id.partition.0 });
-            let request = pb::NoteCutEndsRequest {
-                attempt,
-                partitions: partitions.collect(),
-                metadata_index: leaders.index.0,
-            };
-            let response = self.call(*broker, async |mut client| client.note_cut_ends(request).await).await?;
-            let ends = response.ends.into_iter().map(|end| End {
-                leader_epoch: LeaderEpoch(end.leader_epoch),
-                high_watermark: Offset(end.high_watermark),
-                last_stable_offset: Offset(end.last_stable_offset),
-                last_epoch: end.last_epoch.map(LeaderEpoch),
-            });
-            Ok::<_, String>(ids.iter().copied().zip(ends))
+    pub(crate) async fn note_ends(&self, call: &LeaderCall) -> Result<Vec<End>, String> {
+        let ids = call.partitions.iter();
+        let partitions =
+            ids.map(|id| pb::CutPartition { topic_id: topic_id_bytes(id.topic), partition: id.partition.0 });
+        let request = pb::NoteCutEndsRequest {
+            attempt: call.attempt,
+            partitions: partitions.collect(),
+            metadata_index: call.index.0,
+        };
+        let response = self.call(call.leader, async |mut client| client.note_cut_ends(request).await).await?;
+        let ends = response.ends.into_iter().map(|end| End {
+            leader_epoch: LeaderEpoch(end.leader_epoch),
+            high_watermark: Offset(end.high_watermark),
+            last_stable_offset: Offset(end.last_stable_offset),
+            last_epoch: end.last_epoch.map(LeaderEpoch),
         });
-        Ok(try_join_all(calls).await?.into_iter().flatten().collect())
+        Ok(ends.collect())
     }
 
     pub(crate) async fn upload(
         &self,
-        brokers: BTreeSet<BrokerId>,
+        leader: BrokerId,
         request: pb::UploadCutRequest,
-    ) -> Vec<Result<pb::UploadCutResponse, String>> {
-        let limit = Duration::from_millis(request.time_limit_ms) + UPLOAD_GRACE;
-        let calls = brokers.into_iter().map(|broker| async move {
-            let call = self.call(broker, async |mut client| client.upload_cut(request).await);
-            timeout(limit, call).await.map_err(|_| format!("broker {broker}: its upload timed out"))?
-        });
-        join_all(calls).await
+    ) -> Result<LeaderUpload, String> {
+        let response = self.call(leader, async |mut client| client.upload_cut(request).await).await?;
+        Ok(LeaderUpload {
+            copies: decode_copies(&response.copies).ok_or("a leader's response is malformed")?,
+            tier_pointers: decode_batch(response.tier_pointers).map_err(|error| one_line(&error))?,
+            is_out_of_time: response.is_out_of_time,
+            error: response.error,
+        })
     }
 
-    /// A broker that this does not reach releases its logs later by itself.
-    pub(crate) async fn abandon(&self, attempt: u64) {
-        let image = self.backups.membership.metadata.image();
-        let calls = image.alive_brokers().map(|broker| {
-            self.call(broker.id, async move |mut client| {
-                client.abandon_cut(pb::AbandonCutRequest { attempt }).await
-            })
-        });
-        drop(timeout(ABANDON_TIMEOUT, join_all(calls)).await);
+    pub(crate) async fn abandon(&self, broker: BrokerId, attempt: u64) -> Result<(), String> {
+        let request = pb::AbandonCutRequest { attempt };
+        self.call(broker, async |mut client| client.abandon_cut(request).await).await.map(drop)
     }
 
     async fn call<T>(

@@ -99,7 +99,9 @@ async fn delete(
     keys: Vec<String>,
 ) -> Result<(), Box<dyn Error>> {
     for keys in keys.chunks(DELETIONS_AT_ONCE) {
-        backups.confirm(duty).await?;
+        if !backups.membership.reach_read_index().await || backups.duty() != duty {
+            return Err(semel_cut::Void::Unconfirmed.into());
+        }
         if let Some(broker) = history::unreported(&backups.membership.metadata.image()) {
             return Err(format!("the metadata was restored, and broker {broker} may know a longer retention: start it with all its log directories, or reassign its partitions and unregister it").into());
         }

@@ -10,13 +10,11 @@ use std::{
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use semel_backup::{
-    Copies, DataObject, Extent, KeyFile, OBJECT_BYTES, ObjectId, encode_copies, plan::OWN_BYTES_MIN,
-    write_pages,
-};
+use semel_backup::{Copies, DataObject, Extent, KeyFile, OBJECT_BYTES, ObjectId, encode_copies, write_pages};
 use semel_broker_bucket::Bucket;
 use semel_broker_replicas::Integrity;
 use semel_budget::{Permit, Principal};
+use semel_cut::OWN_BYTES_MIN;
 use semel_env::{Entropy as _, RealEntropy};
 use semel_metadata::Record;
 use semel_model::causes::one_line;

@@ -15,7 +15,7 @@ use semel_metadata::{
     tier::{TierChange, TierPointer},
 };
 use semel_model::{LeaderEpoch, MetadataIndex, Offset, TopicId, TopicPartition};
-use semel_tier::{Kind, ROOT};
+use semel_tier::ROOT;
 use tokio::time::Instant;
 
 use crate::node::{Node, stored};
@@ -117,29 +117,10 @@ async fn sweep_partition(
     oldest: &TierPointer,
     current: &TierPointer,
 ) -> Result<bool, String> {
-    let mut found = stored(bucket, id).await?;
-    // Lists first, so that none is left that names a deleted object.
-    found.sort_unstable();
+    let found = stored(bucket, id).await?;
     let get =
         |key: String| async move { bucket.get(&key, 64 << 20).await.map_err(|error| error.to_string()) };
-    let Ok(mut needed) = semel_tier::keys(id, current, get).await else {
-        let rebuilt = semel_tier::rebuild(&found, current);
-        return rebuilt.map(|_| false).map_err(|why| format!("in {}, {why}", semel_tier::directory(id)));
-    };
-    if let Some((key, entry)) =
-        needed.iter().find(|(_, entry)| entry.kind == Kind::Batches && found.binary_search(entry).is_err())
-    {
-        return Err(format!(
-            "{key} is missing: put it back, or delete the records before offset {}",
-            entry.end
-        ));
-    }
-    if oldest != current {
-        let Ok(earlier) = semel_tier::keys(id, oldest, get).await else { return Ok(false) };
-        needed.extend(earlier);
-    }
-    let needed: BTreeSet<_> = needed.into_iter().map(|(_, entry)| entry).collect();
-    let keys = semel_tier::garbage(&found, oldest, current, &needed).map(|entry| entry.key(id)).collect();
+    let Some(keys) = semel_tier::plan_sweep(id, found, oldest, current, get).await? else { return Ok(false) };
     delete(node, keys).await.map(|()| true)
 }
 

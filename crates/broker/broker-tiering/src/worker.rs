@@ -11,13 +11,14 @@ use semel_broker_replicas::{Partition, Partitions, TierCatchUp, TierMode, TierSt
 use semel_metadata::config::broker::TRANSACTION_MAX_TIMEOUT_MS;
 use semel_model::{Offset, TopicPartition};
 use semel_runtime::critical;
+use semel_tier::is_discard_unrecorded;
 use tokio::{sync::mpsc, task::JoinSet, time::Instant};
 
 use crate::{
     catch_up,
     downloads::Downloads,
     node::{Node, blocking},
-    upload::{Proposal, Uploader, is_discard_unrecorded},
+    upload::{Proposal, Uploads},
 };
 
 /// The partitions that take a step at once.
@@ -52,7 +53,7 @@ pub(crate) fn run(
     downloads: Arc<Downloads>,
 ) -> impl Future<Output = ()> {
     let (proposals, proposed) = mpsc::channel(STEPS_MAX);
-    let uploader = Arc::new(Uploader::new(node.clone(), downloads, proposals));
+    let uploads = Arc::new(Uploads::new(node.clone(), downloads, proposals));
     let mut worker =
         Worker { node: node.clone(), partitions, led: BTreeMap::new(), waiting: VecDeque::new() };
     async move {
@@ -62,7 +63,7 @@ pub(crate) fn run(
         applied.mark_changed();
         loop {
             tokio::select! {
-                Ok(()) = applied.changed() => uploader.follow(&node.image()),
+                Ok(()) = applied.changed() => uploads.uploader.follow(&node.image()),
                 () = &mut moves => return,
                 () = &mut rest => {
                     rest.set(node.rest(1));
@@ -76,7 +77,7 @@ pub(crate) fn run(
                 match worker.partitions.by_id(id) {
                     Ok(partition) => drop(steps.spawn(critical::task(
                         "tiered upload",
-                        Box::pin(step(uploader.clone(), worker.partitions.clone(), partition)),
+                        Box::pin(step(uploads.clone(), worker.partitions.clone(), partition)),
                     ))),
                     Err(_) => worker.finish(id, (None, Ok(false))),
                 }
@@ -140,11 +141,11 @@ impl Worker {
 }
 
 async fn step(
-    uploader: Arc<Uploader>,
+    uploads: Arc<Uploads>,
     partitions: Arc<Partitions>,
     partition: Arc<Partition>,
 ) -> (TopicPartition, Outcome) {
-    let (node, id, looked_at) = (&uploader.node, partition.id, partition.clone());
+    let (node, id, looked_at) = (&uploads.node, partition.id, partition.clone());
     if let Some((epoch, pointer)) = TierCatchUp(&partition).awaited(&node.image()) {
         let name = partition.name();
         let result = match Box::pin(catch_up::replay(node, &partition, epoch, pointer)).await {
@@ -162,7 +163,7 @@ async fn step(
         return (id, (None, Ok(false)));
     };
     let (status, moved) = match blocking(move || TierStatus::of(&looked_at, now)).await {
-        Ok(status) => (Some(status.clone()), uploader.step(&partition, &status, now).await),
+        Ok(status) => (Some(status.clone()), uploads.step(&partition, &status, now).await),
         Err(failure) => (None, Err(failure.message)),
     };
     (id, (status, if partition.leadership().is_ok() { moved } else { Ok(false) }))

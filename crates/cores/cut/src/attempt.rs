@@ -9,250 +9,174 @@ use semel_metadata::{ClusterImage, CoordinatorKind};
 use semel_model::{BrokerId, Offset, TopicId, TopicPartition};
 
 use crate::{
-    CoordinatorCall, Cut, End, Extent, HoldRequest, Response, Step, Void,
-    survey::{self, Owners, taker},
+    AttemptHost, CoordinatorCall, End, LeaderCall, Void,
+    calls::{join_all, timeout, try_join_all},
+    survey::{self, taker},
 };
 
 /// For a step during which commits go on.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 const SCHEMAS: &str = "_schemas";
 
-/// One attempt at a cut. Its first step is [`Step::ReadIndex`], so a broker that is cut off from the controllers pauses nothing.
-///
-/// Times are by a monotonic clock.
-#[derive(Debug)]
-pub struct Attempt {
+pub(crate) type Starts = BTreeMap<TopicPartition, Offset>;
+
+/// A consistent cut. It counts once all its records are [copied](crate::copy).
+pub(crate) struct Cut {
+    /// The metadata from between the ends of `__consumer_offsets` and the others.
+    pub(crate) image: ClusterImage,
+    /// All partitions of that metadata, except those of `__transaction_state` and of deleted topics.
+    pub(crate) partitions: BTreeMap<TopicPartition, PartitionCut>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PartitionCut {
+    /// Who noted the end, and copies the records.
+    pub(crate) leader: BrokerId,
+    /// Its start from before the hold. Records that were deleted later may be ones that a restored group has yet to read.
+    pub(crate) start: Offset,
+    pub(crate) end: End,
+}
+
+pub(crate) struct Attempt<'a> {
+    host: &'a dyn AttemptHost,
     me: BrokerId,
     id: u64,
     hold: Duration,
-    stage: Stage,
-    /// The metadata from before the starts.
-    first: ClusterImage,
-    /// The metadata of the cut, once the groups' ends are noted.
-    image: ClusterImage,
-    owners: Owners,
-    unmarked: BTreeSet<TopicId>,
-    starts: BTreeMap<TopicPartition, Offset>,
+    coordinators: Vec<CoordinatorCall>,
     ends: BTreeMap<TopicPartition, End>,
     /// From the request for the hold until that for the release.
     held_since: Option<Duration>,
-    pause: Option<Duration>,
-    pub(crate) void: Option<Void>,
+    /// The time between those requests; `None` if nothing was held.
+    pub(crate) pause: Option<Duration>,
 }
 
-/// The step that is under way.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
-    Survey,
-    Prepare,
-    Starts,
-    Hold,
-    GroupEnds,
-    Metadata,
-    DataEnds,
-    SchemaEnds,
-    Release,
-    Confirm,
-}
+impl<'a> Attempt<'a> {
+    /// `id` is random. Commits are paused for `hold` at the most.
+    pub(crate) fn new(host: &'a dyn AttemptHost, me: BrokerId, id: u64, hold: Duration) -> Self {
+        let (coordinators, ends) = Default::default();
+        Self { host, me, id, hold, coordinators, ends, held_since: None, pause: None }
+    }
 
-impl Stage {
-    const fn purpose(self) -> &'static str {
-        match self {
-            Self::Survey | Self::Metadata | Self::Confirm => "read the metadata from the controllers",
-            Self::Prepare | Self::Hold => "wait for the markers of committed transactions",
-            Self::Starts => "get the partitions' start offsets",
-            Self::GroupEnds | Self::DataEnds | Self::SchemaEnds => "get the partitions' end offsets",
-            Self::Release => "confirm the cut with the transaction coordinators",
+    /// `prepare` has the leaders hold their logs.
+    pub(crate) async fn run(
+        &mut self,
+        prepare: impl AsyncFnOnce(&[LeaderCall]) -> Result<Starts, String>,
+    ) -> Result<Cut, Void> {
+        // First, so that a broker that is cut off from the controllers pauses nothing.
+        let first = self.read_index(None).await?;
+        let leaders = survey::leaders(&first, self.id, survey::partitions(&first))?;
+        self.coordinators = survey::coordinators(&first, self.id)?;
+        check_markers(&first, &self.drain(Duration::ZERO).await?)?;
+        let starts = self.step("get the partitions' start offsets", prepare(&leaders)).await?;
+
+        // An attempt that fails releases its hold too.
+        let noted = self.hold_and_note_ends(first).await;
+        let released = self.release().await;
+        let image = noted?;
+        released?;
+
+        let last = self.read_index(Some(&image)).await?;
+        let mut partitions = BTreeMap::new();
+        for id in survey::partitions(&image) {
+            let end = self.ends[&id];
+            // A leadership that lasts until now had not been replaced when it answered. This spares each leader a read index during the hold.
+            let is_led = |image: &ClusterImage| {
+                image.partition(id).is_some_and(|state| state.leader_epoch == end.leader_epoch)
+            };
+            if !is_led(&image) || !is_led(&last) {
+                return Err(Void::LeaderChanged(survey::name(&image, id)));
+            }
+            // A partition without a start was created later.
+            let start = starts.get(&id).copied().unwrap_or(Offset::ZERO).min(end.high_watermark);
+            partitions.insert(id, PartitionCut { leader: survey::leader(&last, id)?, start, end });
         }
+        Ok(Cut { image, partitions })
     }
-}
 
-impl Attempt {
-    /// `id` is random, and `hold` is [`Pacing::hold`](crate::Pacing::hold).
-    #[must_use]
-    pub fn new(me: BrokerId, id: u64, hold: Duration) -> Self {
-        Self {
-            me,
-            id,
-            hold,
-            stage: Stage::Survey,
-            first: ClusterImage::new(),
-            image: ClusterImage::new(),
-            owners: Owners::new(),
-            unmarked: BTreeSet::new(),
-            starts: BTreeMap::new(),
-            ends: BTreeMap::new(),
-            held_since: None,
-            pause: None,
-            void: None,
+    /// Returns the metadata of the cut, all of whose partitions have their ends.
+    async fn hold_and_note_ends(&mut self, mut image: ClusterImage) -> Result<ClusterImage, Void> {
+        self.held_since = (!self.coordinators.is_empty()).then(|| self.host.monotonic());
+        let unmarked = self.drain(self.hold).await?;
+        loop {
+            self.note_ends(&image, survey::partitions_of(&image, CoordinatorKind::Group)).await?;
+            image = self.read_index(Some(&image)).await?;
+            check_markers(&image, &unmarked)?;
+            // `__consumer_offsets` may have been created just now.
+            if survey::partitions_of(&image, CoordinatorKind::Group).all(|id| self.ends.contains_key(&id)) {
+                break;
+            }
         }
+        let schemas = image.topic_by_name(SCHEMAS).map(|topic| topic.id);
+        self.note_ends(&image, survey::partitions(&image).filter(|id| Some(id.topic) != schemas)).await?;
+        // After the records, so that the cut has every schema that they name.
+        self.note_ends(&image, survey::partitions(&image).filter(|id| Some(id.topic) == schemas)).await?;
+        Ok(image)
     }
 
-    /// How long the step that begins now may take.
-    #[must_use]
-    pub fn timeout(&self, now: Duration) -> Duration {
-        self.held_since.map_or(STEP_TIMEOUT, |since| (since + self.hold).saturating_sub(now))
-    }
-
-    /// The time from the request for the hold to that for the release; `None` if nothing was held.
-    #[must_use]
-    pub const fn pause(&self) -> Option<Duration> {
-        self.pause
-    }
-
-    /// Takes the result of the last step, and returns the next. An attempt that fails releases its hold first.
-    pub fn advance(&mut self, now: Duration, response: Result<Response, String>) -> Step {
-        if let Some(void) = &self.void {
-            return Step::Done(Err(void.clone()));
-        }
-        let step = self.stage.purpose();
-        let next = match response {
-            Ok(response) => self.next(now, response),
-            Err(_) if self.timeout(now).is_zero() => Err(Void::Lapsed { hold: self.hold, step }),
-            Err(cause) => Err(Void::Failed { step, cause }),
-        };
-        next.unwrap_or_else(|void| {
-            self.void = Some(void.clone());
-            self.release(now).unwrap_or(Step::Done(Err(void)))
-        })
-    }
-
-    fn next(&mut self, now: Duration, response: Response) -> Result<Step, Void> {
-        let step = self.stage.purpose();
-        match (self.stage, response) {
-            (Stage::Survey, Response::Image(image)) => {
-                (self.first, self.image) = (image.clone(), image);
-                self.check(&self.image)?;
-                survey::leaders(&self.image, survey::partitions(&self.image))?;
-                self.owners = survey::owners(&self.image)?;
-                if self.owners.is_empty() {
-                    return self.note_starts();
-                }
-                Ok(self.call(Stage::Prepare, HoldRequest::Drain(Duration::ZERO)))
-            }
-            (Stage::Prepare, Response::Drained(unmarked)) => {
-                self.unmarked = unmarked;
-                self.check_markers()?;
-                self.note_starts()
-            }
-            (Stage::Starts, Response::Starts(starts)) => {
-                self.starts = starts;
-                if self.owners.is_empty() {
-                    return Ok(self.note_group_ends()?.unwrap_or_else(|| self.read_index(Stage::Metadata)));
-                }
-                self.held_since = Some(now);
-                Ok(self.call(Stage::Hold, HoldRequest::Drain(self.hold)))
-            }
-            (Stage::Hold, Response::Drained(unmarked)) => {
-                self.unmarked = unmarked;
-                Ok(self.note_group_ends()?.unwrap_or_else(|| self.read_index(Stage::Metadata)))
-            }
-            (Stage::GroupEnds, Response::Ends(ends)) => {
-                self.ends.extend(ends);
-                survey::partitions_of(&self.image, CoordinatorKind::Group)
-                    .try_for_each(|id| self.end(id).map(drop))?;
-                Ok(self.read_index(Stage::Metadata))
-            }
-            (Stage::Metadata, Response::Image(image)) => {
-                self.check(&image)?;
-                self.image = image;
-                self.check_markers()?;
-                // `__consumer_offsets` may have been created just now.
-                if let Some(step) = self.note_group_ends()? {
-                    return Ok(step);
-                }
-                self.stage = Stage::DataEnds;
-                let schemas = self.image.topic_by_name(SCHEMAS).map(|topic| topic.id);
-                let rest = survey::partitions(&self.image)
-                    .filter(|id| !self.ends.contains_key(id) && Some(id.topic) != schemas);
-                survey::leaders(&self.image, rest).map(Step::NoteEnds)
-            }
-            (Stage::DataEnds | Stage::SchemaEnds, Response::Ends(ends)) => {
-                self.ends.extend(ends);
-                // After the records, so that the cut has every schema that they name.
-                if let Some(schemas) =
-                    self.image.topic_by_name(SCHEMAS).filter(|_| self.stage == Stage::DataEnds)
-                {
-                    self.stage = Stage::SchemaEnds;
-                    return survey::leaders(&self.image, schemas.iter().map(|(id, _)| id))
-                        .map(Step::NoteEnds);
-                }
-                Ok(self.release(now).unwrap_or_else(|| self.read_index(Stage::Confirm)))
-            }
-            (Stage::Release, Response::Released(true)) => Ok(self.read_index(Stage::Confirm)),
-            (Stage::Release, Response::Released(false)) => Err(Void::Lapsed { hold: self.hold, step }),
-            (Stage::Confirm, Response::Image(last)) => {
-                self.check(&last)?;
-                let extents = survey::partitions(&self.image).map(|id| Ok((id, self.extent(id, &last)?)));
-                let partitions = extents.collect::<Result<_, Void>>()?;
-                Ok(Step::Done(Ok(Box::new(Cut { image: self.image.clone(), partitions }))))
-            }
-            _ => Err(Void::Failed { step, cause: "the response belongs to another step".to_owned() }),
-        }
-    }
-
-    const fn read_index(&mut self, stage: Stage) -> Step {
-        self.stage = stage;
-        Step::ReadIndex
-    }
-
-    fn call(&mut self, stage: Stage, request: HoldRequest) -> Step {
-        self.stage = stage;
-        let calls = self.owners.clone().into_iter();
-        let calls =
-            calls.map(|(address, shards)| CoordinatorCall { address, shards, attempt: self.id, request });
-        Step::Coordinators(calls.collect())
-    }
-
-    fn note_starts(&mut self) -> Result<Step, Void> {
-        self.stage = Stage::Starts;
-        survey::leaders(&self.image, survey::partitions(&self.image)).map(Step::NoteStarts)
-    }
-
-    /// `None` if they are all noted.
-    fn note_group_ends(&mut self) -> Result<Option<Step>, Void> {
-        self.stage = Stage::GroupEnds;
-        let groups = survey::partitions_of(&self.image, CoordinatorKind::Group);
-        let leaders = survey::leaders(&self.image, groups.filter(|id| !self.ends.contains_key(id)))?;
-        Ok((!leaders.partitions.is_empty()).then_some(Step::NoteEnds(leaders)))
-    }
-
-    /// `None` if nothing is held.
-    fn release(&mut self, now: Duration) -> Option<Step> {
-        self.pause = Some(now.saturating_sub(self.held_since.take()?).min(self.hold));
-        Some(self.call(Stage::Release, HoldRequest::Release))
-    }
-
-    fn check(&self, image: &ClusterImage) -> Result<(), Void> {
-        if taker(image) != Some(self.me) {
+    /// The current metadata, if it has the same transaction shards as the `earlier`.
+    async fn read_index(&self, earlier: Option<&ClusterImage>) -> Result<ClusterImage, Void> {
+        let image = self.step("read the metadata from the controllers", self.host.read_index()).await?;
+        if taker(&image) != Some(self.me) {
             return Err(Void::NotTaker);
         }
-        if survey::shards(image) != survey::shards(&self.first) {
+        if earlier.is_some_and(|earlier| survey::shards(earlier) != survey::shards(&image)) {
             return Err(Void::ShardsChanged);
+        }
+        Ok(image)
+    }
+
+    async fn drain(&self, hold: Duration) -> Result<BTreeSet<TopicId>, Void> {
+        let calls = try_join_all(self.coordinators.iter().map(|call| self.host.drain(call, hold)));
+        let unmarked = self.step("wait for the markers of committed transactions", calls).await?;
+        Ok(unmarked.into_iter().flatten().collect())
+    }
+
+    /// Of those partitions that have none yet.
+    async fn note_ends(
+        &mut self,
+        image: &ClusterImage,
+        ids: impl Iterator<Item = TopicPartition>,
+    ) -> Result<(), Void> {
+        let leaders = survey::leaders(image, self.id, ids.filter(|id| !self.ends.contains_key(id)))?;
+        let calls = try_join_all(leaders.iter().map(|call| self.host.note_ends(call)));
+        let responses = self.step("get the partitions' end offsets", calls).await?;
+        for (call, ends) in leaders.into_iter().zip(responses) {
+            if let Some(missing) = call.partitions.get(ends.len()) {
+                return Err(Void::LeaderChanged(survey::name(image, *missing)));
+            }
+            self.ends.extend(call.partitions.into_iter().zip(ends));
         }
         Ok(())
     }
 
-    fn check_markers(&self) -> Result<(), Void> {
-        let restored = self.unmarked.iter().find_map(|id| self.image.topic(*id));
-        restored.map_or(Ok(()), |topic| Err(Void::MarkersMissing(topic.name.to_string())))
+    async fn release(&mut self) -> Result<(), Void> {
+        let Some(since) = self.held_since.take() else { return Ok(()) };
+        self.pause = Some(self.host.monotonic().saturating_sub(since).min(self.hold));
+        let step = "confirm the cut with the transaction coordinators";
+        // A coordinator that fails must not keep the others from being released.
+        let calls = join_all(self.coordinators.iter().map(|call| self.host.release(call)));
+        let held: Vec<bool> = self.step(step, async { calls.await.into_iter().collect() }).await?;
+        if held.contains(&false) { Err(Void::Lapsed { hold: self.hold, step }) } else { Ok(()) }
     }
 
-    fn end(&self, id: TopicPartition) -> Result<End, Void> {
-        self.ends.get(&id).copied().ok_or_else(|| Void::LeaderChanged(survey::name(&self.image, id)))
-    }
-
-    fn extent(&self, id: TopicPartition, last: &ClusterImage) -> Result<Extent, Void> {
-        let end = self.end(id)?;
-        // A leadership that lasts until now had not been replaced when it answered. This spares each leader a read index during the hold.
-        let is_led = |image: &ClusterImage| {
-            image.partition(id).is_some_and(|state| state.leader_epoch == end.leader_epoch)
-        };
-        if !is_led(&self.image) || !is_led(last) {
-            return Err(Void::LeaderChanged(survey::name(&self.image, id)));
+    /// Waits for the calls of one step, for no longer than the hold lasts.
+    async fn step<T>(
+        &self,
+        step: &'static str,
+        calls: impl Future<Output = Result<T, String>>,
+    ) -> Result<T, Void> {
+        let hold_left = || Some((self.held_since? + self.hold).saturating_sub(self.host.monotonic()));
+        let limit = hold_left().unwrap_or(STEP_TIMEOUT);
+        match timeout(self.host, limit, calls).await {
+            Some(Ok(response)) => Ok(response),
+            _ if hold_left() == Some(Duration::ZERO) => Err(Void::Lapsed { hold: self.hold, step }),
+            Some(Err(cause)) => Err(Void::Failed { step, cause }),
+            None => Err(Void::Failed { step, cause: format!("no response within {} ms", limit.as_millis()) }),
         }
-        // A partition without a start was created later.
-        let start = self.starts.get(&id).copied().unwrap_or(Offset::ZERO).min(end.high_watermark);
-        Ok(Extent { leader: survey::leader(last, id)?, start, end })
     }
+}
+
+fn check_markers(image: &ClusterImage, unmarked: &BTreeSet<TopicId>) -> Result<(), Void> {
+    let restored = unmarked.iter().find_map(|id| image.topic(*id));
+    restored.map_or(Ok(()), |topic| Err(Void::MarkersMissing(topic.name.to_string())))
 }

@@ -16,19 +16,31 @@
 //!
 //! Markers that no coordinator of this cluster decides are not held: those that a mirror copies, and an operator's WriteTxnMarkers.
 //!
-//! This crate does no I/O and reads no clock. Start with [`Attempt`], then [`copy`].
+//! This crate does no I/O and reads no clock. Brokers and the simulator both run [`take_cuts`], each with a [`TakerHost`] of its own.
+//! Start with `attempt.rs` for the steps above, then `taker.rs` and [`copy`].
 
 mod attempt;
+mod calls;
 pub mod copy;
+pub mod history;
+mod host;
+mod manifest;
+mod names;
 mod pacing;
-mod step;
+mod plan;
 mod survey;
+mod taker;
 #[cfg(test)]
 mod tests;
 mod void;
 
-pub use attempt::Attempt;
-pub use pacing::Pacing;
-pub use step::{CoordinatorCall, Cut, End, Extent, HoldRequest, Leaders, Response, Step};
+pub use host::{
+    AttemptHost, Call, CoordinatorCall, CutStore, Damage, End, LeaderCall, LeaderUpload, Prepared,
+    StoreError, TakerEvent, TakerHost,
+};
+pub use manifest::{Copies, CutManifest, Extent, KeyFile, PartitionCopy, covers, total_bytes};
+pub use names::{CUTS, CutName, DATA, ObjectId};
+pub use plan::OWN_BYTES_MIN;
 pub use survey::taker;
+pub use taker::take_cuts;
 pub use void::Void;

@@ -1,14 +1,11 @@
 //! What the metadata says about who takes part in a cut.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 use semel_metadata::{ClusterImage, CoordinatorKind, Shard, Topic};
-use semel_model::{BrokerId, PartitionIndex, TopicId, TopicPartition};
+use semel_model::{BrokerId, TopicId, TopicPartition};
 
-use crate::{Leaders, Void};
-
-/// Transaction shards by the address of their owner.
-pub(crate) type Owners = BTreeMap<Arc<str>, Vec<PartitionIndex>>;
+use crate::{CoordinatorCall, LeaderCall, Void};
 
 /// The broker that takes the cuts: the live one with the lowest id. Safety does not rest on there being only one.
 #[must_use]
@@ -16,13 +13,13 @@ pub fn taker(image: &ClusterImage) -> Option<BrokerId> {
     image.alive_brokers().map(|broker| broker.id).min()
 }
 
-pub(crate) fn owners(image: &ClusterImage) -> Result<Owners, Void> {
-    let (kind, mut owners) = (CoordinatorKind::Transaction, Owners::new());
+pub(crate) fn coordinators(image: &ClusterImage, attempt: u64) -> Result<Vec<CoordinatorCall>, Void> {
+    let (kind, mut owners) = (CoordinatorKind::Transaction, BTreeMap::<_, Vec<_>>::new());
     for index in partitions_of(image, kind).map(|id| id.partition) {
         let owner = image.lease(Shard { kind, index }).and_then(|lease| image.coordinator(lease.owner?));
         owners.entry(owner.ok_or(Void::NoCoordinator(index))?.grpc_address.clone()).or_default().push(index);
     }
-    Ok(owners)
+    Ok(owners.into_iter().map(|(address, shards)| CoordinatorCall { address, shards, attempt }).collect())
 }
 
 /// Which transaction shards exist.
@@ -50,13 +47,17 @@ pub(crate) fn leader(image: &ClusterImage, id: TopicPartition) -> Result<BrokerI
 
 pub(crate) fn leaders(
     image: &ClusterImage,
+    attempt: u64,
     ids: impl Iterator<Item = TopicPartition>,
-) -> Result<Leaders, Void> {
-    let mut leaders = Leaders { index: image.index(), partitions: BTreeMap::new() };
+) -> Result<Vec<LeaderCall>, Void> {
+    let (index, mut led) = (image.index(), BTreeMap::<_, Vec<_>>::new());
     for id in ids {
-        leaders.partitions.entry(leader(image, id)?).or_default().push(id);
+        led.entry(leader(image, id)?).or_default().push(id);
     }
-    Ok(leaders)
+    Ok(led
+        .into_iter()
+        .map(|(leader, partitions)| LeaderCall { leader, partitions, index, attempt })
+        .collect())
 }
 
 pub(crate) fn name(image: &ClusterImage, id: TopicPartition) -> String {

@@ -1,6 +1,13 @@
 //! Attempts against metadata that changes under them, their pacing, and the rules of copying.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeSet,
+    future::poll_fn,
+    pin::{Pin, pin},
+    task::{Context, Poll, Waker},
+    time::Duration,
+};
 
 use semel_metadata::{
     ClusterImage, CoordinatorId, CoordinatorKind, IncarnationId, PartitionState, Record, RegisterBroker,
@@ -12,7 +19,11 @@ use semel_model::{
 };
 use semel_record::{BatchBuilder, BatchHeader};
 
-use crate::*;
+use crate::{
+    attempt::{Attempt, PartitionCut},
+    pacing::Pacing,
+    *,
+};
 
 const ME: BrokerId = BrokerId(2);
 const DATA: u8 = 1;
@@ -26,7 +37,7 @@ const END: End = End {
     last_stable_offset: Offset(15),
     last_epoch: Some(LeaderEpoch(0)),
 };
-const EXTENT: Extent = Extent { leader: ME, start: Offset(5), end: END };
+const EXTENT: PartitionCut = PartitionCut { leader: ME, start: Offset(5), end: END };
 const STEPS: &str = "index drain starts hold groups index data release index";
 
 const fn id(topic: u8) -> TopicPartition {
@@ -108,43 +119,86 @@ impl Rig {
     }
 
     /// One attempt, with a change before the step of that number. Returns the steps, and the extent of the data.
-    fn run(&mut self, before: usize, change: fn(&mut Self)) -> (String, Result<Extent, Void>) {
-        let mut attempt = Attempt::new(ME, 7, self.pacing.hold());
-        let (mut step, mut steps, mut now) = (Step::ReadIndex, Vec::new(), Duration::ZERO);
-        let result = loop {
-            if steps.len() == before {
-                change(self);
-            }
-            let (name, response) = match step {
-                Step::ReadIndex => ("index", Response::Image(self.image.clone())),
-                Step::Coordinators(calls) => match calls[0].request {
-                    HoldRequest::Drain(hold) => (
-                        if hold.is_zero() { "drain" } else { "hold" },
-                        Response::Drained(self.unmarked.clone()),
-                    ),
-                    HoldRequest::Release => ("release", Response::Released(!self.has_lapsed)),
-                },
-                Step::NoteStarts(asked) => (
-                    "starts",
-                    Response::Starts(asked.partitions[&ME].iter().map(|id| (*id, EXTENT.start)).collect()),
-                ),
-                Step::NoteEnds(asked) => {
-                    let [only] = asked.partitions[&ME][..] else { panic!("{asked:?}") };
-                    let name = ["data", "groups", "transactions", "schemas"]
-                        [usize::from(only.topic.to_bytes()[0]) - 1];
-                    (name, Response::Ends([(only, END)].into()))
-                }
-                Step::Done(result) => break result,
-            };
-            steps.push(name);
-            let timeout = attempt.timeout(now);
-            now += self.step_takes.min(timeout);
-            step = attempt
-                .advance(now, if self.step_takes < timeout { Ok(response) } else { Err("late".to_owned()) });
-        };
-        self.paused += attempt.pause().unwrap_or_default();
-        self.rested += self.pacing.after(&attempt);
+    fn run(&mut self, before: usize, change: fn(&mut Self)) -> (String, Result<PartitionCut, Void>) {
+        let (hold, (steps, now, next_timer)) = (self.pacing.hold(), Default::default());
+        let host = Host { rig: RefCell::new(self), before, change, steps, now, next_timer };
+        let mut attempt = Attempt::new(&host, ME, 7, hold);
+        let result = host.block_on(attempt.run(async |leaders| {
+            let starts = leaders[0].partitions.iter().map(|id| (*id, EXTENT.start)).collect();
+            host.step("starts", |_| starts).await
+        }));
+        let (pause, steps) = (attempt.pause.unwrap_or_default(), host.steps.take());
+        self.paused += pause;
+        self.rested += self.pacing.after(pause, result.as_ref().err());
         (steps.join(" "), result.map(|cut| cut.partitions[&id(DATA)]))
+    }
+}
+
+struct Host<'a> {
+    rig: RefCell<&'a mut Rig>,
+    before: usize,
+    change: fn(&mut Rig),
+    steps: RefCell<Vec<&'static str>>,
+    now: Cell<Duration>,
+    next_timer: Cell<Duration>,
+}
+
+impl Host<'_> {
+    fn block_on<T>(&self, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
+        loop {
+            self.now.set(self.next_timer.replace(Duration::MAX));
+            if let Poll::Ready(result) = work.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+                return result;
+            }
+        }
+    }
+
+    fn step<T: 'static>(&self, name: &'static str, respond: impl FnOnce(&Rig) -> T) -> Call<'_, T> {
+        let (mut rig, mut steps) = (self.rig.borrow_mut(), self.steps.borrow_mut());
+        if steps.len() == self.before {
+            (self.change)(&mut rig);
+        }
+        steps.push(name);
+        let (response, arrival) = (respond(&rig), self.now.get() + rig.step_takes);
+        Box::pin(async move {
+            self.sleep_until(&|| arrival).await;
+            Ok(response)
+        })
+    }
+}
+
+impl AttemptHost for Host<'_> {
+    fn monotonic(&self) -> Duration {
+        self.now.get()
+    }
+
+    fn sleep_until<'a>(&'a self, time: &'a dyn Fn() -> Duration) -> Pin<Box<dyn Future<Output = ()> + 'a>> {
+        Box::pin(poll_fn(|_| {
+            if time() <= self.now.get() {
+                return Poll::Ready(());
+            }
+            self.next_timer.set(self.next_timer.get().min(time()));
+            Poll::Pending
+        }))
+    }
+
+    fn read_index(&self) -> Call<'_, ClusterImage> {
+        self.step("index", |rig| rig.image.clone())
+    }
+
+    fn drain(&self, _: &CoordinatorCall, hold: Duration) -> Call<'_, BTreeSet<TopicId>> {
+        self.step(if hold.is_zero() { "drain" } else { "hold" }, |rig| rig.unmarked.clone())
+    }
+
+    fn release(&self, _: &CoordinatorCall) -> Call<'_, bool> {
+        self.step("release", |rig| !rig.has_lapsed)
+    }
+
+    fn note_ends(&self, call: &LeaderCall) -> Call<'_, Vec<End>> {
+        let (ME, &[only]) = (call.leader, &call.partitions[..]) else { panic!("{call:?}") };
+        let name = ["data", "groups", "transactions", "schemas"][usize::from(only.topic.to_bytes()[0]) - 1];
+        self.step(name, |_| vec![END])
     }
 }
 
@@ -165,7 +219,7 @@ fn groups_come_before_the_data_also_if_their_topic_is_new() {
 #[test]
 fn a_topic_that_is_created_during_the_hold_is_kept_from_its_beginning() {
     let (_, extent) = Rig::new(&[GROUPS, TRANSACTIONS]).run(4, |rig| rig.create(DATA));
-    assert_eq!(extent, Ok(Extent { start: Offset(0), ..EXTENT }));
+    assert_eq!(extent, Ok(PartitionCut { start: Offset(0), ..EXTENT }));
 }
 
 #[test]

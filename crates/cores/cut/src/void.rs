@@ -7,16 +7,19 @@ use semel_model::PartitionIndex;
 /// Why an attempt gives no cut. A partition is named like `orders-0`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Void {
-    /// This broker is not the [`taker`](crate::taker).
+    /// This broker is not the [`taker`](crate::taker()).
     #[error("another broker takes the cuts now")]
     NotTaker,
+    /// This broker may have been replaced without knowing it.
+    #[error("the controllers have not confirmed that this broker takes the cuts")]
+    Unconfirmed,
     /// A partition's end cannot be noted.
     #[error("partition {0} has no leader")]
     NoLeader(String),
     /// A shard cannot be held.
     #[error("no transaction coordinator owns shard {0}")]
     NoCoordinator(PartitionIndex),
-    /// The shell could not carry out a step.
+    /// A call of a step failed.
     #[error("cannot {step}: {cause}")]
     Failed {
         /// What it was to do.

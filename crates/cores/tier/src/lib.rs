@@ -11,16 +11,22 @@
 //! - An object counts once the partition's pointer leads to it. A list has no gaps.
 //! - A name has all that a list says of its object, so lists can be [rebuilt](rebuild) from the names in the store.
 //! - A later list has only objects of the earlier one, or with a later sequence number. So [`garbage`] needs no clock.
+//!
+//! Start with [`Uploader::step`]. Brokers and the simulator both run it, each with an [`UploadHost`] of its own.
 
 mod entry;
+mod host;
 mod list;
 pub mod object;
 mod recovery;
 mod sweep;
 #[cfg(test)]
 mod tests;
+mod upload;
 
 pub use entry::{Entry, Kind, ROOT, Stamp, directory};
+pub use host::{LeaderState, LogRead, UploadHost};
 pub use list::{List, Retention, Sealed, keys};
 pub use recovery::{Adopted, LocalLog, Replay, adopt, last_upload, plan_replay, rebuild};
-pub use sweep::{garbage, is_deleted};
+pub use sweep::{garbage, is_deleted, plan_sweep};
+pub use upload::{Uploader, is_discard_unrecorded};

@@ -2,10 +2,39 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use semel_metadata::{ClusterImage, tier::TierPointer};
-use semel_model::TopicId;
+use semel_model::{TopicId, TopicPartition};
 
-use crate::Entry;
+use crate::{Entry, Kind, directory, keys, rebuild};
+
+/// The keys of a partition's [`garbage`], in the order of their deletion; `None` if `get` cannot fetch its lists.
+///
+/// Errors: an object with records is not among those that were `found`.
+pub async fn plan_sweep<F: Future<Output = Result<Bytes, String>>>(
+    id: TopicPartition,
+    mut found: Vec<Entry>,
+    oldest: &TierPointer,
+    current: &TierPointer,
+    get: impl Fn(String) -> F + Copy,
+) -> Result<Option<Vec<String>>, String> {
+    // Lists first, so that none is left that names a deleted object.
+    found.sort_unstable();
+    let Ok(mut needed) = keys(id, current, get).await else {
+        return rebuild(&found, current).map(|_| None).map_err(|why| format!("in {}, {why}", directory(id)));
+    };
+    if let Some((key, Entry { end, .. })) =
+        needed.iter().find(|(_, entry)| entry.kind == Kind::Batches && found.binary_search(entry).is_err())
+    {
+        return Err(format!("{key} is missing: put it back, or delete the records before offset {end}"));
+    }
+    if oldest != current {
+        let Ok(earlier) = keys(id, oldest, get).await else { return Ok(None) };
+        needed.extend(earlier);
+    }
+    let needed: BTreeSet<_> = needed.into_iter().map(|(_, entry)| entry).collect();
+    Ok(Some(garbage(&found, oldest, current, &needed).map(|entry| entry.key(id)).collect()))
+}
 
 /// Those of a partition's objects that no pointer from `oldest` on can name. `needed` are the objects of that one and of the `current`.
 pub fn garbage<'a>(

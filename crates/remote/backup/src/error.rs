@@ -1,5 +1,7 @@
 //! Why a backup could not be read or written.
 
+use semel_cut::StoreError;
+
 /// Its text is a complete line.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
@@ -31,5 +33,11 @@ impl Error {
             Self::Damaged { .. } => true,
             Self::Unsupported { .. } => false,
         }
+    }
+}
+
+impl From<Error> for StoreError {
+    fn from(error: Error) -> Self {
+        if error.is_damage() { Self::Damaged(error.to_string()) } else { Self::Failed(error.to_string()) }
     }
 }

@@ -6,7 +6,7 @@ use semel_model::{
     LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicPartition,
 };
 
-use crate::{Copies, Cut, CutName, Error, Extent, KeyFile, ObjectId, PartitionCopy, cut::covers};
+use crate::{Copies, CutManifest, CutName, Error, Extent, KeyFile, ObjectId, PartitionCopy};
 
 /// Each ends in the format's version.
 const CUT_HEADER: &[u8; 8] = b"SEMELBC\x01";
@@ -54,7 +54,7 @@ structs! {
     Extent { object, position, len, crc, start, end, depth, bytes, is_shared }
     KeyFile { name, version, size, extents }
     PartitionCopy { start, local_start, end, last_stable_offset, last_epoch, leader_epoch, origin, open_before_start, log, key_files }
-    Cut { name, cluster_id, image, partitions }
+    CutManifest { name, cluster_id, image, partitions }
 }
 
 impl Field for bool {
@@ -141,50 +141,35 @@ pub fn decode_copies(bytes: &[u8]) -> Option<Copies> {
     decode(bytes)
 }
 
-impl Cut {
-    /// Checked before it is written and after it is read.
-    fn check(&self) -> Result<(), Error> {
-        let is_valid_file = |file: &KeyFile| {
-            let run = file.name.strip_suffix(".keys");
-            (file.name == "semel-keys" || run.is_some_and(|id| id.parse::<u64>().is_ok()))
-                && (!self.name.is_complete || covers(&file.extents, 0, file.size.cast_signed()))
-        };
-        let is_valid = |copy: &PartitionCopy| {
-            [Offset::ZERO, copy.start, copy.local_start, copy.end].is_sorted()
-                && covers(&copy.log, copy.local_start.0, copy.end.0)
-                && copy.key_files.iter().all(is_valid_file)
-        };
-        if self.partitions.values().all(is_valid) {
-            return Ok(());
-        }
-        Err(Error::Damaged { key: self.name.key(), reason: "a partition's entry is inconsistent" })
-    }
+/// The object of a cut. Errors: it is inconsistent.
+pub fn encode_cut(cut: &CutManifest) -> Result<Bytes, Error> {
+    check(cut)?;
+    let mut out = CUT_HEADER.to_vec();
+    cut.write(&mut out);
+    out.extend(crc32c::crc32c(&out).to_be_bytes());
+    Ok(out.into())
+}
 
-    #[doc(hidden)]
-    pub fn to_bytes(&self) -> Result<Bytes, Error> {
-        self.check()?;
-        let mut out = CUT_HEADER.to_vec();
-        self.write(&mut out);
-        out.extend(crc32c::crc32c(&out).to_be_bytes());
-        Ok(out.into())
-    }
-
-    #[doc(hidden)]
-    pub fn parse(name: CutName, bytes: &[u8]) -> Result<Self, Error> {
-        let damaged = |reason| Error::Damaged { key: name.key(), reason };
-        let (content, _) = bytes
-            .split_last_chunk()
-            .filter(|(content, crc)| crc32c::crc32c(content) == u32::from_be_bytes(**crc))
-            .ok_or_else(|| damaged("its checksum does not match"))?;
-        let cut: Self = match content.strip_prefix(CUT_HEADER) {
-            None if content.starts_with(&CUT_HEADER[..7]) => {
-                return Err(Error::Unsupported { key: name.key() });
-            }
-            body => body.and_then(decode).ok_or_else(|| damaged("it is not a cut"))?,
-        };
-        if cut.name != name {
-            return Err(damaged("it contains another cut"));
+/// Reads and checks the object of a cut.
+pub fn decode_cut(name: CutName, bytes: &[u8]) -> Result<CutManifest, Error> {
+    let damaged = |reason| Error::Damaged { key: name.key(), reason };
+    let (content, _) = bytes
+        .split_last_chunk()
+        .filter(|(content, crc)| crc32c::crc32c(content) == u32::from_be_bytes(**crc))
+        .ok_or_else(|| damaged("its checksum does not match"))?;
+    let cut: CutManifest = match content.strip_prefix(CUT_HEADER) {
+        None if content.starts_with(&CUT_HEADER[..7]) => {
+            return Err(Error::Unsupported { key: name.key() });
         }
-        cut.check().map(|()| cut)
+        body => body.and_then(decode).ok_or_else(|| damaged("it is not a cut"))?,
+    };
+    if cut.name != name {
+        return Err(damaged("it contains another cut"));
     }
+    check(&cut).map(|()| cut)
+}
+
+fn check(cut: &CutManifest) -> Result<(), Error> {
+    let damaged = || Error::Damaged { key: cut.name.key(), reason: "a partition's entry is inconsistent" };
+    cut.is_consistent().then_some(()).ok_or_else(damaged)
 }

@@ -1,4 +1,4 @@
-//! Internal. A backup in an object store: its objects, what a cut adds to them, how they are read, and which may be deleted.
+//! Internal. A backup in an object store: how its objects are written and read, and which may be deleted.
 //!
 //! A cut lists each partition's batches as extents of data objects. It starts as a copy of its parent's lists, and needs no other cut
 //! to be restored. Every `bucket` here is a cluster's prefix.
@@ -8,23 +8,18 @@
 //! - A cut is written after all that it lists.
 //! - A cut lists only what its parent lists, and objects with a higher number than its parent's. The [`sweep`] rests on that.
 //!
-//! Start with [`Cut`], then [`plan`].
+//! Start with [`CutManifest`], then [`write_cut`]. [`semel_cut`] decides what is written.
 
-mod cut;
 mod error;
 mod format;
-pub mod history;
-mod names;
-pub mod plan;
 mod read;
 pub mod sweep;
 mod write;
 
-pub use cut::{Copies, Cut, Extent, KeyFile, PartitionCopy};
 pub use error::Error;
-pub use format::{decode_copies, encode_copies};
-pub use names::{CutName, ObjectId};
+pub use format::{decode_copies, decode_cut, encode_copies, encode_cut};
 pub use read::{list_all_cuts, list_cuts, log_extents, oldest_image, read_cut, read_extent, read_image};
+pub use semel_cut::{Copies, CutManifest, CutName, Extent, KeyFile, ObjectId, PartitionCopy, history};
 pub use write::{DataObject, OBJECT_BYTES, write_cut, write_pages};
 
 #[cfg(test)]

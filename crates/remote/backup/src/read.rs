@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use semel_bucket::Bucket;
+use semel_cut::{CUTS, covers};
 use semel_metadata::ClusterImage;
 
-use crate::{Cut, CutName, Error, Extent, PartitionCopy, cut::covers, format::decode, names::CUTS};
+use crate::{CutManifest, CutName, Error, Extent, PartitionCopy, decode_cut, format::decode};
 
 const CUT_BYTES_MAX: u64 = 1 << 30;
 
@@ -27,8 +28,8 @@ pub fn list_all_cuts(bucket: &Bucket) -> BoxFuture<'_, Result<Vec<CutName>, Erro
 }
 
 /// Reads and checks a cut's own object.
-pub fn read_cut(bucket: &Bucket, name: CutName) -> BoxFuture<'_, Result<Cut, Error>> {
-    Box::pin(async move { Cut::parse(name, &bucket.get(&name.key(), CUT_BYTES_MAX).await?) })
+pub fn read_cut(bucket: &Bucket, name: CutName) -> BoxFuture<'_, Result<CutManifest, Error>> {
+    Box::pin(async move { decode_cut(name, &bucket.get(&name.key(), CUT_BYTES_MAX).await?) })
 }
 
 /// Reads and checks an extent.
@@ -52,7 +53,10 @@ pub async fn read_extent(bucket: &Bucket, extent: &Extent) -> Result<Bytes, Erro
 }
 
 /// The metadata at a cut.
-pub fn read_image<'a>(bucket: &'a Bucket, cut: &'a Cut) -> BoxFuture<'a, Result<ClusterImage, Error>> {
+pub fn read_image<'a>(
+    bucket: &'a Bucket,
+    cut: &'a CutManifest,
+) -> BoxFuture<'a, Result<ClusterImage, Error>> {
     Box::pin(async move {
         let mut bytes = Vec::new();
         for extent in &cut.image {

@@ -10,9 +10,10 @@ use std::{
 
 use futures::{StreamExt as _, stream};
 use semel_bucket::Bucket;
+use semel_cut::DATA;
 use semel_model::{Millis, Timestamp, TopicPartition};
 
-use crate::{Cut, CutName, Error, Extent, ObjectId, names::DATA, read::expand, read_cut, read_extent};
+use crate::{CutManifest, CutName, Error, Extent, ObjectId, read::expand, read_cut, read_extent};
 
 const PARALLEL_READS: usize = 8;
 /// The least that a read counts for in a scrub's allowance.
@@ -23,8 +24,8 @@ const JUMP_MIN_MS: i64 = 60_000;
 /// The data objects in a bucket, with their sizes.
 pub type Objects = BTreeMap<ObjectId, u64>;
 
-/// The partitions of a cut that cannot be restored, and why. `None` stands for the metadata.
-pub type Damage = BTreeMap<Option<TopicPartition>, Error>;
+/// The parts of a cut that cannot be restored, and why.
+pub type Damage = semel_cut::Damage<Error>;
 
 /// The time by which cuts expire. It follows a forward jump of the wall clock only after one retention period.
 #[derive(Debug, Default)]
@@ -112,7 +113,7 @@ impl Scrub {
     pub async fn check(
         &mut self,
         bucket: &Bucket,
-        cut: &Cut,
+        cut: &CutManifest,
         objects: &Objects,
         mut bytes: u64,
     ) -> Result<Damage, Error> {
@@ -142,7 +143,7 @@ impl Scrub {
 /// All extents of a cut with their partitions, as far as its pages can be read.
 async fn extents_of(
     bucket: &Bucket,
-    cut: &Cut,
+    cut: &CutManifest,
 ) -> Result<(BTreeMap<Extent, Option<TopicPartition>>, Damage), Error> {
     let mut extents: BTreeMap<_, _> = cut.image.iter().map(|extent| (*extent, None)).collect();
     let mut damage = Damage::new();

@@ -1,9 +1,10 @@
 use std::time::Duration;
 
 use semel_bucket::Bucket;
+use semel_cut::{OWN_BYTES_MIN, copy::LeaderLog};
 use semel_model::{LeaderEpoch, Millis, Offset, PartitionIndex, Timestamp, TopicPartition};
 
-use crate::{plan::*, sweep::*, *};
+use crate::{sweep::*, *};
 
 fn partition() -> TopicPartition {
     TopicPartition { topic: semel_proto::metadata::topic_id(&[7; 16]).unwrap(), partition: PartitionIndex(3) }
@@ -13,8 +14,8 @@ fn name(number: u64, parent: u64) -> CutName {
     CutName { number, time: Timestamp(number as i64 * 100), id: number, parent, is_complete: true }
 }
 
-fn cut(name: CutName, copy: PartitionCopy) -> Cut {
-    Cut {
+fn cut(name: CutName, copy: PartitionCopy) -> CutManifest {
+    CutManifest {
         name,
         cluster_id: "cluster".to_owned(),
         image: Vec::new(),
@@ -116,18 +117,18 @@ fn a_list_ends_before_an_object_that_was_not_written() {
 #[test]
 fn every_change_to_a_cut_is_noticed() {
     let mut cut = cut(name(2, 1), copied(&log(10, 100)));
-    let bytes = cut.to_bytes().unwrap();
-    assert_eq!(Cut::parse(CutName::parse(&cut.name.key()).unwrap(), &bytes).unwrap(), cut);
-    assert!(Cut::parse(name(3, 1), &bytes).unwrap_err().is_damage());
+    let bytes = encode_cut(&cut).unwrap();
+    assert_eq!(decode_cut(CutName::parse(&cut.name.key()).unwrap(), &bytes).unwrap(), cut);
+    assert!(decode_cut(name(3, 1), &bytes).unwrap_err().is_damage());
     for at in 0..bytes.len() {
         let mut changed = bytes.to_vec();
         changed[at] ^= 0x81;
-        assert!(Cut::parse(cut.name, &changed).unwrap_err().is_damage());
-        assert!(Cut::parse(cut.name, &bytes[..at]).unwrap_err().is_damage());
+        assert!(decode_cut(cut.name, &changed).unwrap_err().is_damage());
+        assert!(decode_cut(cut.name, &bytes[..at]).unwrap_err().is_damage());
     }
     let copy = cut.partitions.get_mut(&partition()).unwrap();
     copy.key_files.push(copy.key_file("../1.keys".to_owned(), 0, 0, 0));
-    assert!(cut.to_bytes().is_err());
+    assert!(encode_cut(&cut).is_err());
 }
 
 #[test]

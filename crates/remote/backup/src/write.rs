@@ -4,10 +4,10 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use semel_bucket::Bucket;
+use semel_cut::total_bytes;
 
 use crate::{
-    Cut, Error, Extent, ObjectId,
-    cut::total_bytes,
+    CutManifest, Error, Extent, ObjectId, encode_cut,
     format::{DATA_HEADER, encode},
 };
 
@@ -95,8 +95,8 @@ pub async fn write_pages(
 }
 
 /// Makes a cut count. Returns the size of its object.
-pub async fn write_cut(bucket: &Bucket, cut: &Cut) -> Result<u64, Error> {
-    let bytes = cut.to_bytes()?;
+pub async fn write_cut(bucket: &Bucket, cut: &CutManifest) -> Result<u64, Error> {
+    let bytes = encode_cut(cut)?;
     bucket.put(&cut.name.key(), vec![bytes.clone()]).await?;
     Ok(bytes.len() as u64)
 }

@@ -1,34 +1,34 @@
 //! A cluster that backs itself up under faults. Every cut that reaches the bucket is restored from there and checked (invariant 22).
 //!
-//! Each broker has a `taker` around the real [`semel_cut::Attempt`]. Workers make the sink of the source exactly once, by both transaction
+//! Each broker is a `host` of [`semel_cut::take_cuts`], and a `leader`. Workers make the sink of the source exactly once, by both transaction
 //! versions, and two plain `stages` follow them. `restore` compares the result with the reference in `truth`.
 
+mod host;
+mod leader;
 mod restore;
 mod setup;
 mod stages;
-mod taker;
+mod store;
 
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
-    ops::RangeInclusive,
+    ops::Range,
     time::Duration,
 };
 
-use semel_cut::Cut;
-use semel_model::{Offset, ProducerId, TopicPartition};
+use semel_cut::{CutManifest, CutName, ObjectId};
+use semel_metadata::ClusterImage;
+use semel_model::{BrokerId, Offset, ProducerId};
 use semel_txn::Transaction;
 
-use self::setup::Plan;
+use self::{leader::HeldLogs, setup::Plan};
 use crate::{
     Flaw, Outcome,
-    broker::backup::Copied,
     cluster::Cluster,
     tasks::{SharedCluster, Task},
 };
 
-/// The prefix of the cuts' own objects.
-const CUTS: &str = "backup/cuts/";
 /// After the last fault.
 const CUT_WITHIN: Duration = Duration::from_secs(300);
 
@@ -44,33 +44,29 @@ pub struct BackupCounts {
 struct Simulation {
     cluster: SharedCluster,
     plan: Plan,
-    /// What each cut's own object stands for, by its key.
-    manifests: RefCell<BTreeMap<String, Manifest>>,
+    /// What each cut's own object stands for.
+    manifests: RefCell<BTreeMap<CutName, Manifest>>,
+    /// The same for the objects with metadata.
+    images: RefCell<BTreeMap<ObjectId, ClusterImage>>,
+    held: RefCell<BTreeMap<BrokerId, HeldLogs>>,
     /// For each position that the first plain stage has reached, the offset of its first output for it.
     outputs: RefCell<BTreeMap<Offset, Offset>>,
     failed: Cell<u64>,
 }
 
 struct Manifest {
-    cut: Cut,
-    copies: BTreeMap<TopicPartition, PartitionCopy>,
+    cut: CutManifest,
     witness: Witness,
-    is_checked: bool,
-}
-
-#[derive(Clone)]
-struct PartitionCopy {
-    copied: Copied,
-    /// Keys of objects, and the bytes in each.
-    pieces: Vec<(String, std::ops::Range<usize>)>,
+    is_checked: Cell<bool>,
 }
 
 /// What the reference saw of an attempt. No broker knows it.
+#[derive(Default)]
 struct Witness {
     began_at: Duration,
-    /// How many commits had been decided when it began, and when it ended.
-    commits: RangeInclusive<usize>,
-    /// The same when all shards were held.
+    /// The numbers of decided commits at its instants.
+    commits: Range<usize>,
+    /// That number when all shards were held.
     commits_when_held: usize,
     /// What the coordinators' logs owed then.
     committing: BTreeMap<ProducerId, Transaction>,
@@ -83,15 +79,23 @@ pub(crate) fn run(seed: u64, flaw: Option<Flaw>, history_lines: usize) -> Outcom
         cluster,
         plan,
         manifests: RefCell::default(),
+        images: RefCell::default(),
+        held: RefCell::default(),
         outputs: RefCell::default(),
         failed: Cell::new(0),
     };
     if let Some(text) = crate::panic_of(|| sim.run()) {
         sim.cluster.world(|world| world.truth.fail("no assertion fails", None, text));
     }
-    let restored = sim.manifests.borrow().values().filter(|manifest| manifest.is_checked).count() as u64;
+    let restored = sim.manifests.borrow().values().filter(|manifest| manifest.is_restored()).count() as u64;
     let backup = BackupCounts { restored, failed: sim.failed.get() };
     Outcome { backup, ..sim.cluster.world(|world| crate::outcome(world, history_lines)) }
+}
+
+impl Manifest {
+    fn is_restored(&self) -> bool {
+        self.is_checked.get() && self.cut.name.is_complete
+    }
 }
 
 impl Simulation {
@@ -103,7 +107,7 @@ impl Simulation {
             Box::pin(self.relay(relay)),
             Box::pin(self.purge(relay)),
         ];
-        self.cluster.run(tasks, |broker| Box::pin(self.take_cuts(broker)));
+        self.cluster.run(tasks, |broker| Box::pin(self.run_broker(broker)));
     }
 
     /// Ends the faults, and then the run as soon as there is a new cut.
@@ -113,7 +117,11 @@ impl Simulation {
             .await;
         self.cluster.with(Cluster::end_faults);
         let healed_at = self.cluster.now();
-        while !self.manifests.borrow().values().any(|one| one.is_checked && one.witness.began_at > healed_at)
+        while !self
+            .manifests
+            .borrow()
+            .values()
+            .any(|one| one.is_restored() && one.witness.began_at > healed_at)
         {
             self.cluster.with(|cluster| {
                 cluster.elect_where_asked();

@@ -1,7 +1,11 @@
 //! Reads each cut from the bucket as a restored cluster's consumers would, and compares it with the reference.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
+use semel_cut::{CutManifest, ObjectId, PartitionCopy};
 use semel_group::{Group, Record};
 use semel_model::{Offset, ProducerEpoch, ProducerId, TopicPartition};
 use semel_record::{Batches, Outcome};
@@ -22,6 +26,7 @@ use crate::{
 };
 
 const COMPLETE: &str = "22: a cut in the bucket has all its objects";
+const INHERITED: &str = "a cut lists only its parent's objects and newer ones";
 const ONE_INSTANT: &str =
     "22: a restored cluster holds exactly the transactions that had committed at one instant";
 const OFFSETS: &str = "22: a restored group's offsets go with the restored records";
@@ -33,10 +38,11 @@ impl Simulation {
     pub(super) async fn restore_cuts(&self) {
         loop {
             self.cluster.sleep(Duration::from_millis(50)).await;
-            for (key, manifest) in self.manifests.borrow_mut().iter_mut().filter(|(_, one)| !one.is_checked) {
+            for (name, manifest) in self.manifests.borrow().iter().filter(|(_, one)| !one.is_checked.get()) {
+                let key = name.key();
                 self.cluster.world(|world| {
-                    manifest.is_checked = world.bucket.objects.contains_key(key);
-                    if manifest.is_checked
+                    manifest.is_checked.set(world.bucket.objects.contains_key(&key));
+                    if manifest.is_checked.get()
                         && let Err(Violation { invariant, partition, seen }) = self.check(manifest, world)
                     {
                         world.truth.fail(invariant, partition, format!("{key}: {seen}"));
@@ -46,19 +52,44 @@ impl Simulation {
         }
     }
 
+    /// What a restore and the sweep rely on, of partial cuts too.
+    fn check_objects(&self, cut: &CutManifest, world: &World) -> Result<(), Violation> {
+        let fail = |invariant, seen| Err(Violation { invariant, partition: None, seen });
+        if !cut.is_consistent() {
+            return fail(COMPLETE, "a partition's entry is inconsistent".to_owned());
+        }
+        let manifests = self.manifests.borrow();
+        let parent = manifests.values().map(|one| &one.cut).rfind(|one| one.name.id == cut.name.parent);
+        let inherited = parent.map(objects).unwrap_or_default();
+        let first_new = parent.map_or(0, |parent| parent.name.number + 1);
+        for object in objects(cut).difference(&inherited) {
+            if !world.bucket.objects.contains_key(&object.key()) {
+                return fail(COMPLETE, format!("{} is missing", object.key()));
+            } else if object.cut < first_new {
+                return fail(INHERITED, object.key());
+            }
+        }
+        Ok(())
+    }
+
     fn check(&self, manifest: &Manifest, world: &World) -> Result<(), Violation> {
+        self.check_objects(&manifest.cut, world)?;
+        if !manifest.cut.name.is_complete {
+            return Ok(());
+        }
+        let image = self.image_of(&manifest.cut);
         let history = world.truth.commits.as_ref().expect("a run with a backup records its commits");
-        let all = manifest.cut.image.topics().filter(|topic| topic.id != world.truth.topics.transactions);
+        let all = image.topics().filter(|topic| topic.id != world.truth.topics.transactions);
         let restored =
             all.flat_map(|topic| topic.iter()).map(|(id, _)| Ok((id, restore(manifest, id, world)?)));
         let restored: Restored = restored.collect::<Result<_, Violation>>()?;
         let compare = |commits| {
             restored.iter().try_for_each(|(id, records)| {
-                let extent = manifest.cut.partitions[id];
-                let expected = history.expected(*id, commits, extent.end.high_watermark);
+                let PartitionCopy { start, end, .. } = manifest.cut.partitions[id];
+                let expected = history.expected(*id, commits, end);
                 let is_compacted = world.truth.topics.is_compacted(id.topic);
-                difference([records, &expected], &(extent.start..Offset(i64::MAX)), is_compacted)
-                    .map_or(Ok(()), |seen| Err(violation(ONE_INSTANT, *id, format!("{extent:?}: {seen}"))))
+                difference([records, &expected], &(start..Offset(i64::MAX)), is_compacted)
+                    .map_or(Ok(()), |seen| Err(violation(ONE_INSTANT, *id, format!("up to {end}: {seen}"))))
             })
         };
         // Any instant during the attempt will do.
@@ -76,7 +107,7 @@ impl Simulation {
         log: impl Iterator<Item = &'a semel_record::Record>,
         history: &CommitHistory,
     ) -> Result<(), Violation> {
-        let (cut, mut purged) = (&manifest.cut, Offset::ZERO);
+        let (cut, image, mut purged) = (&manifest.cut, self.image_of(&manifest.cut), Offset::ZERO);
         let (relay_id, relay) = cut
             .partitions
             .iter()
@@ -87,9 +118,9 @@ impl Simulation {
             else {
                 continue;
             };
-            let topic = cut.image.topic_by_name(&key.topic).expect("no group's input is deleted").id;
+            let topic = image.topic_by_name(&key.topic).expect("no group's input is deleted").id;
             let (id, position) = (TopicPartition { topic, partition: key.partition }, committed.offset);
-            let end = cut.partitions[&id].end.last_stable_offset;
+            let end = cut.partitions[&id].last_stable_offset;
             if position > end {
                 return Err(violation(
                     OFFSETS,
@@ -97,7 +128,7 @@ impl Simulation {
                     format!("{:?} is at {position}, its input ends at {end}", key.group_id),
                 ));
             }
-            if *key.group_id == *RELAYERS && self.outputs.borrow()[&position] >= relay.end.high_watermark {
+            if *key.group_id == *RELAYERS && self.outputs.borrow()[&position] >= relay.end {
                 return Err(violation(
                     OFFSETS,
                     *relay_id,
@@ -123,13 +154,10 @@ impl Simulation {
 fn restore(manifest: &Manifest, id: TopicPartition, world: &World) -> Result<Records, Violation> {
     let mut committed = Records::new();
     let mut open: BTreeMap<ProducerId, (ProducerEpoch, Records)> = BTreeMap::new();
-    for (key, range) in &manifest.copies[&id].pieces {
-        let object = world
-            .bucket
-            .objects
-            .get(key)
-            .ok_or_else(|| violation(COMPLETE, id, format!("{key} is missing")))?;
-        for batch in Batches::new(object.slice(range.clone())).flatten() {
+    let copy = manifest.cut.partitions.get(&id);
+    for extent in &copy.ok_or_else(|| violation(COMPLETE, id, "it has no copy".to_owned()))?.log {
+        let (object, range) = (&world.bucket.objects[&extent.object.key()], extent.range());
+        for batch in Batches::new(object.slice(range.start as usize..range.end as usize)).flatten() {
             let header = batch.header;
             if header.attributes.is_control() {
                 let ended =
@@ -156,6 +184,10 @@ fn restore(manifest: &Manifest, id: TopicPartition, world: &World) -> Result<Rec
         }
     }
     Ok(committed)
+}
+
+fn objects(cut: &CutManifest) -> BTreeSet<ObjectId> {
+    cut.partitions.values().flat_map(|copy| &copy.log).chain(&cut.image).map(|one| one.object).collect()
 }
 
 const fn violation(invariant: &'static str, id: TopicPartition, seen: String) -> Violation {

@@ -1,12 +1,12 @@
 //! A cluster whose topics are tiered, and keep little or nothing on its disks.
 //!
 //! The usual clients write and read the source and the sink, under the usual checks. A third topic, the `archive`, also has retention,
-//! DeleteRecords and unclean elections. Each broker runs `upload` around the real [`semel_tier`]; `checks` follows the pointers.
+//! DeleteRecords and unclean elections. Each broker is a `host` of the product's [`Uploader`]; `checks` follows the pointers.
 
 mod archive;
 mod checks;
+mod host;
 mod setup;
-mod upload;
 
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use semel_metadata::ClusterImage;
 use semel_model::TopicPartition;
 use semel_partition::RoleKind;
 use semel_store::Store;
+use semel_tier::Uploader;
 
 use self::setup::Plan;
 use crate::{
@@ -80,13 +81,14 @@ impl Simulation {
     }
 
     async fn run_broker(&self, broker: usize) {
+        let uploader = Uploader::new(self.cluster.with(|cluster| cluster.brokers[broker].id));
         let mut tasks: Vec<Task<'_>> = vec![
             Box::pin(self.write_archive(broker)),
             Box::pin(self.sweep(broker)),
             Box::pin(self.delete_locally(broker)),
         ];
         for id in self.ids() {
-            tasks.push(Box::pin(self.upload(broker, id)));
+            tasks.push(Box::pin(self.upload(&uploader, broker, id)));
         }
         let _ = try_join_all(tasks.into_iter().map(|task| async {
             task.await;

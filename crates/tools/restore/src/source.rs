@@ -9,7 +9,7 @@ use futures::{
     executor::{block_on, block_on_stream},
     stream,
 };
-use semel_backup::{Cut, CutName, Extent, PartitionCopy};
+use semel_backup::{CutManifest, CutName, Extent, PartitionCopy};
 use semel_bucket::{Bucket, BucketConfig, SETTING_PREFIX};
 use semel_log::PartitionName;
 use semel_metadata::{ClusterImage, CoordinatorKind, Topic, tier::TierPointer};
@@ -34,7 +34,7 @@ pub(crate) struct Source {
 /// A cut with its metadata.
 #[derive(Clone)]
 pub(crate) struct LoadedCut {
-    pub(crate) cut: Cut,
+    pub(crate) cut: CutManifest,
     pub(crate) image: ClusterImage,
 }
 

@@ -1,5 +1,5 @@
 use clap::Parser;
-use semel_backup::{Cut, PartitionCopy};
+use semel_backup::{CutManifest, PartitionCopy};
 use semel_metadata::{Configs, config::FileOwner, mirror::MirrorSpec};
 use semel_model::{LeaderEpoch, Offset, PartitionIndex};
 
@@ -52,7 +52,7 @@ fn cut(number: u64, records: &[Record]) -> LoadedCut {
     }
     records.iter().for_each(apply);
     let name = CutName { number, time: Timestamp(CUT_TIME), id: number, parent: 0, is_complete: true };
-    LoadedCut { cut: Cut { name, cluster_id: "old".into(), image: Vec::new(), partitions }, image }
+    LoadedCut { cut: CutManifest { name, cluster_id: "old".into(), image: Vec::new(), partitions }, image }
 }
 
 fn plan_with(flags: &str, age_ms: i64, data: &LoadedCut, users: &LoadedCut) -> Result<Plan> {

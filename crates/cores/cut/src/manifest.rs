@@ -1,4 +1,4 @@
-//! What a cut says.
+//! What a cut's own object lists.
 
 use std::{collections::BTreeMap, ops::Range};
 
@@ -9,14 +9,14 @@ use crate::{CutName, ObjectId};
 /// What a backup has of each partition.
 pub type Copies = BTreeMap<TopicPartition, PartitionCopy>;
 
-/// A cluster at one instant.
+/// A cluster at one instant, as a backup stores it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Cut {
+pub struct CutManifest {
     /// Its number and time.
     pub name: CutName,
     /// Of the cluster that was backed up.
     pub cluster_id: String,
-    /// The metadata, for [`read_image`](crate::read_image).
+    /// Where the metadata is.
     pub image: Vec<Extent>,
     /// All partitions of the metadata, except those of `__transaction_state` and of deleted topics.
     pub partitions: Copies,
@@ -41,7 +41,7 @@ pub struct PartitionCopy {
     pub origin: (LeaderEpoch, Offset),
     /// The producers whose transactions began before `local_start`, and were still open just before the cut.
     pub open_before_start: Vec<(ProducerId, ProducerEpoch)>,
-    /// Pages, then extents with objects of their own, then shared ones. See [`log_extents`](crate::log_extents).
+    /// Pages, then extents with objects of their own, then shared ones.
     pub log: Vec<Extent>,
     /// The index of idempotency keys: its manifest, then its runs.
     pub key_files: Vec<KeyFile>,
@@ -83,7 +83,23 @@ pub struct Extent {
     pub is_shared: bool,
 }
 
-impl Cut {
+impl CutManifest {
+    /// Whether its lists cover their ranges. Checked before it is written and after it is read.
+    #[must_use]
+    pub fn is_consistent(&self) -> bool {
+        let is_valid_file = |file: &KeyFile| {
+            let run = file.name.strip_suffix(".keys");
+            (file.name == "semel-keys" || run.is_some_and(|id| id.parse::<u64>().is_ok()))
+                && (!self.name.is_complete || covers(&file.extents, 0, file.size.cast_signed()))
+        };
+        let is_valid = |copy: &PartitionCopy| {
+            [Offset::ZERO, copy.start, copy.local_start, copy.end].is_sorted()
+                && covers(&copy.log, copy.local_start.0, copy.end.0)
+                && copy.key_files.iter().all(is_valid_file)
+        };
+        self.partitions.values().all(is_valid)
+    }
+
     /// See [`PartitionCopy::bytes`].
     #[must_use]
     pub fn bytes(&self) -> u64 {
@@ -125,17 +141,22 @@ impl KeyFile {
 }
 
 impl Extent {
-    pub(crate) fn range(&self) -> Range<u64> {
+    /// Its bytes in the object.
+    #[must_use]
+    pub fn range(&self) -> Range<u64> {
         u64::from(self.position)..u64::from(self.position) + u64::from(self.len)
     }
 }
 
-pub(crate) fn total_bytes(extents: &[Extent]) -> u64 {
+/// The size of all data in and under `extents`.
+#[must_use]
+pub fn total_bytes(extents: &[Extent]) -> u64 {
     extents.iter().map(|extent| extent.bytes).fold(0, u64::saturating_add)
 }
 
 /// Whether the extents follow each other without a gap, from `start` or before it to exactly `end`.
-pub(crate) fn covers(extents: &[Extent], start: i64, end: i64) -> bool {
+#[must_use]
+pub fn covers(extents: &[Extent], start: i64, end: i64) -> bool {
     let first = extents.first().map_or(start, |first| first.start.min(start));
     let follow = |at, extent: &Extent| (extent.start == at && extent.end > at).then_some(extent.end);
     extents.iter().try_fold(first, follow) == Some(end)

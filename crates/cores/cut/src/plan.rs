@@ -3,10 +3,9 @@
 //! Small increments of many partitions share an object. They are uploaded again from the log, as one extent, when they get many, old,
 //! or large enough for an object of their own. So a list stays short, and no quiet partition keeps a shared object for ever.
 
-pub use semel_cut::copy::LeaderLog;
 use semel_model::Offset;
 
-use crate::{Extent, KeyFile, ObjectId, PartitionCopy, cut::total_bytes};
+use crate::{Extent, KeyFile, ObjectId, PartitionCopy, copy::LeaderLog, total_bytes};
 
 /// Less than this goes into a shared object.
 pub const OWN_BYTES_MIN: u64 = 256 << 10;

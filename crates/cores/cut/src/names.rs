@@ -2,8 +2,10 @@
 
 use semel_model::Timestamp;
 
-pub(crate) const CUTS: &str = "backup/cuts/";
-pub(crate) const DATA: &str = "backup/data/";
+/// The prefix of the cuts' own objects.
+pub const CUTS: &str = "backup/cuts/";
+/// The prefix of the data objects.
+pub const DATA: &str = "backup/data/";
 
 /// All that a listing tells of a cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,7 +40,7 @@ impl CutName {
         format!("{CUTS}{number:012}_{time}_{id:016x}_{parent:016x}.{kind}")
     }
 
-    #[doc(hidden)]
+    /// The inverse of [`key`](Self::key).
     #[must_use]
     pub fn parse(key: &str) -> Option<Self> {
         let mut fields = key.strip_prefix(CUTS)?.split(['_', '.']);
@@ -60,7 +62,7 @@ impl ObjectId {
         format!("{DATA}{:012}_{:016x}", self.cut, self.id)
     }
 
-    #[doc(hidden)]
+    /// The inverse of [`key`](Self::key).
     #[must_use]
     pub fn parse(key: &str) -> Option<Self> {
         let (cut, id) = key.strip_prefix(DATA)?.split_once('_')?;
