@@ -75,6 +75,11 @@ pub(super) fn draw(seed: u64, flaw: Option<Flaw>, keeps_history: bool) -> (Clust
     if let Some(flaw) = flaw.or(tried) {
         provoke(flaw, &mut settings, &mut plan);
         bucket_faults = 0;
+    } else if seed % 10 == 9 {
+        // Cuts meet a topic that was just restored, and lacks the markers that it missed while it was deleted.
+        settings.faults = vec![(Fault::DeleteTopic, millis(600))];
+        (settings.pace, settings.loss, settings.sync) = (millis(100), 0, millis(30));
+        (plan.interval, plan.stalls, plan.copy_delay, bucket_faults) = (millis(100), 0, millis(0), 0);
     }
     let mut cluster = Cluster::with_settings(seed, random, settings, flaw, keeps_history);
     cluster.world.bucket.faults = bucket_faults;

@@ -164,7 +164,8 @@ impl Running {
         let now = world.wall(self.me);
         let hosted = self.partitions.get_mut(&id).filter(|hosted| hosted.store.replica.follows(leader_epoch));
         let hosted = hosted.ok_or(ErrorCode::NotLeaderOrFollower)?;
-        let from = hosted.store.replica.log_end_offset();
+        let (from, committed) =
+            (hosted.store.replica.log_end_offset(), hosted.store.replica.high_watermark());
         if matches!(body, Body::Diverges(_) | Body::StartOver(_)) {
             // A sync that is under way is waited for: it would be of what is truncated.
             hosted.finish_flush(&self.dir, world);
@@ -195,6 +196,10 @@ impl Running {
                 "followed from {from} to {to:?}, high watermark {high_watermark}, keys {keys:?}: {taken:?}"
             )
         });
+        if hosted.store.replica.log_end_offset() < committed {
+            // As a real broker does: the checkpointed high watermark is of records that are gone.
+            self.checkpoint_at = world.now;
+        }
         if let Err(FollowError::Objected(objection)) = taken {
             self.given_up.reporter.object(id, leader_epoch, objection);
             if objection.committed_offsets() > 0 {

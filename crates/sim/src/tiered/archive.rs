@@ -111,8 +111,10 @@ fn next_batch(replica: &Replica, world: &mut World) -> Option<(Batch, Option<End
     let open: Vec<_> =
         replica.active_producers().filter(|one| one.current_txn_first_offset.is_some()).collect();
     let (is_over, now, epoch) = (world.now >= world.settings.duration, world.true_time(), ProducerEpoch(0));
+    // An unclean election has lost its marker, and perhaps batches whose sequence numbers a follower remembers.
+    let has_ended = |first| first < Some(replica.log_start_offset());
     let mut builder = match open.get(world.random.index(OPEN_TRANSACTIONS_MAX)) {
-        Some(one) if is_over || world.random.chance(400) => {
+        Some(one) if is_over || world.random.chance(400) || has_ended(one.current_txn_first_offset) => {
             let marker = EndTransactionMarker {
                 outcome: archived_outcome(one.producer_id),
                 coordinator_epoch: CoordinatorEpoch(0),

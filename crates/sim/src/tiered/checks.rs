@@ -89,7 +89,8 @@ impl Simulation {
             .await;
         self.cluster.with(Cluster::end_faults);
         self.cluster.with(|cluster| cluster.clients.iter_mut().for_each(Client::close));
-        let (deadline, ids) = (self.cluster.now() + SETTLED_WITHIN, self.ids());
+        let (mut deadline, mut read, ids) = (self.cluster.now() + SETTLED_WITHIN, 0, self.ids());
+        let latest = deadline + 10 * SETTLED_WITHIN;
         while let Err(why) = self.cluster.with(|cluster| {
             cluster.elect_where_asked();
             cluster.is_well(sources)?;
@@ -104,6 +105,10 @@ impl Simulation {
             }
             Ok(())
         }) {
+            // A slow worker may have much to catch up with.
+            if std::mem::replace(&mut read, self.cluster.world(|world| world.truth.read_in_all())) < read {
+                deadline = deadline.max(self.cluster.now() + SETTLED_WITHIN / 5).min(latest);
+            }
             if self.cluster.now() > deadline {
                 self.cluster.world(|world| {
                     world.truth.fail("all is uploaded, read and swept when all faults are over", None, why)

@@ -31,8 +31,8 @@ fn a_cut_needs_its_hold_its_drain_and_its_release() {
 #[test]
 fn long_the_other_flaws_are_found() {
     find(Flaw::CoordinatorLogsRestored, 10, ONE_INSTANT);
-    find(Flaw::DataBeforeGroups, 4, OFFSETS);
-    find(Flaw::CleanedToHighWatermark, 2, ONE_INSTANT);
+    find(Flaw::DataBeforeGroups, 10, OFFSETS);
+    find(Flaw::CleanedToHighWatermark, 11, ONE_INSTANT);
     find(Flaw::CompactedIncrementKept, 2, ONE_INSTANT);
     find(Flaw::StartNotedLate, 3, OFFSETS);
     assert_eq!(run_backup(7, None, 0).trace, run_backup(7, None, 1).trace);

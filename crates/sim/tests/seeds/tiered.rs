@@ -23,7 +23,7 @@ fn each_flaw_is_found() {
     for (flaw, first_seed, invariant) in [
         (Flaw::DeletedBeforeUpload, 1, READABLE),
         (Flaw::UndecidedUploaded, 1, DECIDED),
-        (Flaw::PendingUploadSwept, 2, LISTED),
+        (Flaw::PendingUploadSwept, 6, LISTED),
         (Flaw::UploadsOverruled, 17, GIVEN_ONCE),
     ] {
         let found = (first_seed..first_seed + 20).find_map(|seed| run_tiered(seed, Some(flaw), 0).violation);
