@@ -70,12 +70,7 @@ fn settings<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, Strin
     Option::<BTreeMap<String, Value>>::deserialize(from)?.into_iter().flatten().map(setting).collect()
 }
 
-pub(crate) async fn apply(
-    cluster: &Cluster,
-    args: &ApplyArgs,
-    json: bool,
-    io: &mut Io,
-) -> Result<(), Failure> {
+pub(crate) async fn apply(cluster: &Cluster, args: &ApplyArgs, io: &mut Io) -> Result<(), Failure> {
     let text = io.read(&args.file)?;
     let is_single = text.trim_start().starts_with('{');
     let wanted = if is_single {
@@ -92,7 +87,7 @@ pub(crate) async fn apply(
     let mut rows = Vec::new();
     for topic in &wanted {
         let done = one(cluster, topic, dry_run, io).await?;
-        if !json {
+        if !io.is_json {
             io.print(&format!(
                 "topic {}{}: {}\n",
                 topic.name,
@@ -102,7 +97,7 @@ pub(crate) async fn apply(
         }
         rows.push(json!({"name": topic.name, "done": done, "dry_run": dry_run}));
     }
-    if json { io.json(&Value::Array(rows)) } else { Ok(()) }
+    if io.is_json { io.json(&Value::Array(rows)) } else { Ok(()) }
 }
 
 /// The changes by which existing topics would lose records or replicas.

@@ -17,10 +17,10 @@ const ROUNDS_MAX: usize = 5;
 const KEEP_LAST_COPIES: &str =
     "restore it and drain again, or delete it permanently: semel topic purge TOPIC";
 
-pub(crate) async fn rebalance(cluster: &Cluster, pace: Pace, json: bool, io: &mut Io) -> Result<(), Failure> {
+pub(crate) async fn rebalance(cluster: &Cluster, pace: Pace, io: &mut Io) -> Result<(), Failure> {
     let layout = moves::layout(cluster).await?;
     let planned = layout.rebalance();
-    if !json && planned.is_empty() {
+    if !io.is_json && planned.is_empty() {
         if !pace.dry_run {
             moves::carry_out(cluster, &planned, pace, io).await?;
         }
@@ -37,28 +37,22 @@ pub(crate) async fn rebalance(cluster: &Cluster, pace: Pace, json: bool, io: &mu
         }
         return Ok(());
     }
-    if !json {
+    if !io.is_json {
         moves::show(&layout, &planned, io)?;
         io.flush()?;
     }
     if !pace.dry_run {
         moves::carry_out(cluster, &planned, pace, io).await?;
     }
-    report(&planned, pace, json, io)
+    report(&planned, pace, io)
 }
 
-pub(crate) async fn drain(
-    cluster: &Cluster,
-    broker: i32,
-    pace: Pace,
-    json: bool,
-    io: &mut Io,
-) -> Result<(), Failure> {
-    let moved = empty(cluster, broker, &[broker], pace, json, io).await?;
-    report(&moved, pace, json, io)?;
+pub(crate) async fn drain(cluster: &Cluster, broker: i32, pace: Pace, io: &mut Io) -> Result<(), Failure> {
+    let moved = empty(cluster, broker, &[broker], pace, io).await?;
+    report(&moved, pace, io)?;
     if let Some(what) = last_copies(cluster, &[broker]).await? {
         io.tell_line(&format!("warning: {what}; {KEEP_LAST_COPIES}"));
-    } else if !json && !pace.dry_run {
+    } else if !io.is_json && !pace.dry_run {
         io.print(&format!(
             "broker {broker} has no replicas left: stop it, then semel cluster unregister {broker}\n"
         ))?;
@@ -94,7 +88,6 @@ pub(crate) async fn empty(
     broker: i32,
     leaving: &[i32],
     pace: Pace,
-    json: bool,
     io: &mut Io,
 ) -> Result<Vec<Move>, Failure> {
     let mut all = Vec::new();
@@ -121,7 +114,7 @@ pub(crate) async fn empty(
                 )),
             });
         }
-        if !json && round == 0 && !planned.is_empty() {
+        if !io.is_json && round == 0 && !planned.is_empty() {
             moves::show(&layout, &planned, io)?;
             io.flush()?;
         }
@@ -146,8 +139,8 @@ pub(crate) fn not_drained(broker: i32, error: &TooFewBrokers) -> Failure {
     }
 }
 
-fn report(moved: &[Move], pace: Pace, json: bool, io: &mut Io) -> Result<(), Failure> {
-    if json {
+fn report(moved: &[Move], pace: Pace, io: &mut Io) -> Result<(), Failure> {
+    if io.is_json {
         return io.json(&moves::to_json(moved, !pace.dry_run));
     }
     if moved.is_empty() {
@@ -162,12 +155,11 @@ pub(crate) async fn unregister(
     cluster: &Cluster,
     broker: i32,
     force: bool,
-    json: bool,
     io: &mut Io,
 ) -> Result<(), Failure> {
     let held = check_unregister(cluster, broker, force).await?;
     cluster.admin().unregister_broker(BrokerId(broker)).await?;
-    if json {
+    if io.is_json {
         return io.json(&json!({"broker": broker, "unregistered": true, "replicas_left": held}));
     }
     io.print(&format!("broker {broker} is unregistered\n"))

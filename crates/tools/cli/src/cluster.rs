@@ -12,7 +12,7 @@ use semel_model::BrokerId;
 use serde_json::{Value, json};
 
 use crate::{
-    Global, Output, balance,
+    Global, balance,
     failure::Failure,
     health::{self, HealthArgs},
     moves::Pace,
@@ -109,39 +109,36 @@ pub enum ClusterCommand {
 }
 
 pub(crate) async fn run(command: ClusterCommand, global: &Global, io: &mut Io) -> Result<(), Failure> {
-    let json = global.output == Output::Json;
     // Each connects for itself: `settle` waits for a cluster that is being started.
     let cluster = || global.connect();
     match command {
-        ClusterCommand::Settle(args) => scale::settle(args, global, json, io).await,
-        ClusterCommand::MakeWay(args) => scale::make_way(&cluster().await?, args, json, io).await,
-        ClusterCommand::Status => status(global, json, io).await,
-        ClusterCommand::Health(args) => health::run(args, global, json, io).await,
-        ClusterCommand::Brokers => brokers(global, json, io).await,
-        ClusterCommand::Quorum => quorum(global, json, io).await,
+        ClusterCommand::Settle(args) => scale::settle(args, global, io).await,
+        ClusterCommand::MakeWay(args) => scale::make_way(&cluster().await?, args, io).await,
+        ClusterCommand::Status => status(global, io).await,
+        ClusterCommand::Health(args) => health::run(args, global, io).await,
+        ClusterCommand::Brokers => brokers(global, io).await,
+        ClusterCommand::Quorum => quorum(global, io).await,
         ClusterCommand::AddController { id, address } => {
             let voter = v1::change_voters_request::Voter { id, grpc_address: address };
-            change_voters(&cluster().await?, Change::Add(voter), json, io).await
+            change_voters(&cluster().await?, Change::Add(voter), io).await
         }
         ClusterCommand::RemoveController { id } => {
-            change_voters(&cluster().await?, Change::Remove(id), json, io).await
+            change_voters(&cluster().await?, Change::Remove(id), io).await
         }
         ClusterCommand::Features { set, allow_downgrade } => {
-            features(&cluster().await?, set, allow_downgrade, json, io).await
+            features(&cluster().await?, set, allow_downgrade, io).await
         }
-        ClusterCommand::Upgrade { dry_run } => upgrade::run(&cluster().await?, dry_run, json, io).await,
-        ClusterCommand::Rebalance { pace } => balance::rebalance(&cluster().await?, pace, json, io).await,
-        ClusterCommand::Drain { broker, pace } => {
-            balance::drain(&cluster().await?, broker, pace, json, io).await
-        }
+        ClusterCommand::Upgrade { dry_run } => upgrade::run(&cluster().await?, dry_run, io).await,
+        ClusterCommand::Rebalance { pace } => balance::rebalance(&cluster().await?, pace, io).await,
+        ClusterCommand::Drain { broker, pace } => balance::drain(&cluster().await?, broker, pace, io).await,
         ClusterCommand::Unregister { broker, force } => {
-            balance::unregister(&cluster().await?, broker, force, json, io).await
+            balance::unregister(&cluster().await?, broker, force, io).await
         }
         ClusterCommand::Watch { count, wait } => {
             let cluster = if wait { watch::found(global).await? } else { cluster().await? };
-            watch::run(&cluster, count, json, io).await
+            watch::run(&cluster, count, io).await
         }
-        ClusterCommand::LogDirs { broker, verbose } => log_dirs(global, &broker, verbose, json, io).await,
+        ClusterCommand::LogDirs { broker, verbose } => log_dirs(global, &broker, verbose, io).await,
     }
 }
 
@@ -177,7 +174,7 @@ fn causes_at<'a>(checked: Option<&'a v1::CheckHealthResponse>, subject: &str) ->
     causes.filter(|cause| cause.subject == subject).map(|cause| cause.kind.as_str()).collect()
 }
 
-async fn status(global: &Global, json: bool, io: &mut Io) -> Result<(), Failure> {
+async fn status(global: &Global, io: &mut Io) -> Result<(), Failure> {
     let (cluster, described, checked) = survey(global, io).await?;
     let topics = cluster.admin().list_topics().await?;
     let (mut leaderless, mut under_replicated) = (0, 0);
@@ -187,7 +184,7 @@ async fn status(global: &Global, json: bool, io: &mut Io) -> Result<(), Failure>
     }
     let fenced = described.brokers.iter().filter(|broker| broker.fenced).count();
     let leader = described.controllers.iter().find(|controller| controller.leader);
-    if json {
+    if io.is_json {
         return io.json(&json!({
             "cluster_id": described.cluster_id,
             "brokers": described.brokers.len(),
@@ -234,7 +231,7 @@ fn feature(text: &str) -> Result<(String, i32), String> {
     Ok((name, version.ok_or("expected a version of 0 or more")?))
 }
 
-async fn brokers(global: &Global, json: bool, io: &mut Io) -> Result<(), Failure> {
+async fn brokers(global: &Global, io: &mut Io) -> Result<(), Failure> {
     let (cluster, v1::DescribeClusterResponse { mut brokers, versions, .. }, checked) =
         survey(global, io).await?;
     let admin = cluster.admin();
@@ -282,7 +279,7 @@ async fn brokers(global: &Global, json: bool, io: &mut Io) -> Result<(), Failure
         row["causes"] = causes.into();
         rows.push(row);
     }
-    if json { io.json(&Value::Array(rows)) } else { io.print(&table.render()) }
+    if io.is_json { io.json(&Value::Array(rows)) } else { io.print(&table.render()) }
 }
 
 /// What a broker's replicas take on its disks; `None` if it doesn't say.
@@ -292,13 +289,13 @@ async fn bytes(cluster: &Cluster, broker: i32) -> Option<i64> {
     Some(replicas.map(|one| one.size_bytes).fold(0, i64::saturating_add))
 }
 
-async fn change_voters(cluster: &Cluster, change: Change, json: bool, io: &mut Io) -> Result<(), Failure> {
+async fn change_voters(cluster: &Cluster, change: Change, io: &mut Io) -> Result<(), Failure> {
     let (id, votes) = match &change {
         Change::Add(voter) => (voter.id, true),
         Change::Remove(id) => (*id, false),
     };
     cluster.admin().change_voters(change).await?;
-    if json {
+    if io.is_json {
         return io.json(&json!({"controller": id, "votes": votes}));
     }
     io.print(&format!(
@@ -311,7 +308,6 @@ async fn features(
     cluster: &Cluster,
     set: Vec<(String, i32)>,
     allow_downgrade: bool,
-    json: bool,
     io: &mut Io,
 ) -> Result<(), Failure> {
     let admin = cluster.admin();
@@ -321,7 +317,7 @@ async fn features(
         admin.update_features(v1::UpdateFeaturesRequest { features, validate_only: false }).await?;
     }
     let features = admin.describe_features().await?;
-    if json {
+    if io.is_json {
         let one = |one: &v1::describe_features_response::Feature| {
             json!({
                 "name": one.name,
@@ -340,7 +336,7 @@ async fn features(
     io.print(&table.render())
 }
 
-async fn quorum(global: &Global, json: bool, io: &mut Io) -> Result<(), Failure> {
+async fn quorum(global: &Global, io: &mut Io) -> Result<(), Failure> {
     let (_, described, checked) = survey(global, io).await?;
     let mut controllers = described.controllers;
     let version = |id| version_of(&described.versions, Node::ControllerId(id));
@@ -362,7 +358,7 @@ async fn quorum(global: &Global, json: bool, io: &mut Io) -> Result<(), Failure>
         (newest > 0 && matches!(role(one), "leader" | "follower" | "observer"))
             .then(|| newest - one.match_index)
     };
-    if json {
+    if io.is_json {
         let controller = |one: &v1::describe_cluster_response::Controller| {
             json!({
                 "id": one.id,
@@ -398,13 +394,7 @@ async fn quorum(global: &Global, json: bool, io: &mut Io) -> Result<(), Failure>
     io.print(&format!("epoch {}, metadata index {}{quorum}\n", described.controller_epoch, count(index)))
 }
 
-async fn log_dirs(
-    global: &Global,
-    named: &[i32],
-    verbose: bool,
-    json: bool,
-    io: &mut Io,
-) -> Result<(), Failure> {
+async fn log_dirs(global: &Global, named: &[i32], verbose: bool, io: &mut Io) -> Result<(), Failure> {
     let (cluster, _, checked) = survey(global, io).await?;
     let admin = cluster.admin();
     let ids: Vec<BrokerId> = if named.is_empty() {
@@ -460,7 +450,7 @@ async fn log_dirs(
             rows.push(row);
         }
     }
-    if json {
+    if io.is_json {
         return io.json(&Value::Array(rows));
     }
     io.print(&table.render())?;

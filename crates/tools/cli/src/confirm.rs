@@ -69,10 +69,10 @@ pub(crate) async fn clear(command: &Command, global: &Global, io: &mut Io) -> Re
         if let Command::Topic(TopicCommand::ElectLeaders { topics, unclean: true }) = command
             && let Some(planned) = election::plan(&global.connect().await?, topics).await?
         {
-            return election::print_dry_run(&planned, global, io).map(|()| false);
+            return election::print_dry_run(&planned, io).map(|()| false);
         }
         let actions = actions(command, global).await?;
-        return print_dry_run(&actions.descriptions, global, io).map(|()| false);
+        return print_dry_run(&actions.descriptions, io).map(|()| false);
     }
     if io.will_ask() {
         let actions = actions(command, global).await?;

@@ -135,11 +135,11 @@ pub(crate) async fn relay(command: OutboxCommand, global: &Global, io: &mut Io) 
     match pool {
         Pool::Postgres(pool) => {
             let relay = OutboxRelay::open_with_timeout(&cluster, pool, config, timeout).await?;
-            run_relay(relay, &name, exit, global, io).await
+            run_relay(relay, &name, exit, io).await
         }
         Pool::Other(pool) => {
             let relay = OutboxRelay::open_with_timeout(&cluster, pool, config, timeout).await?;
-            run_relay(relay, &name, exit, global, io).await
+            run_relay(relay, &name, exit, io).await
         }
     }
 }
@@ -148,19 +148,17 @@ async fn run_relay<DB: semel_sql::Database>(
     mut relay: OutboxRelay<DB>,
     name: &str,
     exit: bool,
-    global: &Global,
     io: &mut Io,
 ) -> Result<(), Failure> {
     if exit {
         let sent = relay.drain().await?;
         return io.report(
-            global,
             &format!("{} sent", many(sent as i64, "record")),
             &json!({"name": name, "records": sent}),
         );
     }
     let stop = stop_signal(Cleanup::Local)?;
-    io.report(global, &format!("relaying semel_outbox as {name}"), &json!({"name": name, "relaying": true}))?;
+    io.report(&format!("relaying semel_outbox as {name}"), &json!({"name": name, "relaying": true}))?;
     io.flush()?;
     tokio::select! {
         ended = relay.run() => Ok(ended?),

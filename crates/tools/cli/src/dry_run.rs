@@ -2,10 +2,10 @@
 
 use serde_json::json;
 
-use crate::{Global, Output, failure::Failure, output::Io};
+use crate::{failure::Failure, output::Io};
 
-pub(crate) fn print_dry_run(actions: &[String], global: &Global, io: &mut Io) -> Result<(), Failure> {
-    if global.output == Output::Json {
+pub(crate) fn print_dry_run(actions: &[String], io: &mut Io) -> Result<(), Failure> {
+    if io.is_json {
         return io.json(&json!({"dry_run": true, "actions": actions}));
     }
     for action in actions {

@@ -10,7 +10,6 @@ use semel_input::escaped;
 use serde_json::{Value, json};
 
 use crate::{
-    Global, Output,
     dry_run::end_dry_run,
     failure::Failure,
     moves,
@@ -26,7 +25,6 @@ pub(crate) async fn elect(
     cluster: &Cluster,
     names: Vec<String>,
     unclean: bool,
-    json: bool,
     io: &mut Io,
 ) -> Result<(), Failure> {
     // The election itself reports a topic that does not exist, and does not need the right to describe it.
@@ -36,7 +34,7 @@ pub(crate) async fn elect(
     let recovery_of = |result: &v1::elect_leaders_response::Result| {
         planned.iter().find(|one| one.partition.get() == result.partition && one.topic == result.topic)
     };
-    if json {
+    if io.is_json {
         let row = |one: &v1::elect_leaders_response::Result| {
             let mut row = json!({
                 "topic": one.topic,
@@ -98,12 +96,8 @@ pub(crate) async fn plan(
 }
 
 /// The output of `--unclean --dry-run`.
-pub(crate) fn print_dry_run(
-    planned: &[PartitionRecovery],
-    global: &Global,
-    io: &mut Io,
-) -> Result<(), Failure> {
-    if global.output == Output::Json {
+pub(crate) fn print_dry_run(planned: &[PartitionRecovery], io: &mut Io) -> Result<(), Failure> {
+    if io.is_json {
         let actions: Value = planned.iter().map(action).collect();
         let partitions: Value = planned.iter().map(recovery_json).collect();
         return io.json(&json!({"dry_run": true, "actions": actions, "partitions": partitions}));

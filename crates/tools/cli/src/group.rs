@@ -7,7 +7,7 @@ use clap::Subcommand;
 use serde_json::json;
 
 use crate::{
-    Global, Output,
+    Global,
     failure::Failure,
     output::Io,
     reset::{self, ResetArgs},
@@ -34,14 +34,13 @@ pub enum GroupCommand {
 
 pub(crate) async fn run(command: GroupCommand, global: &Global, io: &mut Io) -> Result<(), Failure> {
     let cluster = global.connect().await?;
-    let json = global.output == Output::Json;
     match command {
         GroupCommand::List => list::run(&cluster, global.timeout(), io).await,
-        GroupCommand::Describe { group } => describe::run(&cluster, &group, json, io).await,
-        GroupCommand::ResetOffsets(args) => reset::run(&cluster, &args, json, io).await,
+        GroupCommand::Describe { group } => describe::run(&cluster, &group, io).await,
+        GroupCommand::ResetOffsets(args) => reset::run(&cluster, &args, io).await,
         GroupCommand::Delete { group } => {
             cluster.group(&group).delete().await?;
-            io.report(global, &format!("deleted group {group}"), &json!({"group_id": group, "deleted": true}))
+            io.report(&format!("deleted group {group}"), &json!({"group_id": group, "deleted": true}))
         }
     }
 }

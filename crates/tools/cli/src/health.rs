@@ -44,7 +44,7 @@ fn percent(text: &str) -> Result<u32, &'static str> {
     percent.ok_or("expected a whole number from 0 to 100")
 }
 
-pub(crate) async fn run(args: HealthArgs, global: &Global, json: bool, io: &mut Io) -> Result<(), Failure> {
+pub(crate) async fn run(args: HealthArgs, global: &Global, io: &mut Io) -> Result<(), Failure> {
     let (causes, checked_by) = match check(&args, global).await {
         Ok(health) => (health.causes, Some(health.broker_id)),
         Err(Failure::Client(Error::Unreachable { tried })) => (tried.iter().map(unreachable).collect(), None),
@@ -71,7 +71,7 @@ pub(crate) async fn run(args: HealthArgs, global: &Global, json: bool, io: &mut 
     } else {
         None
     };
-    let printed = if json {
+    let printed = if io.is_json {
         let note = |note: &v1::HealthCause| json!({"cause": note.kind, "subject": note.subject, "message": note.message, "remedy": note.remedy});
         let notes = notes.map(|notes| notes.iter().map(note).collect::<Value>());
         io.json(&json!({"healthy": causes.is_empty(), "checked_by_broker": checked_by, "causes": causes_json(&causes), "notes": notes}))

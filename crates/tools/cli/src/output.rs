@@ -5,7 +5,7 @@ use std::io::{self, BufWriter, IsTerminal as _, Read, Write};
 use semel_input::escaped;
 use serde_json::Value;
 
-use crate::{Global, Options, Output, failure::Failure};
+use crate::{Options, failure::Failure};
 
 /// The streams of a command, and how it treats the user at their other end.
 pub(crate) struct Io {
@@ -123,11 +123,11 @@ impl Io {
     }
 
     /// The result of a command that has no data to print: `result` as JSON, or else `message` on standard error.
-    pub(crate) fn report(&mut self, global: &Global, message: &str, result: &Value) -> Result<(), Failure> {
-        match global.output {
-            Output::Json => self.json(result)?,
-            Output::Text => self.tell_line(message),
+    pub(crate) fn report(&mut self, message: &str, result: &Value) -> Result<(), Failure> {
+        if self.is_json {
+            return self.json(result);
         }
+        self.tell_line(message);
         Ok(())
     }
 

@@ -33,7 +33,7 @@ use self::{
     keys::KeyArgs,
 };
 use crate::{
-    Global, Output,
+    Global,
     failure::Failure,
     flags,
     format::{TemplateError, unescape},
@@ -257,7 +257,7 @@ pub(crate) async fn run(args: ProduceArgs, global: &Global, io: &mut Io) -> Resu
     input.bar.finish_and_clear();
     let (tally, reading) = ended?;
     input.oddities.tell(io);
-    finish(&args, tally, reading, started.elapsed(), global, io)
+    finish(&args, tally, reading, started.elapsed(), io)
 }
 
 /// Sends records as they are read. Also returns why the reading ended early, if it did.
@@ -391,11 +391,10 @@ fn finish(
     tally: Tally,
     reading: Result<(), Failure>,
     took: Duration,
-    global: &Global,
     io: &mut Io,
 ) -> Result<(), Failure> {
     let seconds = took.as_secs_f64().max(1e-6);
-    if global.output == Output::Json {
+    if io.is_json {
         io.json(&tally.json(&args.topic, seconds))?;
     } else if !args.quiet {
         io.tell_line(&tally.summary(&args.topic, seconds));

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::{
-    Global, Output,
+    Global,
     failure::Failure,
     flags,
     login::LoginFlags,
@@ -162,16 +162,15 @@ pub(crate) fn apply(global: &mut Global, io: &mut Io) -> Result<(), Failure> {
 pub(crate) fn run(command: ProfileCommand, global: &Global, io: &mut Io) -> Result<(), Failure> {
     let path = io.options.profile_file.clone().ok_or_else(no_home)?;
     let mut file = ProfileFile::load(&path, io)?;
-    let json = global.output == Output::Json;
     let (message, result) = match command {
-        ProfileCommand::List => return file.print(None, &path, json, io),
+        ProfileCommand::List => return file.print(None, &path, io),
         ProfileCommand::Show { name } => {
             let name = name.or_else(|| file.in_use(io)).ok_or_else(|| Failure::Other {
                 what: "no profile is in use".to_owned(),
                 next: Some("give a profile name, or set a default: semel profile use NAME".to_owned()),
             })?;
             file.get(&name, &path)?;
-            return file.print(Some(&name), &path, json, io);
+            return file.print(Some(&name), &path, io);
         }
         ProfileCommand::Set { name, unset } => {
             if name.trim().is_empty() {
@@ -194,7 +193,7 @@ pub(crate) fn run(command: ProfileCommand, global: &Global, io: &mut Io) -> Resu
             file.get(&name, &path)?;
             let action = format!("delete profile {name}");
             if io.options.dry_run {
-                return crate::dry_run::print_dry_run(&[action], global, io);
+                return crate::dry_run::print_dry_run(&[action], io);
             }
             io.confirm(&[action])?;
             file.profiles.remove(&name);
@@ -203,7 +202,7 @@ pub(crate) fn run(command: ProfileCommand, global: &Global, io: &mut Io) -> Resu
         }
     };
     file.save(&path).map_err(|cause| Failure::other(format!("cannot write {}: {cause}", path.display())))?;
-    io.report(global, &message, &result)
+    io.report(&message, &result)
 }
 
 impl ProfileFile {
@@ -249,12 +248,12 @@ impl ProfileFile {
     }
 
     /// Prints all profiles, or `only` that one.
-    fn print(&self, only: Option<&str>, path: &Path, json: bool, io: &mut Io) -> Result<(), Failure> {
+    fn print(&self, only: Option<&str>, path: &Path, io: &mut Io) -> Result<(), Failure> {
         let in_use = self.in_use(io);
         let shown = self.profiles.iter().filter(|(name, _)| only.is_none_or(|only| only == *name));
         let mut rows: Vec<Value> =
             shown.map(|(name, one)| one.json(name, in_use.as_ref() == Some(name))).collect();
-        if json {
+        if io.is_json {
             return io.json(&if only.is_some() { rows.swap_remove(0) } else { rows.into() });
         }
         if rows.is_empty() {

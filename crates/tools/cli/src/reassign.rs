@@ -27,12 +27,7 @@ pub struct ReassignArgs {
     pub(crate) cancel: bool,
 }
 
-pub(crate) async fn reassign(
-    cluster: &Cluster,
-    args: ReassignArgs,
-    json: bool,
-    io: &mut Io,
-) -> Result<(), Failure> {
+pub(crate) async fn reassign(cluster: &Cluster, args: ReassignArgs, io: &mut Io) -> Result<(), Failure> {
     use v1::alter_partition_reassignments_request::Partition;
     let ReassignArgs { topic, partition, replicas, cancel } = args;
     let asked = Partition { topic: topic.clone(), partition, replicas: replicas.clone() };
@@ -42,7 +37,7 @@ pub(crate) async fn reassign(
     if let Some(error) = results.first().and_then(|result| result.error.as_ref()) {
         return Err(moves::refusal(&topic, partition, Some(error)));
     }
-    if json {
+    if io.is_json {
         return io.json(
             &json!({"topic": topic, "partition": partition, "replicas": replicas, "cancelled": cancel}),
         );
@@ -58,12 +53,12 @@ pub(crate) async fn reassign(
 }
 
 /// What is under way.
-pub(crate) async fn reassignments(cluster: &Cluster, json: bool, io: &mut Io) -> Result<(), Failure> {
+pub(crate) async fn reassignments(cluster: &Cluster, io: &mut Io) -> Result<(), Failure> {
     let topics = cluster.admin().list_topics().await?;
     let moving = topics.iter().flat_map(|topic| {
         topic.partitions.iter().filter(|one| moves::is_moving(one)).map(|one| (&topic.name, one))
     });
-    if json {
+    if io.is_json {
         let one = |(topic, one): (&String, &v1::Partition)| {
             json!({
                 "topic": topic,
@@ -101,13 +96,12 @@ pub(crate) async fn resize(
     topic: &str,
     factor: u16,
     dry_run: bool,
-    json: bool,
     io: &mut Io,
 ) -> Result<(), Failure> {
     // Says so if there is no such topic.
     cluster.admin().describe_topic(topic).await?;
     let planned = give_replicas(cluster, topic, factor, dry_run, io).await?;
-    if json {
+    if io.is_json {
         return io.json(&moves::to_json(&planned, !dry_run));
     }
     let verb = if dry_run { "could have" } else { "has" };

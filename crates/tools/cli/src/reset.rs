@@ -36,7 +36,7 @@ pub struct ResetArgs {
 
 const RANGE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
-pub(crate) async fn run(cluster: &Cluster, args: &ResetArgs, json: bool, io: &mut Io) -> Result<(), Failure> {
+pub(crate) async fn run(cluster: &Cluster, args: &ResetArgs, io: &mut Io) -> Result<(), Failure> {
     let to = args.to.at(cluster.now());
     to.announce(cluster.now(), io);
     let partitions = chosen(cluster, &args.topic, &args.partition).await?;
@@ -81,7 +81,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &ResetArgs, json: bool, io: &mu
         let outcome = if args.dry_run { "does not exist and would be" } else { "did not exist and was" };
         io.tell_line(&format!("group {} {outcome} created; `semel group list` shows the others", args.group));
     }
-    if json {
+    if io.is_json {
         let row = |position: &GroupPosition| {
             json!({
                 "topic": position.topic, "partition": position.partition.get(),

@@ -74,12 +74,7 @@ pub struct SettleArgs {
 }
 
 /// Empties the brokers that are to go, and takes the vote of such controllers. Changes nothing if that can't be.
-pub(crate) async fn make_way(
-    cluster: &Cluster,
-    args: MakeWayArgs,
-    json: bool,
-    io: &mut Io,
-) -> Result<(), Failure> {
+pub(crate) async fn make_way(cluster: &Cluster, args: MakeWayArgs, io: &mut Io) -> Result<(), Failure> {
     let MakeWayArgs { size, pace, rolling, patience } = args;
     let mut wait = Wait::new(patience);
     while rolling && let Some(lacks) = in_danger(cluster, size).await? {
@@ -109,12 +104,12 @@ pub(crate) async fn make_way(
     }
     let mut moved = 0;
     for broker in leaving.iter().rev() {
-        moved += balance::empty(cluster, *broker, &leaving, pace, json, io).await?.len();
+        moved += balance::empty(cluster, *broker, &leaving, pace, io).await?.len();
     }
     for id in voters.iter().rev().filter(|_| !pace.dry_run) {
         cluster.admin().change_voters(Change::Remove(*id)).await?;
     }
-    if json {
+    if io.is_json {
         return io.json(&json!({"brokers": leaving, "controllers": voters, "moved_partitions": moved}));
     }
     if leaving.is_empty() && voters.is_empty() {
@@ -133,18 +128,13 @@ pub(crate) async fn make_way(
 
 /// Waits until exactly the named processes serve; then controllers get their vote, brokers that have gone are forgotten, and
 /// new ones get their share.
-pub(crate) async fn settle(
-    args: SettleArgs,
-    global: &Global,
-    json: bool,
-    io: &mut Io,
-) -> Result<(), Failure> {
+pub(crate) async fn settle(args: SettleArgs, global: &Global, io: &mut Io) -> Result<(), Failure> {
     let mut wait = Wait::new(args.patience);
     let cluster = serving(args.size.brokers, &mut wait, global, io).await?;
     let admin = cluster.admin();
     let would = would_be(args.pace);
     let added = give_votes(&cluster, &args, wait.deadline).await?;
-    if !json && !added.is_empty() {
+    if !io.is_json && !added.is_empty() {
         let added: Vec<String> = added.iter().map(u64::to_string).collect();
         io.print(&format!("controllers {would}added to the quorum: {}\n", added.join(",")))?;
     }
@@ -157,24 +147,24 @@ pub(crate) async fn settle(
     }
     for broker in &gone {
         // Topics that were made after it was emptied may have replicas there.
-        balance::empty(&cluster, *broker, &gone, args.pace, json, io).await?;
+        balance::empty(&cluster, *broker, &gone, args.pace, io).await?;
         if !args.pace.dry_run {
             admin.unregister_broker(BrokerId(*broker)).await?;
         }
     }
-    if !json && !gone.is_empty() {
+    if !io.is_json && !gone.is_empty() {
         io.print(&format!("brokers {would}unregistered: {}\n", list(&gone)))?;
     }
     let loads = moves::layout(&cluster).await?.loads();
     let replicas = || loads.iter().filter(|(id, _)| **id < args.size.brokers).map(|(_, load)| load.replicas);
     let is_uneven = replicas().any(|count| count == 0) && replicas().any(|count| count > 1);
     if is_uneven && !args.no_rebalance {
-        balance::rebalance(&cluster, args.pace, json, io).await?;
+        balance::rebalance(&cluster, args.pace, io).await?;
     }
     if args.upgrade {
         crate::upgrade::raise(&cluster, args.pace.dry_run, &mut Wait::new(args.patience), io).await?;
     }
-    if json {
+    if io.is_json {
         return io.json(&json!({"brokers": args.size.brokers, "voters_added": added, "brokers_gone": gone}));
     }
     if args.pace.dry_run {

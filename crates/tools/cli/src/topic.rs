@@ -6,7 +6,7 @@ use semel_model::{Offset, PartitionIndex};
 use serde_json::{Value, json};
 
 use crate::{
-    Global, Output,
+    Global,
     apply::{self, ApplyArgs},
     failure::Failure,
     flags,
@@ -257,22 +257,21 @@ impl TopicCommand {
 
 pub(crate) async fn run(command: TopicCommand, global: &Global, io: &mut Io) -> Result<(), Failure> {
     let cluster = global.connect().await?;
-    let json = global.output == Output::Json;
     match command {
-        TopicCommand::Create(args) => create(&cluster, args, json, io).await,
-        TopicCommand::Apply(args) => apply::apply(&cluster, &args, json, io).await,
-        TopicCommand::List { internal } => print_topics(&cluster, internal, json, io).await,
-        TopicCommand::Describe { topics } => describe(&cluster, &topics, json, io).await,
-        TopicCommand::Delete { topics, if_exists } => delete(&cluster, &topics, if_exists, json, io).await,
-        TopicCommand::Deleted => trash::list(&cluster, json, io).await,
-        TopicCommand::Restore(args) => trash::restore(&cluster, args, json, io).await,
-        TopicCommand::Purge { topic, id } => trash::purge(&cluster, &topic, id.as_deref(), json, io).await,
-        TopicCommand::Alter(args) => alter(&cluster, args, json, io).await,
+        TopicCommand::Create(args) => create(&cluster, args, io).await,
+        TopicCommand::Apply(args) => apply::apply(&cluster, &args, io).await,
+        TopicCommand::List { internal } => print_topics(&cluster, internal, io).await,
+        TopicCommand::Describe { topics } => describe(&cluster, &topics, io).await,
+        TopicCommand::Delete { topics, if_exists } => delete(&cluster, &topics, if_exists, io).await,
+        TopicCommand::Deleted => trash::list(&cluster, io).await,
+        TopicCommand::Restore(args) => trash::restore(&cluster, args, io).await,
+        TopicCommand::Purge { topic, id } => trash::purge(&cluster, &topic, id.as_deref(), io).await,
+        TopicCommand::Alter(args) => alter(&cluster, args, io).await,
         TopicCommand::ElectLeaders { topics, unclean } => {
-            crate::election::elect(&cluster, topics, unclean, json, io).await
+            crate::election::elect(&cluster, topics, unclean, io).await
         }
-        TopicCommand::Reassign(args) => reassign::reassign(&cluster, args, json, io).await,
-        TopicCommand::Reassignments => reassign::reassignments(&cluster, json, io).await,
+        TopicCommand::Reassign(args) => reassign::reassign(&cluster, args, io).await,
+        TopicCommand::Reassignments => reassign::reassignments(&cluster, io).await,
         TopicCommand::AddPartitions { topic, total, assign, validate_only } => {
             let request = v1::CreatePartitionsRequest {
                 topic: topic.clone(),
@@ -282,7 +281,7 @@ pub(crate) async fn run(command: TopicCommand, global: &Global, io: &mut Io) -> 
             };
             warn_of_moved_keys(&cluster, &topic, io).await;
             cluster.admin().create_partitions(request).await?;
-            if json {
+            if io.is_json {
                 return io
                     .json(&json!({"topic": topic, "partitions": total, "validated_only": validate_only}));
             }
@@ -290,22 +289,22 @@ pub(crate) async fn run(command: TopicCommand, global: &Global, io: &mut Io) -> 
             io.print(&format!("topic {topic} {verb} {}\n", many(i64::from(total), "partition")))
         }
         TopicCommand::Configs { topic, changed, verbose } => {
-            configs(&cluster, topic, changed, verbose, json, io).await
+            configs(&cluster, topic, changed, verbose, io).await
         }
         TopicCommand::Offsets { topic, partition, at, isolation } => {
             let partitions = chosen(&cluster, &topic, &partition).await?;
             match at {
-                None => offsets(&cluster, &topic, &partitions, isolation.into(), json, io).await,
+                None => offsets(&cluster, &topic, &partitions, isolation.into(), io).await,
                 Some(at) => {
                     let at = at.for_reading(cluster.now(), io);
-                    look_up(&cluster, &topic, &partitions, at, isolation.into(), json, io).await
+                    look_up(&cluster, &topic, &partitions, at, isolation.into(), io).await
                 }
             }
         }
         TopicCommand::DeleteRecords { topic, partition, all_partitions: _, before } => {
             // No partition is named exactly if all are meant.
             let partitions = chosen(&cluster, &topic, &partition).await?;
-            delete_records(&cluster, &topic, &partitions, before, json, io).await
+            delete_records(&cluster, &topic, &partitions, before, io).await
         }
     }
 }
@@ -333,7 +332,7 @@ pub(crate) async fn chosen(
     Ok(partitions.into_iter().map(PartitionIndex).collect())
 }
 
-async fn create(cluster: &Cluster, args: CreateArgs, json: bool, io: &mut Io) -> Result<(), Failure> {
+async fn create(cluster: &Cluster, args: CreateArgs, io: &mut Io) -> Result<(), Failure> {
     let mut made = Vec::new();
     for name in &args.topics {
         let new = v1::NewTopic {
@@ -345,7 +344,7 @@ async fn create(cluster: &Cluster, args: CreateArgs, json: bool, io: &mut Io) ->
         };
         match cluster.admin().create_topic(new, args.validate_only).await {
             Ok(result) => {
-                if !json {
+                if !io.is_json {
                     let verb = if args.validate_only { "could be created" } else { "created" };
                     io.print(&format!(
                         "topic {name} {verb}: {}, {} of each\n",
@@ -362,7 +361,7 @@ async fn create(cluster: &Cluster, args: CreateArgs, json: bool, io: &mut Io) ->
                 }));
             }
             Err(error) if args.if_not_exists && error.code() == Some(v1::ErrorCode::TopicAlreadyExists) => {
-                if !json {
+                if !io.is_json {
                     io.print(&format!("topic {name} already exists\n"))?;
                 }
                 made.push(json!({"name": name, "created": false}));
@@ -370,13 +369,13 @@ async fn create(cluster: &Cluster, args: CreateArgs, json: bool, io: &mut Io) ->
             Err(error) => return Err(error.into()),
         }
     }
-    if json { io.json(&Value::Array(made)) } else { Ok(()) }
+    if io.is_json { io.json(&Value::Array(made)) } else { Ok(()) }
 }
 
-async fn print_topics(cluster: &Cluster, internal: bool, json: bool, io: &mut Io) -> Result<(), Failure> {
+async fn print_topics(cluster: &Cluster, internal: bool, io: &mut Io) -> Result<(), Failure> {
     let topics = cluster.admin().list_topics().await?;
     let topics: Vec<&v1::Topic> = topics.iter().filter(|topic| internal || !topic.internal).collect();
-    if json {
+    if io.is_json {
         return io.json(&topics.iter().copied().map(topic_json).collect());
     }
     if topics.is_empty() {
@@ -442,7 +441,7 @@ pub(crate) fn topic_json(topic: &v1::Topic) -> Value {
     })
 }
 
-async fn describe(cluster: &Cluster, names: &[String], json: bool, io: &mut Io) -> Result<(), Failure> {
+async fn describe(cluster: &Cluster, names: &[String], io: &mut Io) -> Result<(), Failure> {
     let admin = cluster.admin();
     let topics = if names.is_empty() {
         admin.list_topics().await?
@@ -454,7 +453,7 @@ async fn describe(cluster: &Cluster, names: &[String], json: bool, io: &mut Io) 
         topics
     };
     let tiered = tiering::describe(cluster, names).await?;
-    if json {
+    if io.is_json {
         let described = |topic| tiering::add_to_json(topic_json(topic), tiered.get(&topic.name));
         return io.json(&topics.iter().map(described).collect());
     }
@@ -493,13 +492,7 @@ async fn describe(cluster: &Cluster, names: &[String], json: bool, io: &mut Io) 
     Ok(())
 }
 
-async fn delete(
-    cluster: &Cluster,
-    names: &[String],
-    if_exists: bool,
-    json: bool,
-    io: &mut Io,
-) -> Result<(), Failure> {
+async fn delete(cluster: &Cluster, names: &[String], if_exists: bool, io: &mut Io) -> Result<(), Failure> {
     let mut gone = Vec::new();
     for name in names {
         let deleted = match cluster.admin().delete_topic(name).await {
@@ -507,12 +500,12 @@ async fn delete(
             Err(error) if if_exists && error.code() == Some(v1::ErrorCode::UnknownTopicOrPartition) => false,
             Err(error) => return Err(error.into()),
         };
-        if !json {
+        if !io.is_json {
             io.print(&format!("topic {name} {}\n", if deleted { "deleted" } else { "does not exist" }))?;
         }
         gone.push(json!({"name": name, "deleted": deleted}));
     }
-    if json {
+    if io.is_json {
         return io.json(&Value::Array(gone));
     }
     // Only advice: the topics are deleted whatever this says, and a broker of an earlier build does not know the question.
@@ -527,7 +520,7 @@ async fn delete(
     Ok(())
 }
 
-async fn alter(cluster: &Cluster, args: AlterArgs, json: bool, io: &mut Io) -> Result<(), Failure> {
+async fn alter(cluster: &Cluster, args: AlterArgs, io: &mut Io) -> Result<(), Failure> {
     if io.will_ask() && !args.validate_only {
         let set =
             args.set.iter().chain(&args.append).map(|(name, value)| (name.as_str(), Some(value.as_str())));
@@ -545,11 +538,11 @@ async fn alter(cluster: &Cluster, args: AlterArgs, json: bool, io: &mut Io) -> R
             .chain(args.subtract.into_iter().map(|(name, value)| ConfigChange::Subtract(name, value)))
             .collect();
     if let Some(factor) = args.replication_factor {
-        return reassign::resize(cluster, &args.topic, factor, args.validate_only, json, io).await;
+        return reassign::resize(cluster, &args.topic, factor, args.validate_only, io).await;
     }
     let resource = Resource::Topic(args.topic.clone());
     cluster.admin().alter_configs(&resource, &changes, args.validate_only).await?;
-    if json {
+    if io.is_json {
         return io.json(&json!({
             "topic": args.topic,
             "changes": changes.len(),
@@ -587,7 +580,6 @@ async fn configs(
     topic: String,
     changed: bool,
     verbose: bool,
-    json: bool,
     io: &mut Io,
 ) -> Result<(), Failure> {
     use v1::describe_configs_response::Source;
@@ -601,7 +593,7 @@ async fn configs(
     };
     let mut entries = cluster.admin().describe_configs(&Resource::Topic(topic)).await?;
     entries.retain(|entry| !changed || source(entry) != "default");
-    if json {
+    if io.is_json {
         let entry = |entry: &v1::describe_configs_response::Entry| {
             json!({
                 "name": entry.name,
@@ -645,7 +637,6 @@ async fn offsets(
     topic: &str,
     partitions: &[PartitionIndex],
     isolation: Isolation,
-    json: bool,
     io: &mut Io,
 ) -> Result<(), Failure> {
     let mut rows = Vec::new();
@@ -674,7 +665,7 @@ async fn offsets(
             "latest_timestamp": latest.timestamp.map(|time| time.get()),
         }));
     }
-    if json {
+    if io.is_json {
         return io.json(&Value::Array(rows));
     }
     io.print(&table.render())?;
@@ -690,7 +681,6 @@ async fn look_up(
     partitions: &[PartitionIndex],
     at: Position,
     isolation: Isolation,
-    json: bool,
     io: &mut Io,
 ) -> Result<(), Failure> {
     let mut rows = Vec::new();
@@ -700,7 +690,7 @@ async fn look_up(
         table.row([partition.to_string(), offset.to_string()]);
         rows.push(json!({"partition": partition.get(), "offset": offset.get()}));
     }
-    if json { io.json(&Value::Array(rows)) } else { io.print(&table.render()) }
+    if io.is_json { io.json(&Value::Array(rows)) } else { io.print(&table.render()) }
 }
 
 async fn delete_records(
@@ -708,7 +698,6 @@ async fn delete_records(
     topic: &str,
     partitions: &[PartitionIndex],
     before: Position,
-    json: bool,
     io: &mut Io,
 ) -> Result<(), Failure> {
     let before = before.for_deletion(cluster.now())?;
@@ -721,12 +710,12 @@ async fn delete_records(
             other => Some(other.resolve(cluster, topic, partition, Isolation::ReadUncommitted).await?),
         };
         let start = cluster.delete_records(topic, partition, before).await?;
-        if !json {
+        if !io.is_json {
             io.print(&format!("{topic}-{partition} now starts at offset {}\n", count(start.get())))?;
         }
         rows.push(json!({"partition": partition.get(), "log_start_offset": start.get()}));
     }
-    if json { io.json(&Value::Array(rows)) } else { Ok(()) }
+    if io.is_json { io.json(&Value::Array(rows)) } else { Ok(()) }
 }
 
 #[cfg(test)]

@@ -35,9 +35,9 @@ pub(crate) fn until(topic: &Topic) -> String {
     }
 }
 
-pub(crate) async fn list(cluster: &Cluster, json: bool, io: &mut Io) -> Result<(), Failure> {
+pub(crate) async fn list(cluster: &Cluster, io: &mut Io) -> Result<(), Failure> {
     let topics = cluster.admin().list_deleted_topics().await?;
-    if json {
+    if io.is_json {
         let row = |topic: &Topic| {
             json!({
                 "name": topic.name, "topic_id": topic.topic_id, "partitions": topic.partitions,
@@ -64,12 +64,7 @@ pub(crate) async fn list(cluster: &Cluster, json: bool, io: &mut Io) -> Result<(
     io.print(&table.render())
 }
 
-pub(crate) async fn restore(
-    cluster: &Cluster,
-    args: RestoreArgs,
-    json: bool,
-    io: &mut Io,
-) -> Result<(), Failure> {
+pub(crate) async fn restore(cluster: &Cluster, args: RestoreArgs, io: &mut Io) -> Result<(), Failure> {
     let topic = one(cluster, &args).await?;
     let RestoreArgs { topic: name, replace, .. } = args;
     // Then a transaction that this user may not list gets its own outcome, which an abort here could contradict.
@@ -85,7 +80,7 @@ pub(crate) async fn restore(
         ),
         cause: Box::new(cause),
     })?;
-    if json {
+    if io.is_json {
         let row = |one: &txn::Open| json!({"partition": one.partition, "producer_id": one.producer.producer_id, "open_from_offset": one.from});
         return io.json(&json!({
             "name": name, "topic_id": topic.topic_id, "partitions": topic.partitions,
@@ -147,18 +142,17 @@ pub(crate) async fn purge(
     cluster: &Cluster,
     name: &str,
     id: Option<&str>,
-    json: bool,
     io: &mut Io,
 ) -> Result<(), Failure> {
     let topics = named(cluster, name, id).await?;
     for topic in &topics {
         cluster.admin().purge_topic(&topic.topic_id).await?;
-        if !json {
+        if !io.is_json {
             io.print(&format!("deleted topic {name} ({}) was permanently removed\n", topic.topic_id))?;
         }
     }
     let row = |topic: &Topic| json!({"name": topic.name, "topic_id": topic.topic_id});
-    if json { io.json(&topics.iter().map(row).collect()) } else { Ok(()) }
+    if io.is_json { io.json(&topics.iter().map(row).collect()) } else { Ok(()) }
 }
 
 /// The deleted topics of a name; one at least.

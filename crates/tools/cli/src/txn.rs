@@ -13,7 +13,7 @@ use semel_model::{Offset, PartitionIndex};
 use serde_json::json;
 
 use crate::{
-    Global, Output,
+    Global,
     failure::Failure,
     open_transactions::{self, Owners},
     output::{Io, Table, count, many, span},
@@ -65,12 +65,11 @@ pub enum TxnCommand {
 
 pub(crate) async fn run(command: TxnCommand, global: &Global, io: &mut Io) -> Result<(), Failure> {
     let cluster = global.connect().await?;
-    let json = global.output == Output::Json;
     match command {
-        TxnCommand::List { open_for } => list(&cluster, Duration::from_secs(open_for), json, io).await,
-        TxnCommand::Describe { id } => describe(&cluster, &id, json, io).await,
+        TxnCommand::List { open_for } => list(&cluster, Duration::from_secs(open_for), io).await,
+        TxnCommand::Describe { id } => describe(&cluster, &id, io).await,
         TxnCommand::FindHanging { topic, open_for } => {
-            find_hanging(&cluster, topic.as_deref(), open_for, json, io).await
+            find_hanging(&cluster, topic.as_deref(), open_for, io).await
         }
         TxnCommand::Abort { id: Some(id), .. } => {
             let aborted = cluster.abort_transaction(&id).await?;
@@ -79,7 +78,7 @@ pub(crate) async fn run(command: TxnCommand, global: &Global, io: &mut Io) -> Re
             } else {
                 format!("{id} has no open transaction")
             };
-            io.report(global, &said, &json!({"transactional_id": id, "aborted": aborted}))
+            io.report(&said, &json!({"transactional_id": id, "aborted": aborted}))
         }
         TxnCommand::Abort { topic, partition, producer, offset, .. } => {
             // clap lets nothing through that lacks one of these.
@@ -102,7 +101,6 @@ pub(crate) async fn run(command: TxnCommand, global: &Global, io: &mut Io) -> Re
                 "topic": topic, "partition": partition, "producer_id": producer, "open_from_offset": offset, "aborted": true,
             });
             io.report(
-                global,
                 &format!("aborted the transaction of producer {producer} in {topic}-{partition}"),
                 &result,
             )
@@ -124,14 +122,14 @@ fn state(state: i32) -> &'static str {
     }
 }
 
-async fn list(cluster: &Cluster, open_for: Duration, json: bool, io: &mut Io) -> Result<(), Failure> {
+async fn list(cluster: &Cluster, open_for: Duration, io: &mut Io) -> Result<(), Failure> {
     let all = cluster.list_transactions(open_for).await?;
     let identity = |producer: &Option<v1::Producer>| producer.unwrap_or_default();
     let open = open_transactions::describe(cluster, &all).await?;
     let started = |producer: v1::Producer| open.get(&producer.producer_id).map(|one| one.started_ms);
     let now = cluster.now().get();
     let age = |producer| started(producer).map(|started| (now - started).max(0));
-    if json {
+    if io.is_json {
         let row = |one: &v1::list_transactions_response::Transaction| {
             let producer = identity(&one.producer);
             json!({
@@ -157,7 +155,7 @@ async fn list(cluster: &Cluster, open_for: Duration, json: bool, io: &mut Io) ->
     io.print(&table.render())
 }
 
-async fn describe(cluster: &Cluster, id: &str, json: bool, io: &mut Io) -> Result<(), Failure> {
+async fn describe(cluster: &Cluster, id: &str, io: &mut Io) -> Result<(), Failure> {
     let one = cluster.describe_transaction(id).await?;
     let producer = one.producer.unwrap_or_default();
     let mut logs = Vec::new();
@@ -171,7 +169,7 @@ async fn describe(cluster: &Cluster, id: &str, json: bool, io: &mut Io) -> Resul
         logs.push((at, open, open == Some(seen.last_stable_offset), false));
     }
     let started = (one.started_ms >= 0).then(|| time::format(semel_model::Timestamp(one.started_ms)));
-    if json {
+    if io.is_json {
         let partitions = logs.iter().map(|(at, open, holds, is_deleted)| {
             json!({
                 "topic": at.topic, "partition": at.partition, "open_from_offset": open,
@@ -350,7 +348,6 @@ async fn find_hanging(
     cluster: &Cluster,
     topic: Option<&str>,
     open_for: u64,
-    json: bool,
     io: &mut Io,
 ) -> Result<(), Failure> {
     let now = cluster.now().get();
@@ -372,7 +369,7 @@ async fn find_hanging(
     if !open.is_empty() {
         io.tell(&still_open(cluster, &mut open, now).await);
     }
-    if json {
+    if io.is_json {
         let row = |(one, id): &(Open, Option<String>)| {
             json!({
                 "topic": one.topic, "partition": one.partition, "producer_id": one.producer.producer_id,

@@ -18,10 +18,10 @@ pub(crate) async fn level(cluster: &Cluster) -> Result<i32, Failure> {
     Ok(features.iter().find(|feature| feature.name == METADATA_VERSION).map_or(0, |feature| feature.level))
 }
 
-pub(crate) async fn run(cluster: &Cluster, dry_run: bool, json: bool, io: &mut Io) -> Result<(), Failure> {
+pub(crate) async fn run(cluster: &Cluster, dry_run: bool, io: &mut Io) -> Result<(), Failure> {
     let from = raise(cluster, dry_run, &mut Wait::new(0), io).await?;
     let to = from.max(LATEST.into());
-    if json {
+    if io.is_json {
         return io.json(&json!({"from": from, "metadata_version": to, "validated_only": dry_run}));
     }
     io.print(&match (from == to, dry_run) {

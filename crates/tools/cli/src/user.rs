@@ -7,7 +7,7 @@ use semel_client::{Admin, ConfigChange, Resource, v1};
 use serde_json::{Value, json};
 
 use crate::{
-    Global, Output,
+    Global,
     failure::Failure,
     output::{Io, Table},
 };
@@ -42,7 +42,7 @@ pub enum UserCommand {
 pub(crate) async fn run(command: UserCommand, global: &Global, io: &mut Io) -> Result<(), Failure> {
     let admin = global.connect().await?.admin();
     match command {
-        UserCommand::List => list(&admin, global.output, io).await,
+        UserCommand::List => list(&admin, io).await,
         UserCommand::Set { name, password_file } => {
             let result = set(&admin, &name, &password_file, io).await?;
             if io.is_json { io.json(&result) } else { Ok(()) }
@@ -64,7 +64,7 @@ pub(crate) async fn run(command: UserCommand, global: &Global, io: &mut Io) -> R
             let user = find(&admin, &name).await?;
             let changes: Vec<_> = user.mechanisms.into_iter().map(ConfigChange::Delete).collect();
             admin.alter_configs(&Resource::User(user.name), &changes, false).await?;
-            io.report(global, &format!("user {name}: deleted"), &json!({"name": name, "deleted": true}))
+            io.report(&format!("user {name}: deleted"), &json!({"name": name, "deleted": true}))
         }
     }
 }
@@ -77,9 +77,9 @@ pub(crate) async fn find(admin: &Admin, name: &str) -> Result<v1::describe_users
     })
 }
 
-async fn list(admin: &Admin, output: Output, io: &mut Io) -> Result<(), Failure> {
+async fn list(admin: &Admin, io: &mut Io) -> Result<(), Failure> {
     let users = admin.describe_users().await?.into_iter();
-    if output == Output::Json {
+    if io.is_json {
         return io
             .json(&users.map(|user| json!({"name": user.name, "mechanisms": user.mechanisms})).collect());
     }

@@ -35,12 +35,7 @@ pub(crate) async fn found(global: &Global) -> Result<Cluster, Failure> {
     }
 }
 
-pub(crate) async fn run(
-    cluster: &Cluster,
-    count: Option<u64>,
-    json: bool,
-    io: &mut Io,
-) -> Result<(), Failure> {
+pub(crate) async fn run(cluster: &Cluster, count: Option<u64>, io: &mut Io) -> Result<(), Failure> {
     let mut seen = Seen::default();
     let mut index = 0;
     let mut messages = 0;
@@ -60,7 +55,7 @@ pub(crate) async fn run(
             // A stream that ends or breaks is taken up at another broker.
             let Ok(Some(message)) = message else { break };
             index = message.index;
-            if json {
+            if io.is_json {
                 io.print(&format!("{}\n", message_json(&message)))?;
             } else {
                 for line in seen.take(message) {

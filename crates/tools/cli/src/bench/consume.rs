@@ -88,7 +88,7 @@ pub(super) async fn run(args: BenchConsumeArgs, global: &Global, io: &mut Io) ->
         }
     }
     consumer.close().await?;
-    meter.report(records, 0, bytes, latency).print(global, io)
+    meter.report(records, 0, bytes, latency).print(io)
 }
 
 fn length(part: &Option<bytes::Bytes>) -> u64 {

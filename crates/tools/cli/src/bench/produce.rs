@@ -140,7 +140,7 @@ pub(super) async fn run(args: BenchProduceArgs, global: &Global, io: &mut Io) ->
     let failed = tally.failed.load(Ordering::Relaxed);
     let latency =
         std::mem::replace(&mut *latency.lock().unwrap_or_else(PoisonError::into_inner), latencies()?);
-    meter.report(acknowledged, failed, acknowledged * u64::from(args.size), latency).print(global, io)?;
+    meter.report(acknowledged, failed, acknowledged * u64::from(args.size), latency).print(io)?;
     if let Some(error) = tally.first_error.get() {
         let done = format!("{failed} records were not delivered");
         return Err(Failure::Partly { done, cause: Box::new(error.clone().into()) });

@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::{
-    Global, Output,
     failure::Failure,
     output::{Io, count, many, size},
 };
@@ -99,9 +98,9 @@ impl Report {
         })
     }
 
-    pub(super) fn print(&self, global: &Global, io: &mut Io) -> Result<(), Failure> {
+    pub(super) fn print(&self, io: &mut Io) -> Result<(), Failure> {
         let json = self.json();
-        if global.output == Output::Json {
+        if io.is_json {
             return io.json(&json);
         }
         let number = |name: &str| json[name].as_f64().unwrap_or(0.0);

@@ -8,7 +8,7 @@ use semel_schema::frame::{Frame, SchemaId};
 
 use super::{ConsumeArgs, WRITE_AT};
 use crate::{
-    Global, Output,
+    Global,
     failure::Failure,
     format::Template,
     json::{self, Content},
@@ -43,7 +43,7 @@ struct Decoding {
 
 impl<'a> Printer<'a> {
     pub(super) fn new(args: &'a ConsumeArgs, global: &Global, io: &mut Io) -> Result<Self, Failure> {
-        let is_json = args.json || (global.output == Output::Json && args.format.is_none());
+        let is_json = args.json || (io.is_json && args.format.is_none());
         let plain = || Template::plain(args.key_delimiter.as_ref().map(|one| &*one.0), &args.delimiter.0);
         let template = (!is_json).then(|| args.format.clone().unwrap_or_else(plain));
         let wanted = args.decode.or((io.options.registry != Default::default()).then_some(Parts::All));

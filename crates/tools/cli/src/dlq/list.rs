@@ -8,16 +8,15 @@ use serde_json::{Value, json};
 
 use super::ListArgs;
 use crate::{
-    Global, Output,
     failure::Failure,
     json,
     output::{Io, Table, count, many},
     time,
 };
 
-pub(super) fn print_summary(summary: &Summary, json: bool, io: &mut Io) -> Result<(), Failure> {
+pub(super) fn print_summary(summary: &Summary, io: &mut Io) -> Result<(), Failure> {
     let time = |kind: &Count| kind.last.map(time::format);
-    if json {
+    if io.is_json {
         let row = |((topic, group, cause), kind): (&Kind, &Count)| {
             json!({
                 "topic": topic, "group": group, "cause": cause, "letters": kind.letters,
@@ -51,14 +50,9 @@ fn line(text: &str) -> String {
     line
 }
 
-pub(super) async fn run(
-    cluster: &Cluster,
-    args: &ListArgs,
-    global: &Global,
-    io: &mut Io,
-) -> Result<(), Failure> {
+pub(super) async fn run(cluster: &Cluster, args: &ListArgs, io: &mut Io) -> Result<(), Failure> {
     let ListArgs { topic, which, each } = args;
-    let (json, which) = (global.output == Output::Json, which.filter());
+    let which = which.filter();
     let spans = Span::all(cluster, topic).await?;
     let progress = Progress::load(cluster, topic, &spans).await?;
     let (mut summary, mut rows, mut others, mut all) = (Summary::default(), Vec::new(), 0, 0);
@@ -72,7 +66,7 @@ pub(super) async fn run(
             let is_back = progress[&span.partition].has(found.place.offset);
             if !each {
                 summary.add(&found, is_back);
-            } else if json {
+            } else if io.is_json {
                 // A line each: there may be many.
                 io.print(&format!("{}\n", describe(&found, is_back)))?;
             } else {
@@ -82,8 +76,8 @@ pub(super) async fn run(
         others += letters.others;
     }
     if !each {
-        print_summary(&summary, json, io)?;
-    } else if !json {
+        print_summary(&summary, io)?;
+    } else if !io.is_json {
         let mut table = Table::new(&["LETTER", "FROM", "GROUP", "DIED", "STATE", "CAUSE"]);
         rows.into_iter().for_each(|row| table.row(row));
         io.print(&table.render())?;
@@ -91,7 +85,7 @@ pub(super) async fn run(
     if others > 0 {
         io.tell(&format!("not counted: {} without dead-letter headers\n", many(others, "record")));
     }
-    if all == 0 && !json {
+    if all == 0 && !io.is_json {
         io.tell(&format!("no dead-letter record in {topic} matches\n"));
     }
     Ok(())
@@ -153,13 +147,7 @@ fn text(bytes: Option<&[u8]>) -> String {
     }
 }
 
-pub(super) async fn show(
-    cluster: &Cluster,
-    topic: &str,
-    place: Place,
-    global: &Global,
-    io: &mut Io,
-) -> Result<(), Failure> {
+pub(super) async fn show(cluster: &Cluster, topic: &str, place: Place, io: &mut Io) -> Result<(), Failure> {
     let all = Span::all(cluster, topic).await?;
     let span = all.into_iter().find(|span| {
         let is_within = span.from.get() <= place.offset && place.offset < span.until.get();
@@ -175,7 +163,7 @@ pub(super) async fn show(
     let mut letters = Letters::read(cluster, topic, Span { from: at, until: at.next(), ..span });
     let found = letters.next().await?.filter(|found| found.place == place).ok_or_else(missing)?;
     let is_back = progress[&span.partition].has(place.offset);
-    if global.output == Output::Json {
+    if io.is_json {
         return io.json(&describe(&found, is_back));
     }
     let letter = &found.letter;

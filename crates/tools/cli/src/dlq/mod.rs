@@ -95,8 +95,8 @@ impl DlqCommand {
 pub(crate) async fn run(command: DlqCommand, global: &Global, io: &mut Io) -> Result<(), Failure> {
     let cluster = global.connect().await?;
     match command {
-        DlqCommand::List(args) => list::run(&cluster, &args, global, io).await,
-        DlqCommand::Show { topic, letter } => list::show(&cluster, &topic, letter, global, io).await,
+        DlqCommand::List(args) => list::run(&cluster, &args, io).await,
+        DlqCommand::Show { topic, letter } => list::show(&cluster, &topic, letter, io).await,
         DlqCommand::Replay(args) => replay::run(&cluster, &args, global, io).await,
     }
 }

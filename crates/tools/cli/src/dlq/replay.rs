@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::{ReplayArgs, list::print_summary};
 use crate::{
-    Global, Output,
+    Global,
     failure::Failure,
     output::{Io, many},
 };
@@ -30,10 +30,10 @@ pub(super) async fn run(
         timeout: global.timeout(),
     };
     let cause = match replay.run_verified(cluster, &spans, &|| false, &mut tally).await {
-        Ok(None) => return tell(&tally, args, global, io),
+        Ok(None) => return tell(&tally, args, io),
         Ok(Some(letters)) => {
-            if tally.count() > 0 || global.output == Output::Json {
-                tell(&tally, args, global, io)?;
+            if tally.count() > 0 || io.is_json {
+                tell(&tally, args, io)?;
             }
             // What a header claims is not put into a command that is ready to paste.
             let next = format!(
@@ -59,15 +59,15 @@ pub(super) async fn run(
     Err(Failure::Partly { done, cause: Box::new(cause) })
 }
 
-fn tell(tally: &Tally, args: &ReplayArgs, global: &Global, io: &mut Io) -> Result<(), Failure> {
-    if global.output == Output::Json {
+fn tell(tally: &Tally, args: &ReplayArgs, io: &mut Io) -> Result<(), Failure> {
+    if io.is_json {
         return io.json(&json!({
             "dry_run": args.dry_run, "put_back": tally.count(), "topics": tally.topics, "uncertain": tally.uncertain,
             "without_copy": tally.without_copy,
         }));
     }
     if args.dry_run && tally.count() > 0 {
-        print_summary(&tally.summary, false, io)?;
+        print_summary(&tally.summary, io)?;
     }
     let each =
         tally.topics.iter().map(|(topic, count)| format!("{} to {}", many(*count, "record"), escaped(topic)));

@@ -94,13 +94,13 @@ async fn load(cluster: &Cluster, id: &str) -> Result<(v1::DescribeGroupResponse,
     Ok((described, rows))
 }
 
-pub(super) async fn run(cluster: &Cluster, id: &str, json: bool, io: &mut Io) -> Result<(), Failure> {
+pub(super) async fn run(cluster: &Cluster, id: &str, io: &mut Io) -> Result<(), Failure> {
     let (described, rows) = load(cluster, id).await?;
     let total: i64 = rows.iter().filter_map(Row::lag).sum();
     let blocked: i64 = rows.iter().filter_map(Row::blocked).sum();
     let owners = Owners::look_up(cluster, rows.iter().filter_map(|row| Some(row.blocker?.0)).collect()).await;
     let now_ms = cluster.now().get();
-    if json {
+    if io.is_json {
         let members = described.members.iter().map(|member| {
             json!({
                 "member_id": member.member_id, "instance_id": member.instance_id,

@@ -10,7 +10,6 @@ use serde_json::json;
 
 use super::{MirrorName, find, source_address};
 use crate::{
-    Global,
     dry_run::print_dry_run,
     failure::Failure,
     flags,
@@ -76,7 +75,6 @@ pub(super) async fn delete(
     name: &str,
     delete_topics: bool,
     admin: &Admin,
-    global: &Global,
     io: &mut Io,
 ) -> Result<(), Failure> {
     let mirror = find(admin, name, false).await?;
@@ -99,11 +97,11 @@ pub(super) async fn delete(
         topics.iter().map(|topic| format!("delete topic {topic} and all its records in this cluster")),
     );
     if io.options.dry_run {
-        return print_dry_run(&actions, global, io);
+        return print_dry_run(&actions, io);
     }
     io.confirm(&actions)?;
     admin.delete_mirror(name, delete_topics).await?;
     let outcome = if delete_topics { "deleted" } else { "kept" };
     let message = format!("mirror {name} deleted; {} {outcome}", many(mirror.topics.len() as i64, "topic"));
-    io.report(global, &message, &json!({"name": name, "deleted": true, "deleted_topics": topics}))
+    io.report(&message, &json!({"name": name, "deleted": true, "deleted_topics": topics}))
 }

@@ -123,7 +123,7 @@ async fn dispatch(
         C::Cutover { args, force } => return args.cut_over(force, admin, global, io).await,
         C::Rollback(args) => return args.roll_back(admin, global, io).await,
         C::Delete { mirror, delete_topics } => {
-            return change::delete(&mirror.name, delete_topics, admin, global, io).await;
+            return change::delete(&mirror.name, delete_topics, admin, io).await;
         }
         C::Alter(args) => (args.request(), "changed"),
         C::Pause(name) => (AlterMirrorRequest { paused: Some(true), ..of(name) }, "paused"),
@@ -134,11 +134,7 @@ async fn dispatch(
     };
     admin.alter_mirror(&request).await?;
     let name = request.name;
-    io.report(
-        global,
-        &format!("mirror {name} {outcome}"),
-        &serde_json::json!({"name": name, "altered": true}),
-    )
+    io.report(&format!("mirror {name} {outcome}"), &serde_json::json!({"name": name, "altered": true}))
 }
 
 /// Every mirror; none if the broker has no such API or the user may not describe the cluster.

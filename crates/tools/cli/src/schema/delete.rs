@@ -5,7 +5,6 @@ use semel_registry_client::{Deleted, Registry, Version, optional};
 use serde_json::json;
 
 use crate::{
-    Global,
     dry_run::print_dry_run,
     failure::Failure,
     output::{Io, list},
@@ -23,12 +22,7 @@ pub(super) struct DeleteArgs {
     permanent: bool,
 }
 
-pub(super) async fn run(
-    args: &DeleteArgs,
-    registry: &Registry,
-    global: &Global,
-    io: &mut Io,
-) -> Result<(), Failure> {
+pub(super) async fn run(args: &DeleteArgs, registry: &Registry, io: &mut Io) -> Result<(), Failure> {
     let DeleteArgs { subject, version, permanent } = args;
     let deleted =
         if *permanent && *version != Some(Version::Latest) { Deleted::Include } else { Deleted::Exclude };
@@ -51,7 +45,7 @@ pub(super) async fn run(
         what => format!("soft-delete {what}"),
     };
     if io.options.dry_run {
-        return print_dry_run(&[action], global, io);
+        return print_dry_run(&[action], io);
     }
     io.confirm(&[action])?;
     let delete = async |permanent| match one {
@@ -71,5 +65,5 @@ pub(super) async fn run(
     })?;
     let verb = if *permanent { "permanently deleted" } else { "soft-deleted" };
     let result = json!({"subject": subject, "versions": versions, "permanent": permanent});
-    io.report(global, &format!("{verb} {}", describe(&versions)), &result)
+    io.report(&format!("{verb} {}", describe(&versions)), &result)
 }

@@ -11,7 +11,7 @@ use super::{
     file::{self, FileArgs},
     units,
 };
-use crate::{Global, failure::Failure, output::Io};
+use crate::{failure::Failure, output::Io};
 
 #[derive(Args, Debug)]
 pub(super) struct RegisterArgs {
@@ -35,12 +35,7 @@ pub(super) struct CheckArgs {
     version: Option<Version>,
 }
 
-pub(super) async fn run(
-    args: &RegisterArgs,
-    registry: &Registry,
-    global: &Global,
-    io: &mut Io,
-) -> Result<(), Failure> {
+pub(super) async fn run(args: &RegisterArgs, registry: &Registry, io: &mut Io) -> Result<(), Failure> {
     let subject = &args.subject;
     let definition = args.format.read(&args.file, subject, registry, io).await?;
     let existing = args.lookup(&definition, registry).await;
@@ -67,11 +62,7 @@ pub(super) async fn run(
     let place = version.map_or_else(|| "a version".to_owned(), |version| format!("version {version}"));
     let verb = if is_new { "registered" } else { "already registered" };
     let result = json!({"subject": subject, "version": version, "id": id, "type": definition.schema_type, "created": is_new});
-    io.report(
-        global,
-        &format!("{verb} as {place} of {subject}: {} schema {id}", definition.schema_type),
-        &result,
-    )
+    io.report(&format!("{verb} as {place} of {subject}: {} schema {id}", definition.schema_type), &result)
 }
 
 pub(super) async fn check(args: &CheckArgs, registry: &Registry, io: &mut Io) -> Result<(), Failure> {

@@ -99,7 +99,7 @@ pub(super) async fn run(
         io.tell_line(&format!("warning: {warning}"));
     }
     if io.options.dry_run {
-        return if io.is_json { io.json(&result) } else { print_dry_run(&actions, global, io) };
+        return if io.is_json { io.json(&result) } else { print_dry_run(&actions, io) };
     }
     io.confirm(&actions)?;
     if !actions.is_empty() {
@@ -117,7 +117,7 @@ pub(super) async fn run(
         "imported and verified {imported} of {total} ({} already present); new ids start above {}",
         plan.already_present, plan.highest_id
     );
-    io.report(global, &message, &result)
+    io.report(&message, &result)
 }
 
 /// Each completes "this will …".
