@@ -140,14 +140,14 @@ async fn one(cluster: &Cluster, wanted: &Wanted, dry_run: bool, io: &mut Io) -> 
     let partitions = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
     match wanted.partitions {
         Some(count) if count < partitions => {
-            return Err(Failure::Other {
-                what: format!(
+            return Err(Failure::advised(
+                format!(
                     "topic {} has {} and cannot be reduced to {count}",
                     wanted.name,
                     many(partitions.into(), "partition")
                 ),
-                next: Some("the number of partitions cannot be lowered: create another topic".to_owned()),
-            });
+                "the number of partitions cannot be lowered: create another topic",
+            ));
         }
         Some(count) if count > partitions => {
             let topic = wanted.name.clone();

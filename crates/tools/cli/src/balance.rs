@@ -6,7 +6,7 @@ use semel_planner::{Move, TooFewBrokers};
 use serde_json::json;
 
 use crate::{
-    failure::Failure,
+    failure::{Failure, none_on},
     moves::{self, Pace},
     output::{Io, list, many},
 };
@@ -62,10 +62,8 @@ pub(crate) async fn drain(cluster: &Cluster, broker: i32, pace: Pace, io: &mut I
 
 /// Names the deleted topics that would be lost with these brokers: a reassignment cannot move them.
 async fn last_copies(cluster: &Cluster, brokers: &[i32]) -> Result<Option<String>, Failure> {
-    let topics = match cluster.admin().list_last_copies(brokers.to_vec()).await {
-        Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => Vec::new(),
-        listed => listed?,
-    };
+    let listed = cluster.admin().list_last_copies(brokers.to_vec()).await;
+    let topics = none_on(ErrorCode::UnsupportedVersion, listed)?.unwrap_or_default();
     Ok(topics.split_first().map(|(first, others)| {
         let others =
             if others.is_empty() { String::new() } else { format!(", and of {} more", others.len()) };
@@ -79,7 +77,7 @@ async fn last_copies(cluster: &Cluster, brokers: &[i32]) -> Result<Option<String
 /// Errors: a deleted topic would be lost with these brokers.
 pub(crate) async fn check_last_copies(cluster: &Cluster, brokers: &[i32]) -> Result<(), Failure> {
     let found = if brokers.is_empty() { None } else { last_copies(cluster, brokers).await? };
-    found.map_or(Ok(()), |what| Err(Failure::Other { what, next: Some(KEEP_LAST_COPIES.to_owned()) }))
+    found.map_or(Ok(()), |what| Err(Failure::advised(what, KEEP_LAST_COPIES)))
 }
 
 /// Moves everything off a broker, and nothing to any of `leaving`; what was moved.
@@ -105,14 +103,14 @@ pub(crate) async fn empty(
             break;
         }
         if round == ROUNDS_MAX {
-            return Err(Failure::Other {
-                what: format!(
+            return Err(Failure::advised(
+                format!(
                     "broker {broker} keeps getting new replicas, as topics or partitions are being created"
                 ),
-                next: Some(format!(
+                format!(
                     "stop the broker so that it gets no new replicas, then run: semel cluster drain {broker}"
-                )),
-            });
+                ),
+            ));
         }
         if !io.is_json && round == 0 && !planned.is_empty() {
             moves::show(&layout, &planned, io)?;
@@ -130,13 +128,10 @@ pub(crate) async fn empty(
 }
 
 pub(crate) fn not_drained(broker: i32, error: &TooFewBrokers) -> Failure {
-    Failure::Other {
-        what: format!("broker {broker} can't be drained: {error}"),
-        next: Some(
-            "add a broker, or give the topic fewer replicas: semel topic alter --replication-factor"
-                .to_owned(),
-        ),
-    }
+    Failure::advised(
+        format!("broker {broker} can't be drained: {error}"),
+        "add a broker, or give the topic fewer replicas: semel topic alter --replication-factor",
+    )
 }
 
 fn report(moved: &[Move], pace: Pace, io: &mut Io) -> Result<(), Failure> {
@@ -175,21 +170,19 @@ pub(crate) async fn check_unregister(cluster: &Cluster, broker: i32, force: bool
         return Err(unknown(broker));
     }
     if known.is_some_and(|known| !known.fenced) {
-        return Err(Failure::Other {
-            what: format!("broker {broker} is serving"),
-            next: Some("stop it first, or it will register again".to_owned()),
-        });
+        return Err(Failure::advised(
+            format!("broker {broker} is serving"),
+            "stop it first, or it will register again",
+        ));
     }
     let topics = admin.list_topics().await?;
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
     let held = partitions.filter(|one| one.replicas.contains(&broker)).count();
     if held > 0 && !force {
-        return Err(Failure::Other {
-            what: format!("broker {broker} holds {}", many(held as i64, "replica")),
-            next: Some(format!(
-                "move them first: semel cluster drain {broker}; or add --force to drop these replicas"
-            )),
-        });
+        return Err(Failure::advised(
+            format!("broker {broker} holds {}", many(held as i64, "replica")),
+            format!("move them first: semel cluster drain {broker}; or add --force to drop these replicas"),
+        ));
     }
     if !force {
         check_last_copies(cluster, &[broker]).await?;
@@ -198,8 +191,5 @@ pub(crate) async fn check_unregister(cluster: &Cluster, broker: i32, force: bool
 }
 
 fn unknown(broker: i32) -> Failure {
-    Failure::Other {
-        what: format!("there is no broker {broker}"),
-        next: Some("list the brokers: semel cluster brokers".to_owned()),
-    }
+    Failure::advised(format!("there is no broker {broker}"), "list the brokers: semel cluster brokers")
 }

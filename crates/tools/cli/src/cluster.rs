@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::{
     Global, balance,
-    failure::Failure,
+    failure::{Failure, none_on},
     health::{self, HealthArgs},
     moves::Pace,
     output::{Io, Table, count, many, size},
@@ -408,10 +408,7 @@ async fn log_dirs(global: &Global, named: &[i32], verbose: bool, io: &mut Io) ->
     let mut truncated = Vec::new();
     for id in ids {
         let directories = admin.describe_log_dirs(id).await?;
-        let kept = match admin.list_truncated_logs(id).await {
-            Err(error) if error.code() == Some(v1::ErrorCode::UnsupportedVersion) => None,
-            listed => Some(listed?),
-        };
+        let kept = none_on(v1::ErrorCode::UnsupportedVersion, admin.list_truncated_logs(id).await)?;
         truncated.extend(kept.iter().flatten().map(|path| [id.to_string(), path.clone()]));
         for directory in directories {
             let bytes = directory.replicas.iter().map(|one| one.size_bytes).fold(0, i64::saturating_add);

@@ -90,10 +90,10 @@ async fn actions(command: &Command, global: &Global) -> Result<Actions, Failure>
         Command::Group(GroupCommand::Delete { group: id }) => {
             let group = global.connect().await?.group(id);
             if !group.describe().await?.members.is_empty() {
-                return Err(Failure::Other {
-                    what: format!("group {id} has members"),
-                    next: Some("stop its consumers first, and wait for their sessions to expire".to_owned()),
-                });
+                return Err(Failure::advised(
+                    format!("group {id} has members"),
+                    "stop its consumers first, and wait for their sessions to expire",
+                ));
             }
             let offsets = many(group.positions(Vec::new()).await?.len() as i64, "committed offset");
             Some(format!("delete group {id} with {offsets}"))
@@ -121,10 +121,10 @@ async fn actions(command: &Command, global: &Global) -> Result<Actions, Failure>
                 format!("transaction of producer {producer} from offset {offset} in {topic}-{partition}");
             if !known.iter().any(|one| one.producer_id == *producer && one.open_from_offset == Some(*offset))
             {
-                return Err(Failure::Other {
-                    what: format!("there is no open {transaction}"),
-                    next: Some("list hanging transactions: semel txn find-hanging".to_owned()),
-                });
+                return Err(Failure::advised(
+                    format!("there is no open {transaction}"),
+                    "list hanging transactions: semel txn find-hanging",
+                ));
             }
             Some(format!("abort the {transaction}"))
         }
@@ -206,10 +206,10 @@ async fn of_cluster(command: &ClusterCommand, global: &Global) -> Result<Actions
         ClusterCommand::RemoveController { id } => {
             let controllers = global.connect().await?.admin().describe_cluster().await?.controllers;
             if !controllers.iter().any(|one| one.id == *id) {
-                return Err(Failure::Other {
-                    what: format!("there is no controller {id}"),
-                    next: Some("see the controllers: semel cluster quorum".to_owned()),
-                });
+                return Err(Failure::advised(
+                    format!("there is no controller {id}"),
+                    "see the controllers: semel cluster quorum",
+                ));
             }
             let left = controllers.iter().filter(|one| !one.observer && one.id != *id).count();
             vec![format!(

@@ -121,12 +121,12 @@ async fn default_group(
     let shared = match cluster.group(SHARED).positions(Vec::new()).await {
         // To begin in a new group would copy again what was copied in that one.
         Err(error) if error.is_permission_denied() => {
-            return Err(Failure::Other {
-                what: format!(
+            return Err(Failure::advised(
+                format!(
                     "cannot check whether this copy was started in group {SHARED}: permission to describe that group was denied"
                 ),
-                next: Some(format!("specify the group, for example --group {own}")),
-            });
+                format!("specify the group, for example --group {own}"),
+            ));
         }
         shared => shared?,
     };

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::{
     dry_run::end_dry_run,
-    failure::Failure,
+    failure::{Failure, none_on},
     moves,
     output::{Io, Table, many},
     trash,
@@ -89,10 +89,7 @@ pub(crate) async fn plan(
     cluster: &Cluster,
     names: &[String],
 ) -> Result<Option<Vec<PartitionRecovery>>, Failure> {
-    match cluster.admin().describe_recoveries(names.to_vec()).await {
-        Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => Ok(None),
-        described => Ok(Some(described?)),
-    }
+    none_on(ErrorCode::UnsupportedVersion, cluster.admin().describe_recoveries(names.to_vec()).await)
 }
 
 /// The output of `--unclean --dry-run`.

@@ -99,10 +99,10 @@ fn failure(error: Error, global: &Global) -> Failure {
         Error::NotFound { kind: Kind::Topic, .. } => "topic",
         Error::NotFound { kind: Kind::Txn, .. } => "txn",
     };
-    Failure::Other {
-        what: error.to_string(),
-        next: Some(format!("list the existing ones: semel {list} list{}", global.server_flag())),
-    }
+    Failure::advised(
+        error.to_string(),
+        format!("list the existing ones: semel {list} list{}", global.server_flag()),
+    )
 }
 
 fn render(explanation: &Explanation) -> String {

@@ -49,6 +49,14 @@ pub(crate) enum Failure {
     Other { what: String, next: Option<String> },
 }
 
+/// `None` if a call failed with `code`.
+pub(crate) fn none_on<T>(code: ErrorCode, result: Result<T, Error>) -> Result<Option<T>, Failure> {
+    match result {
+        Err(error) if error.code() == Some(code) => Ok(None),
+        result => Ok(Some(result?)),
+    }
+}
+
 impl From<io::Error> for Failure {
     fn from(cause: io::Error) -> Self {
         if cause.kind() == io::ErrorKind::BrokenPipe { Self::BrokenPipe } else { Self::Write(cause) }
@@ -58,6 +66,11 @@ impl From<io::Error> for Failure {
 impl Failure {
     pub(crate) fn other(what: impl Into<String>) -> Self {
         Self::Other { what: what.into(), next: None }
+    }
+
+    /// A failure, with what the user can do next.
+    pub(crate) fn advised(what: impl Into<String>, next: impl Into<String>) -> Self {
+        Self::Other { what: what.into(), next: Some(next.into()) }
     }
 
     /// An error with all its causes, where what to do is in its words.

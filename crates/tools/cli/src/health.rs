@@ -49,13 +49,10 @@ pub(crate) async fn run(args: HealthArgs, global: &Global, io: &mut Io) -> Resul
         Ok(health) => (health.causes, Some(health.broker_id)),
         Err(Failure::Client(Error::Unreachable { tried })) => (tried.iter().map(unreachable).collect(), None),
         Err(Failure::Client(error)) if error.code() == Some(ErrorCode::UnsupportedVersion) => {
-            return Err(Failure::Other {
-                what: format!("{error}: this broker does not support health checks"),
-                next: Some(
-                    "point --server at the gRPC port of an upgraded broker, or run: semel cluster status"
-                        .into(),
-                ),
-            });
+            return Err(Failure::advised(
+                format!("{error}: this broker does not support health checks"),
+                "point --server at the gRPC port of an upgraded broker, or run: semel cluster status",
+            ));
         }
         Err(failure) => return Err(failure),
     };

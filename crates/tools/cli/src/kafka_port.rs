@@ -20,10 +20,10 @@ pub(crate) async fn diagnose(failure: Failure, global: &Global) -> Failure {
     for address in global.servers().unwrap_or_default() {
         if let Ok(Ok(true)) = timeout(PROBE_TIMEOUT, is_kafka(&address)).await {
             let host = address.rsplit_once(':').map_or("HOST", |(host, _)| host);
-            return Failure::Other {
-                what: format!("{address} is a Kafka port, but semel connects over gRPC"),
-                next: Some(format!("use the broker's gRPC port, by default --server {host}:{BROKER_PORT}")),
-            };
+            return Failure::advised(
+                format!("{address} is a Kafka port, but semel connects over gRPC"),
+                format!("use the broker's gRPC port, by default --server {host}:{BROKER_PORT}"),
+            );
         }
     }
     failure

@@ -174,22 +174,17 @@ pub(crate) fn resolve(io: &mut Io) -> Result<Login, Failure> {
     let sources = io.options.login.clone();
     let chosen = sources.all().into_iter().find(|flags| flags.kinds() > 0).cloned().unwrap_or_default();
     if chosen.kinds() > 1 {
-        return Err(Failure::Other {
-            what: "more than one kind of login is given".to_owned(),
-            next: Some(
-                "use only one of --user, --token-file and --node-secret-file; flags override environment variables"
-                    .to_owned(),
-            ),
-        });
+        return Err(Failure::advised(
+            "more than one kind of login is given",
+            "use only one of --user, --token-file and --node-secret-file; flags override environment variables",
+        ));
     }
     let given = &sources.command_line;
     if chosen.user.is_none() && (given.password_file.is_some() || given.mechanism.is_some()) {
-        return Err(Failure::Other {
-            what: "--password-file and --mechanism require --user".to_owned(),
-            next: Some(
-                "put it before the command: semel --user NAME --password-file FILE COMMAND".to_owned(),
-            ),
-        });
+        return Err(Failure::advised(
+            "--password-file and --mechanism require --user",
+            "put it before the command: semel --user NAME --password-file FILE COMMAND",
+        ));
     }
     let mut legacy_credentials = None;
     let secret = match &chosen {
@@ -276,12 +271,12 @@ fn password(user: &str, sources: &LoginSources, io: &mut Io) -> Result<String, F
         _ if io.is_interactive && !io.options.is_given("password_file") => {
             crate::user::read_hidden(&format!("Password to log in as {}: ", semel_input::escaped(user)), io)
         }
-        _ => Err(Failure::Other {
-            what: format!("there is no password to log in as {user}"),
-            next: Some(format!(
+        _ => Err(Failure::advised(
+            format!("there is no password to log in as {user}"),
+            format!(
                 "give it before the command: semel --user NAME --password-file FILE COMMAND; or set SEMEL_PASSWORD_FILE or {PASSWORD_VARIABLE}"
-            )),
-        }),
+            ),
+        )),
     }
 }
 

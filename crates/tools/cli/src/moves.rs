@@ -265,7 +265,7 @@ async fn copy(cluster: &Cluster, moves: &[Move], at_once: u32, io: &mut Io) -> R
                     "start that broker to continue the reassignment; if it is permanently lost: semel topic elect-leaders {} --unclean, or delete the topic",
                     one.planned.topic
                 );
-                leaderless.get_or_insert(Failure::Other { what: obstacle.describe(one.planned), next: Some(next) });
+                leaderless.get_or_insert(Failure::advised(obstacle.describe(one.planned), next));
             }
             !is_over
         });

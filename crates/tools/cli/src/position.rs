@@ -25,12 +25,12 @@ impl Position {
     pub(crate) fn for_deletion(self, now: Timestamp) -> Result<Self, Failure> {
         let Self::InferredTime(time, unit) = self else { return Ok(self.at(now)) };
         let time = time::format(time);
-        Err(Failure::Other {
-            what: format!(
+        Err(Failure::advised(
+            format!(
                 "a number after @ is in milliseconds, but this one looks like {unit}; nothing was deleted"
             ),
-            next: Some(format!("if you mean {time}, write --before @{time}")),
-        })
+            format!("if you mean {time}, write --before @{time}"),
+        ))
     }
 
     /// The time that it names outright.

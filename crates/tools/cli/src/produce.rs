@@ -347,13 +347,10 @@ impl<'a> Input<'a> {
         let line = self.read(io).await?;
         // Before the first is sent: it would take the key.
         if self.args.keys.is_single() && self.read(io).await?.is_some() {
-            return Err(Failure::Other {
-                what: "--idempotency-key applies to a single record, but the input has several".to_owned(),
-                next: Some(
-                    "give each record its own key: --idempotency-key-field FIELD or --idempotency-key-prefix PREFIX"
-                        .to_owned(),
-                ),
-            });
+            return Err(Failure::advised(
+                "--idempotency-key applies to a single record, but the input has several",
+                "give each record its own key: --idempotency-key-field FIELD or --idempotency-key-prefix PREFIX",
+            ));
         }
         Ok(line)
     }
@@ -531,12 +528,11 @@ impl ProduceArgs {
             if bytes.iter().all(u8::is_ascii_whitespace) {
                 return Ok(None);
             }
-            let read = json::read(bytes, encode).map_err(|error| Failure::Other {
-                what: format!("line {line}: {error}"),
-                next: Some(
-                    r#"a line looks like {"key":"k","value":"v","headers":[{"key":"h","value":"x"}]}"#
-                        .to_owned(),
-                ),
+            let read = json::read(bytes, encode).map_err(|error| {
+                Failure::advised(
+                    format!("line {line}: {error}"),
+                    r#"a line looks like {"key":"k","value":"v","headers":[{"key":"h","value":"x"}]}"#,
+                )
             })?;
             partition = read.partition.or(partition);
             own_key = read.idempotency_key;

@@ -165,9 +165,11 @@ pub(crate) fn run(command: ProfileCommand, global: &Global, io: &mut Io) -> Resu
     let (message, result) = match command {
         ProfileCommand::List => return file.print(None, &path, io),
         ProfileCommand::Show { name } => {
-            let name = name.or_else(|| file.in_use(io)).ok_or_else(|| Failure::Other {
-                what: "no profile is in use".to_owned(),
-                next: Some("give a profile name, or set a default: semel profile use NAME".to_owned()),
+            let name = name.or_else(|| file.in_use(io)).ok_or_else(|| {
+                Failure::advised(
+                    "no profile is in use",
+                    "give a profile name, or set a default: semel profile use NAME",
+                )
             })?;
             file.get(&name, &path)?;
             return file.print(Some(&name), &path, io);
@@ -238,12 +240,14 @@ impl ProfileFile {
     }
 
     fn get(&self, name: &str, path: &Path) -> Result<&Profile, Failure> {
-        self.profiles.get(name).ok_or_else(|| Failure::Other {
-            what: format!("there is no profile {name} in {}", path.display()),
-            next: Some(match semel_input::nearest(name, self.profiles.keys().map(String::as_str)) {
-                Some(near) => format!("did you mean {near}?"),
-                None => format!("create it: semel profile set {name} --server HOST:PORT"),
-            }),
+        self.profiles.get(name).ok_or_else(|| {
+            Failure::advised(
+                format!("there is no profile {name} in {}", path.display()),
+                match semel_input::nearest(name, self.profiles.keys().map(String::as_str)) {
+                    Some(near) => format!("did you mean {near}?"),
+                    None => format!("create it: semel profile set {name} --server HOST:PORT"),
+                },
+            )
         })
     }
 

@@ -145,8 +145,10 @@ pub(crate) async fn run(command: QuotaCommand, global: &Global, io: &mut Io) -> 
             let entity = entity.name();
             let Some(quota) = admin.describe_quotas().await?.into_iter().find(|quota| quota.entity == entity)
             else {
-                let next = Some("see the quotas: semel quota list".to_owned());
-                return Err(Failure::Other { what: format!("there is no quota for {entity}"), next });
+                return Err(Failure::advised(
+                    format!("there is no quota for {entity}"),
+                    "seethe quotas: semel quota list",
+                ));
             };
             let named =
                 [produce, consume, request_percentage, controller_mutations, producer_ids, connections];

@@ -120,10 +120,9 @@ pub(crate) async fn give_replicas(
     // Of one topic: each new replica reads from another leader.
     let pace = Pace { dry_run, at_once: 20, throttle: None };
     let layout = moves::layout(cluster).await?;
-    let planned = layout.resize(topic, usize::from(factor)).map_err(|error| Failure::Other {
-        what: error.to_string(),
-        next: Some("list the brokers: semel cluster brokers".to_owned()),
-    })?;
+    let planned = layout
+        .resize(topic, usize::from(factor))
+        .map_err(|error| Failure::advised(error.to_string(), "list the brokers: semel cluster brokers"))?;
     if !dry_run {
         moves::carry_out(cluster, &planned, pace, io).await?;
     }

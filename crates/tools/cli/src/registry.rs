@@ -197,14 +197,11 @@ pub(crate) fn log_in(registry: &Registry, secret: &Secret, io: &mut Io) -> Resul
 /// Beside a broker on another port, the default port may belong to another cluster, whose ids mean other schemas.
 fn default_url(servers: &[String], global: &Global) -> Result<String, Failure> {
     let host = servers.first().and_then(|server| server.strip_suffix(&format!(":{BROKER_PORT}")));
-    let host = host.ok_or_else(|| Failure::Other {
-        what: format!(
-            "there is no default schema registry, because --server does not use port {BROKER_PORT}"
-        ),
-        next: Some(
-            "add --registry URL, or set SEMEL_REGISTRY_URL; `semel dev` prints the URL when it starts"
-                .to_owned(),
-        ),
+    let host = host.ok_or_else(|| {
+        Failure::advised(
+            format!("there is no default schema registry, because --server does not use port {BROKER_PORT}"),
+            "add --registry URL, or set SEMEL_REGISTRY_URL; `semel dev` prints the URL when it starts",
+        )
     })?;
     Ok(format!("{}://{host}:{DEFAULT_PORT}", if global.tls_dir.is_some() { "https" } else { "http" }))
 }

@@ -126,7 +126,7 @@ fn check_range(offset: Offset, log: &Range<Offset>, partition: &str, io: &mut Io
             "it looks like the time {}: for that, write --to @{offset}; for the offset, add --yes",
             time::format(time)
         );
-        return Err(Failure::Other { what, next: Some(next) });
+        return Err(Failure::advised(what, next));
     }
     io.tell_line(&format!(
         "warning: {what}; consumers will apply auto.offset.reset while it is out of range"

@@ -78,9 +78,11 @@ pub(crate) async fn make_way(cluster: &Cluster, args: MakeWayArgs, io: &mut Io) 
     let MakeWayArgs { size, pace, rolling, patience } = args;
     let mut wait = Wait::new(patience);
     while rolling && let Some(lacks) = in_danger(cluster, size).await? {
-        let failure = || Failure::Other {
-            what: format!("{lacks}: a rolling restart now would take too many nodes down"),
-            next: Some("restore that node first, or skip this check: helm upgrade --no-hooks".to_owned()),
+        let failure = || {
+            Failure::advised(
+                format!("{lacks}: a rolling restart now would take too many nodes down"),
+                "restore that node first, or skip this check: helm upgrade --no-hooks",
+            )
         };
         wait.longer(&lacks, failure, io).await?;
     }
@@ -197,7 +199,7 @@ async fn serving(count: i32, wait: &mut Wait, global: &Global, io: &mut Io) -> R
             }
         };
         let next = "see why: semel cluster brokers, and that broker's log".to_owned();
-        wait.longer(&lacks, || Failure::Other { what: lacks.clone(), next: Some(next) }, io).await?;
+        wait.longer(&lacks, || Failure::advised(lacks.clone(), next), io).await?;
     }
 }
 

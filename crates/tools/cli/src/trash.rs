@@ -100,16 +100,16 @@ pub(crate) async fn restore(cluster: &Cluster, args: RestoreArgs, io: &mut Io) -
 pub(crate) async fn one(cluster: &Cluster, args: &RestoreArgs) -> Result<Topic, Failure> {
     match &named(cluster, &args.topic, args.id.as_deref()).await?[..] {
         [topic] => Ok(topic.clone()),
-        several => Err(Failure::Other {
-            what: format!("{} deleted topics had the name {}", several.len(), args.topic),
-            next: Some("choose one with --id; `semel topic deleted` lists them".to_owned()),
-        }),
+        several => Err(Failure::advised(
+            format!("{} deleted topics had the name {}", several.len(), args.topic),
+            "choose one with --id; `semel topic deleted` lists them",
+        )),
     }
 }
 
 pub(crate) fn name_taken(what: String) -> Failure {
     let next = "to delete the existing topic and restore the deleted one in one step, add --replace";
-    Failure::Other { what, next: Some(next.to_owned()) }
+    Failure::advised(what, next)
 }
 
 /// Aborts the transactions whose markers are lost: they would hold readers back, and join their producers' next ones.
@@ -169,8 +169,5 @@ pub(crate) async fn named(cluster: &Cluster, name: &str, id: Option<&str>) -> Re
         "`semel topic deleted` lists restorable topics and their ids; the broker setting semel.topic.restore.window.ms sets how long they are kept"
     };
     let which = id.map_or_else(String::new, |id| format!(" with id {id}"));
-    Err(Failure::Other {
-        what: format!("no deleted topic {name}{which} can be restored"),
-        next: Some(next.to_owned()),
-    })
+    Err(Failure::advised(format!("no deleted topic {name}{which} can be restored"), next))
 }

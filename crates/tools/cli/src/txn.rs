@@ -14,7 +14,7 @@ use serde_json::json;
 
 use crate::{
     Global,
-    failure::Failure,
+    failure::{Failure, none_on},
     open_transactions::{self, Owners},
     output::{Io, Table, count, many, span},
     time,
@@ -214,10 +214,8 @@ async fn producers(
     topic: &str,
     partition: i32,
 ) -> Result<Option<v1::DescribeProducersResponse>, Failure> {
-    match cluster.describe_producers(topic, PartitionIndex(partition)).await {
-        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(None),
-        seen => Ok(Some(seen?)),
-    }
+    let described = cluster.describe_producers(topic, PartitionIndex(partition)).await;
+    none_on(ErrorCode::UnknownTopicOrPartition, described)
 }
 
 /// An open transaction in a log.

@@ -54,9 +54,8 @@ pub(crate) async fn raise(
         match cluster.admin().update_features(request).await {
             Ok(()) => break,
             Err(error) if error.code() == Some(ErrorCode::InvalidUpdateVersion) => {
-                let next =
-                    Some("check each node's version: semel cluster brokers, semel cluster quorum".to_owned());
-                let failure = || Failure::Other { what: Failure::chain(&error).to_string(), next };
+                let next = "checkeach node's version: semel cluster brokers, semel cluster quorum";
+                let failure = || Failure::advised(Failure::chain(&error).to_string(), next);
                 wait.longer("not every node runs this release yet", failure, io).await?;
             }
             Err(error) => wait.longer("the controllers do not respond", || error.into(), io).await?,

@@ -71,10 +71,7 @@ pub(crate) async fn run(command: UserCommand, global: &Global, io: &mut Io) -> R
 
 pub(crate) async fn find(admin: &Admin, name: &str) -> Result<v1::describe_users_response::User, Failure> {
     let user = admin.describe_users().await?.into_iter().find(|user| user.name == name);
-    user.ok_or_else(|| Failure::Other {
-        what: format!("there is no user {name}"),
-        next: Some("see the users: semel user list".to_owned()),
-    })
+    user.ok_or_else(|| Failure::advised(format!("there is no user {name}"), "see the users: semel user list"))
 }
 
 async fn list(admin: &Admin, io: &mut Io) -> Result<(), Failure> {

@@ -40,13 +40,10 @@ impl Change {
         }
         let changed = admin.alter_acls(request).await?;
         if must_delete && changed.deleted.is_empty() {
-            return Err(Failure::Other {
-                what: "there is no such rule".to_owned(),
-                next: Some(
-                    "list the rules with `semel acl list`; add --prefixed to match a prefixed rule, or --deny to match a deny rule"
-                        .to_owned(),
-                ),
-            });
+            return Err(Failure::advised(
+                "there is no such rule",
+                "list the rules with `semel acl list`; add --prefixed to match a prefixed rule, or --deny to match a deny rule",
+            ));
         }
         report(changed, dry_run, io)
     }

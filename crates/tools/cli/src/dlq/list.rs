@@ -153,9 +153,11 @@ pub(super) async fn show(cluster: &Cluster, topic: &str, place: Place, io: &mut 
         let is_within = span.from.get() <= place.offset && place.offset < span.until.get();
         span.partition.get() == place.partition && is_within
     });
-    let missing = || Failure::Other {
-        what: format!("there is no dead-letter record at {place} of {topic}"),
-        next: Some(format!("list them: semel dlq list {topic} --each")),
+    let missing = || {
+        Failure::advised(
+            format!("there is no dead-letter record at {place} of {topic}"),
+            format!("list them: semel dlq list {topic} --each"),
+        )
     };
     let span = span.ok_or_else(missing)?;
     let progress = Progress::load(cluster, topic, &[span]).await?;

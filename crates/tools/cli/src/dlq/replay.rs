@@ -41,15 +41,13 @@ pub(super) async fn run(
                 args.topic,
                 global.server_flag()
             );
-            return Err(Failure::Other { what: letters.to_string(), next: Some(next) });
+            return Err(Failure::advised(letters.to_string(), next));
         }
         Err(ReplayError::Client(error)) => error.into(),
-        Err(ReplayError::TooScattered(cause)) => Failure::Other {
-            what: cause.to_string(),
-            next: Some(
-                "replay the skipped records too, or delete them: semel topic delete-records".to_owned(),
-            ),
-        },
+        Err(ReplayError::TooScattered(cause)) => Failure::advised(
+            cause.to_string(),
+            "replay the skipped records too, or delete them: semel topic delete-records",
+        ),
         Err(error @ (ReplayError::Transaction(_) | ReplayError::Fenced | ReplayError::Cancelled)) => {
             Failure::chain(&error)
         }

@@ -85,10 +85,7 @@ pub(super) async fn delete(
             true => ("promoted, and are not deleted with it", "leave out --delete-topics"),
             false => ("read-only copies", "to delete them with it, add --delete-topics"),
         };
-        return Err(Failure::Other {
-            what: format!("the topics of mirror {name} are {what}"),
-            next: Some(next.to_owned()),
-        });
+        return Err(Failure::advised(format!("the topics of mirror {name} are {what}"), next));
     }
     let topics: Vec<_> = mirror.topics.iter().filter(|_| delete_topics).map(|topic| &topic.name).collect();
     let effect = if is_promoted { ", after which its topics cannot be rolled back" } else { "" };

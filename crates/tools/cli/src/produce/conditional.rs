@@ -24,7 +24,7 @@ pub(super) async fn append(
         None if cluster.topic(topic).await?.partitions.len() == 1 => PartitionIndex(0),
         None => {
             let what = format!("--expect-offset applies to one partition, but {topic} has several");
-            return Err(Failure::Other { what, next: Some("choose one with --partition N".to_owned()) });
+            return Err(Failure::advised(what, "choose one with --partition N"));
         }
     };
     let records = read_all(input, partition, bytes_max, io).await?;
@@ -38,7 +38,7 @@ pub(super) async fn append(
             let (what, server) =
                 (format!("nothing was stored in {topic}-{partition}: {error}"), global.server_flag());
             let next = format!("see its records: semel consume {topic} -p {partition} --exit-at-end{server}");
-            return Err(Failure::Other { what, next: Some(next) });
+            return Err(Failure::advised(what, next));
         }
     };
     let (mut tally, mut duplicates) = (Tally::default(), stored.duplicates.iter().peekable());

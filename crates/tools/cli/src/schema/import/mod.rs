@@ -181,9 +181,11 @@ impl ImportArgs {
             return topic::read(&global.connect().await?, topic).await;
         }
         if let Some(path) = &self.from_file {
-            return dump::read(&io.read(path)?).map_err(|cause| Failure::Other {
-                what: format!("{}: {cause}", super::file::name(path)),
-                next: Some("make a dump with: kcat -C -b BROKER -t _schemas -e -J".to_owned()),
+            return dump::read(&io.read(path)?).map_err(|cause| {
+                Failure::advised(
+                    format!("{}: {cause}", super::file::name(path)),
+                    "make a dump with: kcat -C -b BROKER -t _schemas -e -J",
+                )
             });
         }
         let mut source = Registry::new(self.from.as_deref().unwrap_or_default(), self.from_ca_file.clone())?
@@ -194,12 +196,10 @@ impl ImportArgs {
             source = registry::log_in(&source, &secret, io)?;
         }
         Snapshot::fetch(&source, &Snapshot::default(), global.timeout()).await.map_err(|error| {
-            Failure::Other {
-                what: format!("cannot read the source: {error}"),
-                next: Some(
-                    "check --from; for a login, add --from-user NAME --from-password-file FILE".to_owned(),
-                ),
-            }
+            Failure::advised(
+                format!("cannot read the source: {error}"),
+                "check --from; for a login, add --from-user NAME --from-password-file FILE",
+            )
         })
     }
 }
