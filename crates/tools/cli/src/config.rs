@@ -18,7 +18,7 @@ use crate::{
     failure::Failure,
     losses::retention_losses,
     output::{Io, Table, list},
-    topic::{pair, with_unit},
+    topic::{pair, source, with_unit},
 };
 
 /// How long one broker may take when all are asked.
@@ -320,15 +320,6 @@ async fn losses(
 }
 
 fn print(rows: &[Row], verbose: bool, io: &mut Io) -> Result<(), Failure> {
-    let source = |entry: &Entry| match entry.source() {
-        Source::Topic => "topic",
-        Source::Group => "group",
-        Source::Broker => "broker",
-        Source::ClusterDefault => "cluster",
-        Source::Static => "file",
-        Source::Default => "default",
-        Source::Unspecified => "unknown",
-    };
     if io.is_json {
         let row = |Row { entry, brokers }: &Row| {
             json!({

@@ -14,7 +14,7 @@ use crate::{
     moves,
     output::{Io, count, list, many},
     position::Position,
-    topic::chosen,
+    topic::{chosen, named_or_all},
     trash, user,
 };
 
@@ -269,13 +269,8 @@ async fn elections(cluster: &Cluster, names: &[String], unclean: bool) -> Result
     if unclean && let Some(planned) = election::plan(cluster, names).await? {
         return Ok(planned.iter().map(election::action).collect());
     }
-    let admin = cluster.admin();
-    let mut topics = if names.is_empty() { admin.list_topics().await? } else { Vec::new() };
-    for name in names {
-        topics.push(admin.describe_topic(name).await?);
-    }
     let mut elections = Vec::new();
-    for topic in &topics {
+    for topic in named_or_all(cluster, names).await? {
         for one in &topic.partitions {
             let partition = format!("{}-{}", topic.name, one.partition);
             let preferred = one.replicas.first().filter(|id| **id != one.leader && one.isr.contains(id));

@@ -5,7 +5,7 @@ mod printer;
 use std::{collections::BTreeSet, time::Duration};
 
 use clap::{Args, ValueEnum as _};
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::ProgressBar;
 use semel_client::{Cluster, Consumer, ConsumerConfig, Isolation, ReadOptions, Record, Seek, v1};
 use semel_model::Offset;
 use tokio_stream::{StreamExt as _, StreamMap};
@@ -17,7 +17,7 @@ use crate::{
     flags,
     format::Template,
     interrupt::{Cleanup, stop_signal},
-    output::{Io, many},
+    output::{Io, many, progress_bar},
     part::Parts,
     position::Position,
     produce::Delimiter,
@@ -332,9 +332,5 @@ fn progress(args: &ConsumeArgs, expected: Option<u64>, io: &Io) -> ProgressBar {
     let Some(expected) = expected.filter(|_| io.watched && !io.shown && !args.quiet) else {
         return ProgressBar::hidden();
     };
-    let bar = ProgressBar::with_draw_target(Some(expected), ProgressDrawTarget::stderr());
-    match ProgressStyle::with_template("{bar:40} {human_pos}/{human_len} {per_sec} {eta}") {
-        Ok(style) => bar.with_style(style),
-        Err(_) => bar,
-    }
+    progress_bar(Some(expected), "{bar:40} {human_pos}/{human_len} {per_sec} {eta}")
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use semel_client::{Cluster, Config};
+use semel_client::Cluster;
 use semel_explain::{Error, Explanation, Kind, Options};
 use semel_input::escaped;
 use tokio::task::JoinSet;
@@ -74,14 +74,7 @@ pub(crate) async fn run(command: ExplainCommand, global: &Global, io: &mut Io) -
 /// Starts with each server at the same time, so that a broker that hangs does not delay the diagnosis.
 pub(crate) async fn connect(global: &Global) -> Result<Cluster, Failure> {
     let mut servers = global.servers()?;
-    let (defaults, timeout) = (Config::default(), global.timeout());
-    let config = Config {
-        operation_timeout: timeout,
-        request_timeout: defaults.request_timeout.min(timeout),
-        connect_timeout: defaults.connect_timeout.min(timeout),
-        ..defaults
-    };
-    let (connector, mut attempts) = (global.connector(config)?, JoinSet::new());
+    let (connector, mut attempts) = (global.connector(global.client_config())?, JoinSet::new());
     for _ in 0..servers.len() {
         let (connector, ordered) = (connector.clone(), servers.clone());
         attempts.spawn(async move { connector.connect(&ordered).await });

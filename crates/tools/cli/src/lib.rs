@@ -438,14 +438,18 @@ impl Global {
         Ok(connector)
     }
 
-    async fn connect(&self) -> Result<Cluster, Failure> {
+    /// The client's settings, within `--timeout`.
+    fn client_config(&self) -> Config {
         let defaults = Config::default();
-        let config = Config {
+        Config {
             operation_timeout: self.timeout(),
             request_timeout: defaults.request_timeout.min(self.timeout()),
             connect_timeout: defaults.connect_timeout.min(self.timeout()),
             ..defaults
-        };
-        Ok(self.connector(config)?.connect(&self.servers()?).await?)
+        }
+    }
+
+    async fn connect(&self) -> Result<Cluster, Failure> {
+        Ok(self.connector(self.client_config())?.connect(&self.servers()?).await?)
     }
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use clap::Args;
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::ProgressBar;
 use semel_client::{Cluster, v1};
 use semel_model::BrokerId;
 use semel_planner::{Broker, Layout, Load, Move, Partition};
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::{
     failure::Failure,
     flags,
-    output::{Io, Table, list, many, size},
+    output::{Io, Table, list, many, progress_bar, size},
     throttle,
 };
 
@@ -365,10 +365,8 @@ fn progress(moves: &[Move], io: &Io) -> ProgressBar {
     if !io.watched || moves.is_empty() {
         return ProgressBar::hidden();
     }
-    let bar = ProgressBar::with_draw_target(Some(moves.len() as u64), ProgressDrawTarget::stderr());
+    let template = "{spinner} {bar:32} {pos}/{len} partitions  {elapsed}, {eta} to go";
+    let bar = progress_bar(Some(moves.len() as u64), template);
     bar.enable_steady_tick(LOOK);
-    match ProgressStyle::with_template("{spinner} {bar:32} {pos}/{len} partitions  {elapsed}, {eta} to go") {
-        Ok(style) => bar.with_style(style),
-        Err(_) => bar,
-    }
+    bar
 }

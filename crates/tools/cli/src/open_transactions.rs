@@ -45,6 +45,10 @@ pub(crate) async fn describe<'a>(
     }
 }
 
+pub(crate) fn includes(transaction: &v1::DescribeTransactionResponse, topic: &str, partition: i32) -> bool {
+    transaction.partitions.iter().any(|at| at.topic == topic && at.partition == partition)
+}
+
 /// The open transactions of some producers; `None` if the coordinators do not respond soon.
 pub(crate) struct Owners(Option<BTreeMap<i64, v1::DescribeTransactionResponse>>);
 
@@ -69,8 +73,7 @@ impl Owners {
         topic: &str,
         partition: i32,
     ) -> Option<&v1::DescribeTransactionResponse> {
-        let known = self.0.as_ref()?.get(&producer_id)?;
-        known.partitions.iter().any(|at| at.topic == topic && at.partition == partition).then_some(known)
+        self.0.as_ref()?.get(&producer_id).filter(|known| includes(known, topic, partition))
     }
 
     /// The same for people: whose it is, and since when.

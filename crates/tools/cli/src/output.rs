@@ -2,6 +2,7 @@
 
 use std::io::{self, BufWriter, IsTerminal as _, Read, Write};
 
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use semel_input::escaped;
 use serde_json::Value;
 
@@ -154,6 +155,12 @@ impl Io {
 
 fn escaped_lines(text: &str) -> String {
     text.split('\n').map(escaped).collect::<Vec<_>>().join("\n")
+}
+
+/// A progress bar on standard error.
+pub(crate) fn progress_bar(length: Option<u64>, template: &str) -> ProgressBar {
+    let style = ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
+    ProgressBar::with_draw_target(length, ProgressDrawTarget::stderr()).with_style(style)
 }
 
 /// Rows under titles, each column as wide as its widest cell; two spaces between.

@@ -19,10 +19,10 @@ use std::{
 
 use bytes::Bytes;
 use clap::Args;
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::ProgressBar;
 use semel_client::{
     Acks, Codec, Confirmation, Header, NewRecord, Offset, Producer, ProducerConfig, ProducerRecord, Receipt,
-    Refusal, Resource,
+    Refusal,
 };
 use semel_model::PartitionIndex;
 use serde_json::{Value, json};
@@ -41,8 +41,8 @@ use crate::{
     interrupt::{Cleanup, stop_signal},
     json::{self, Encode, Form},
     lines::{RecordReader, UTF8_MARK},
-    output::{Io, count, many, size},
-    topic::pair,
+    output::{Io, count, many, progress_bar, size},
+    topic::{pair, readable_settings},
 };
 
 /// Receipts waited for at once; the producer's buffer is the tighter bound unless records are tiny.
@@ -215,17 +215,7 @@ pub(crate) async fn run(args: ProduceArgs, global: &Global, io: &mut Io) -> Resu
     // The producer would retry until its timeout without a word, in case a cutover follows.
     crate::mirror::note_read_only(&cluster, &[&args.topic], io).await;
     // A topic may allow larger records than a producer takes by default. If it can't be asked, the default is right for nearly all.
-    let settings = if crate::acl::is_denied(
-        &cluster,
-        semel_client::v1::AclOperation::DescribeConfigs,
-        &args.topic,
-    )
-    .await
-    {
-        Vec::new()
-    } else {
-        cluster.admin().describe_configs(&Resource::Topic(args.topic.clone())).await.unwrap_or_default()
-    };
+    let settings = readable_settings(&cluster, &args.topic).await;
     let allowed =
         settings.iter().find(|one| one.name == "max.message.bytes").and_then(|one| one.value.parse().ok());
     let default = ProducerConfig::default();
@@ -692,16 +682,8 @@ fn progress(args: &ProduceArgs, bytes: Option<u64>, io: &Io) -> ProgressBar {
     if args.quiet || !io.watched {
         return ProgressBar::hidden();
     }
-    let target = ProgressDrawTarget::stderr();
-    let (bar, style) = match bytes {
-        Some(bytes) => (
-            ProgressBar::with_draw_target(Some(bytes), target),
-            "{bar:40} {bytes}/{total_bytes} {bytes_per_sec} {eta}",
-        ),
-        None => (ProgressBar::with_draw_target(None, target), "{spinner} {bytes} {bytes_per_sec}"),
-    };
-    match ProgressStyle::with_template(style) {
-        Ok(style) => bar.with_style(style),
-        Err(_) => bar,
+    match bytes {
+        Some(_) => progress_bar(bytes, "{bar:40} {bytes}/{total_bytes} {bytes_per_sec} {eta}"),
+        None => progress_bar(None, "{spinner} {bytes} {bytes_per_sec}"),
     }
 }

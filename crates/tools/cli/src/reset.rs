@@ -102,8 +102,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &ResetArgs, io: &mut Io) -> Res
     }
     io.print(&table.render())?;
     if args.dry_run {
-        io.flush()?;
-        io.tell("nothing was changed (--dry-run)\n");
+        crate::dry_run::end_dry_run(true, io)?;
     }
     Ok(())
 }

@@ -1,12 +1,16 @@
 //! `semel topic …`
 
+use std::ops::Range;
+
 use clap::{Args, Subcommand};
+use semel_client::v1::describe_configs_response::{Entry, Source};
 use semel_client::{At, Cluster, ConfigChange, Isolation, OffsetQuery, Resource, v1};
-use semel_model::{Offset, PartitionIndex};
+use semel_model::PartitionIndex;
 use serde_json::{Value, json};
 
 use crate::{
     Global,
+    acl::is_denied,
     apply::{self, ApplyArgs},
     failure::Failure,
     flags,
@@ -332,6 +336,19 @@ pub(crate) async fn chosen(
     Ok(partitions.into_iter().map(PartitionIndex).collect())
 }
 
+/// Describes the named topics, or all if none is named.
+pub(crate) async fn named_or_all(
+    cluster: &Cluster,
+    names: &[impl AsRef<str>],
+) -> Result<Vec<v1::Topic>, Failure> {
+    let admin = cluster.admin();
+    let mut topics = if names.is_empty() { admin.list_topics().await? } else { Vec::new() };
+    for name in names {
+        topics.push(admin.describe_topic(name.as_ref()).await?);
+    }
+    Ok(topics)
+}
+
 async fn create(cluster: &Cluster, args: CreateArgs, io: &mut Io) -> Result<(), Failure> {
     let mut made = Vec::new();
     for name in &args.topics {
@@ -442,16 +459,7 @@ pub(crate) fn topic_json(topic: &v1::Topic) -> Value {
 }
 
 async fn describe(cluster: &Cluster, names: &[String], io: &mut Io) -> Result<(), Failure> {
-    let admin = cluster.admin();
-    let topics = if names.is_empty() {
-        admin.list_topics().await?
-    } else {
-        let mut topics = Vec::new();
-        for name in names {
-            topics.push(admin.describe_topic(name).await?);
-        }
-        topics
-    };
+    let topics = named_or_all(cluster, names).await?;
     let tiered = tiering::describe(cluster, names).await?;
     if io.is_json {
         let described = |topic| tiering::add_to_json(topic_json(topic), tiered.get(&topic.name));
@@ -559,12 +567,7 @@ async fn alter(cluster: &Cluster, args: AlterArgs, io: &mut Io) -> Result<(), Fa
 
 /// Says nothing if the topic's configuration cannot be read.
 async fn warn_of_moved_keys(cluster: &Cluster, topic: &str, io: &mut Io) {
-    // A refused request would be audited as a denial.
-    if crate::acl::is_denied(cluster, v1::AclOperation::DescribeConfigs, topic).await {
-        return;
-    }
-    let settings =
-        cluster.admin().describe_configs(&Resource::Topic(topic.to_owned())).await.unwrap_or_default();
+    let settings = readable_settings(cluster, topic).await;
     if settings
         .iter()
         .any(|one| one.name == "semel.idempotency.keys" && one.value.eq_ignore_ascii_case("true"))
@@ -575,6 +578,15 @@ async fn warn_of_moved_keys(cluster: &Cluster, topic: &str, io: &mut Io) {
     }
 }
 
+/// A topic's settings, or none if they cannot be read.
+pub(crate) async fn readable_settings(cluster: &Cluster, topic: &str) -> Vec<Entry> {
+    // A refused request would be audited as a denial.
+    if is_denied(cluster, v1::AclOperation::DescribeConfigs, v1::AclResourceType::Topic, topic).await {
+        return Vec::new();
+    }
+    cluster.admin().describe_configs(&Resource::Topic(topic.to_owned())).await.unwrap_or_default()
+}
+
 async fn configs(
     cluster: &Cluster,
     topic: String,
@@ -582,19 +594,10 @@ async fn configs(
     verbose: bool,
     io: &mut Io,
 ) -> Result<(), Failure> {
-    use v1::describe_configs_response::Source;
-    let source = |entry: &v1::describe_configs_response::Entry| match Source::try_from(entry.source) {
-        Ok(Source::Topic) => "topic",
-        Ok(Source::Broker) => "broker",
-        Ok(Source::ClusterDefault) => "cluster",
-        Ok(Source::Static) => "file",
-        Ok(Source::Default) => "default",
-        Ok(Source::Group | Source::Unspecified) | Err(_) => "unknown",
-    };
     let mut entries = cluster.admin().describe_configs(&Resource::Topic(topic)).await?;
     entries.retain(|entry| !changed || source(entry) != "default");
     if io.is_json {
-        let entry = |entry: &v1::describe_configs_response::Entry| {
+        let entry = |entry: &Entry| {
             json!({
                 "name": entry.name,
                 "value": entry.value,
@@ -621,6 +624,19 @@ async fn configs(
     io.print(&table.render())
 }
 
+/// Where a setting's value comes from.
+pub(crate) fn source(entry: &Entry) -> &'static str {
+    match entry.source() {
+        Source::Topic => "topic",
+        Source::Group => "group",
+        Source::Broker => "broker",
+        Source::ClusterDefault => "cluster",
+        Source::Static => "file",
+        Source::Default => "default",
+        Source::Unspecified => "unknown",
+    }
+}
+
 /// A value with what it means, if its name has a unit: `604800000 (7 d)`.
 pub(crate) fn with_unit(name: &str, value: &str) -> String {
     match value.parse::<i64>() {
@@ -643,13 +659,9 @@ async fn offsets(
     let mut table = Table::new(&[">PARTITION", ">START", ">END", ">RECORDS", "LATEST TIME"]);
     let mut total = 0_i64;
     for &partition in partitions {
-        let find = async |at: At| {
-            let query = OffsetQuery { topic: topic.to_owned(), partition, at };
-            cluster.find_offset(&query, isolation).await
-        };
-        let start = find(At::Earliest).await?.offset.unwrap_or(Offset::ZERO);
-        let end = find(At::Latest).await?.offset.unwrap_or(start);
-        let latest = find(At::MaxTimestamp).await?;
+        let Range { start, end } = cluster.offsets(topic, partition, isolation).await?;
+        let query = OffsetQuery { topic: topic.to_owned(), partition, at: At::MaxTimestamp };
+        let latest = cluster.find_offset(&query, isolation).await?;
         total = total.saturating_add(end.since(start));
         table.row([
             partition.to_string(),

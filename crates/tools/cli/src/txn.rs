@@ -15,9 +15,10 @@ use serde_json::json;
 use crate::{
     Global,
     failure::{Failure, none_on},
-    open_transactions::{self, Owners},
+    open_transactions::{self, Owners, includes},
     output::{Io, Table, count, many, span},
     time,
+    topic::named_or_all,
 };
 
 /// The subcommands of `semel txn`.
@@ -265,18 +266,11 @@ async fn owner_of(
         return Ok(None);
     };
     let view = cluster.describe_transaction(&known.transactional_id).await?;
-    Ok(view
-        .partitions
-        .iter()
-        .any(|at| at.topic == topic && at.partition == partition)
-        .then_some(known.transactional_id))
+    Ok(includes(&view, topic, partition).then_some(known.transactional_id))
 }
 
 async fn open_in_logs(cluster: &Cluster, topic: Option<&str>) -> Result<Vec<Open>, Failure> {
-    let topics = match topic {
-        Some(topic) => vec![cluster.admin().describe_topic(topic).await?],
-        None => cluster.admin().list_topics().await?,
-    };
+    let topics = named_or_all(cluster, topic.as_slice()).await?;
     let mut open = Vec::new();
     for topic in &topics {
         for partition in &topic.partitions {
@@ -312,10 +306,7 @@ async fn unowned(
         let id = known.get(&one.producer.producer_id);
         let owned = match id {
             None => false,
-            Some(id) => {
-                let view = cluster.describe_transaction(id).await?;
-                view.partitions.iter().any(|at| at.topic == one.topic && at.partition == one.partition)
-            }
+            Some(id) => includes(&cluster.describe_transaction(id).await?, &one.topic, one.partition),
         };
         if !owned {
             hanging.push((one, id.cloned()));

@@ -69,15 +69,21 @@ pub(super) async fn run(args: ExplainArgs, global: &Global, io: &mut Io) -> Resu
     }
 }
 
-/// Whether the client would be refused this on a topic, for a call that it can do without: asking leaves no denial in the audit log.
-pub(crate) async fn is_denied(cluster: &Cluster, operation: AclOperation, topic: &str) -> bool {
+/// Whether the client would be refused this, for a call that it can do without: asking leaves no denial in the audit log.
+pub(crate) async fn is_denied(
+    cluster: &Cluster,
+    operation: AclOperation,
+    kind: AclResourceType,
+    name: &str,
+) -> bool {
     let request = v1::ExplainAccessRequest {
         operation: operation.into(),
-        resource_type: AclResourceType::Topic.into(),
-        name: topic.to_owned(),
+        resource_type: kind.into(),
+        name: name.to_owned(),
         ..Default::default()
     };
-    cluster.admin().explain_access(request).await.is_ok_and(|access| !access.allowed && access.enforced)
+    let access = Box::pin(cluster.admin().explain_access(request)).await;
+    access.is_ok_and(|access| !access.allowed && access.enforced)
 }
 
 fn print(access: &v1::ExplainAccessResponse, global: &Global, io: &mut Io) -> Result<(), Failure> {

@@ -20,7 +20,7 @@ use semel_client::{
 use semel_explain::mirror::{is_writable, of_topic, phase_name};
 use semel_model::causes::one_line;
 
-use crate::{Global, failure::Failure, output::Io};
+use crate::{Global, acl::is_denied, failure::Failure, output::Io};
 
 const KAFKA_PORT: u16 = 9092;
 /// How long another command waits for the mirrors, if it only adds a note about them.
@@ -141,13 +141,7 @@ async fn dispatch(
 pub(crate) async fn visible(cluster: &Cluster) -> Result<Vec<MirrorStatus>, Failure> {
     let admin = cluster.admin();
     // Asking first keeps a denial that the user did not cause out of the audit log.
-    let request = v1::ExplainAccessRequest {
-        operation: v1::AclOperation::Describe.into(),
-        resource_type: v1::AclResourceType::Cluster.into(),
-        name: "kafka-cluster".to_owned(),
-        ..Default::default()
-    };
-    if Box::pin(admin.explain_access(request)).await.is_ok_and(|access| access.enforced && !access.allowed) {
+    if is_denied(cluster, v1::AclOperation::Describe, v1::AclResourceType::Cluster, "kafka-cluster").await {
         return Ok(Vec::new());
     }
     match Box::pin(admin.describe_mirrors("", false)).await {
