@@ -246,13 +246,8 @@ pub(crate) fn create_topics(request: pb::CreateTopicsRequest) -> Request {
         name: topic.name,
         partitions: said(topic.partitions),
         replication_factor: said(topic.replication_factor),
-        // A map's order differs from call to call; the records' must not.
-        configs: topic
-            .configs
-            .into_iter()
-            .collect::<std::collections::BTreeMap<_, _>>()
-            .into_iter()
-            .collect(),
+        // The map is sorted, so the records' order is the same in every call.
+        configs: topic.configs.into_iter().collect(),
         assignments: assignments(topic.assignments),
     });
     Request::CreateTopics(CreateTopics { topics: topics.collect(), validate_only: request.validate_only })
@@ -266,7 +261,7 @@ fn assignments(assignments: Vec<v1::ReplicaAssignment>) -> Vec<Assignment> {
     assignments.into_iter().map(assignment).collect()
 }
 
-pub(crate) fn created_topics(reply: Reply, _: ControllerEpoch) -> Result<pb::CreateTopicsResponse, Status> {
+pub(crate) fn created_topics(reply: Reply) -> Result<pb::CreateTopicsResponse, Status> {
     use v1::create_topics_response::Result as Item;
     let Reply::CreatedTopics(created) = reply else { return Err(mismatched(&reply)) };
     let results = created.results.into_iter().map(|(name, result)| match result {
@@ -293,14 +288,14 @@ pub(crate) fn delete_topics(request: pb::DeleteTopicsRequest) -> Result<Request,
     Ok(Request::TrashTopics(topics, Millis(request.restore_window_ms)))
 }
 
-pub(crate) fn restore_topic(request: &pb::RestoreTopicRequest) -> Result<Request, MalformedMetadata> {
+pub(crate) fn restore_topic(request: pb::RestoreTopicRequest) -> Result<Request, MalformedMetadata> {
     Ok(Request::RestoreTopic(RestoreTopic {
         id: topic_id(&request.topic_id)?,
         replace: request.replace.then_some(Millis(request.restore_window_ms)),
     }))
 }
 
-pub(crate) fn purge_topic(request: &pb::PurgeTopicRequest) -> Result<Request, MalformedMetadata> {
+pub(crate) fn purge_topic(request: pb::PurgeTopicRequest) -> Result<Request, MalformedMetadata> {
     Ok(Request::PurgeTopic(PurgeTopic { id: topic_id(&request.topic_id)? }))
 }
 
@@ -310,7 +305,7 @@ pub(crate) fn left_trash(reply: &Reply) -> Result<u64, Status> {
     Ok(left.index.0)
 }
 
-pub(crate) fn deleted_topics(reply: Reply, _: ControllerEpoch) -> Result<pb::DeleteTopicsResponse, Status> {
+pub(crate) fn deleted_topics(reply: Reply) -> Result<pb::DeleteTopicsResponse, Status> {
     let Reply::DeletedTopics(deleted) = reply else { return Err(mismatched(&reply)) };
     let results = deleted.results.into_iter().map(|topic| pb::delete_topics_response::Result {
         name: topic.name.unwrap_or_default(),
@@ -330,10 +325,7 @@ pub(crate) fn create_partitions(request: pb::CreatePartitionsRequest) -> Request
     Request::CreatePartitions(CreatePartitions { topics, validate_only: request.validate_only })
 }
 
-pub(crate) fn created_partitions(
-    reply: Reply,
-    _: ControllerEpoch,
-) -> Result<pb::CreatePartitionsResponse, Status> {
+pub(crate) fn created_partitions(reply: Reply) -> Result<pb::CreatePartitionsResponse, Status> {
     let Reply::CreatedPartitions(created) = reply else { return Err(mismatched(&reply)) };
     let results = created.results.into_iter().map(|(name, result)| pb::create_partitions_response::Result {
         name,
@@ -372,7 +364,7 @@ pub(crate) fn alter_configs(request: pb::AlterConfigsRequest) -> Result<Request,
     Ok(Request::AlterConfigs(AlterConfigs { resources, validate_only: request.validate_only }))
 }
 
-pub(crate) fn altered_configs(reply: Reply, _: ControllerEpoch) -> Result<pb::AlterConfigsResponse, Status> {
+pub(crate) fn altered_configs(reply: Reply) -> Result<pb::AlterConfigsResponse, Status> {
     let Reply::AlteredConfigs(altered) = reply else { return Err(mismatched(&reply)) };
     let results = altered.results.into_iter().map(|(resource, result)| {
         let (kind, name) = match resource {
@@ -390,7 +382,7 @@ pub(crate) fn altered_configs(reply: Reply, _: ControllerEpoch) -> Result<pb::Al
 }
 
 pub(crate) fn allocate_producer_ids(
-    request: &pb::AllocateProducerIdsRequest,
+    request: pb::AllocateProducerIdsRequest,
 ) -> Result<Request, MalformedMetadata> {
     let (broker, epoch) = (BrokerId(request.broker_id), BrokerEpoch(request.broker_epoch));
     Ok(Request::AllocateProducerIds(match &request.coordinator_id {
@@ -399,10 +391,7 @@ pub(crate) fn allocate_producer_ids(
     }))
 }
 
-pub(crate) fn producer_ids(
-    reply: Reply,
-    _: ControllerEpoch,
-) -> Result<pb::AllocateProducerIdsResponse, Status> {
+pub(crate) fn producer_ids(reply: Reply) -> Result<pb::AllocateProducerIdsResponse, Status> {
     let Reply::ProducerIds(ids) = reply else { return Err(mismatched(&reply)) };
     Ok(pb::AllocateProducerIdsResponse { first_producer_id: ids.first.0, count: ids.count })
 }
@@ -429,10 +418,7 @@ pub(crate) fn alter_partition(request: pb::AlterPartitionRequest) -> Result<Requ
     }))
 }
 
-pub(crate) fn altered_partitions(
-    reply: Reply,
-    _: ControllerEpoch,
-) -> Result<pb::AlterPartitionResponse, Status> {
+pub(crate) fn altered_partitions(reply: Reply) -> Result<pb::AlterPartitionResponse, Status> {
     use pb::alter_partition_response::Result as Item;
     let (results, metadata_index) =
         of_partitions(reply, |topic_id, partition, error| Item { topic_id, partition, error })?;
@@ -454,10 +440,7 @@ pub(crate) fn alter_reassignments(
     }))
 }
 
-pub(crate) fn altered_reassignments(
-    reply: Reply,
-    _: ControllerEpoch,
-) -> Result<pb::AlterPartitionReassignmentsResponse, Status> {
+pub(crate) fn altered_reassignments(reply: Reply) -> Result<pb::AlterPartitionReassignmentsResponse, Status> {
     use pb::alter_partition_reassignments_response::Result as Item;
     let (results, metadata_index) =
         of_partitions(reply, |topic_id, partition, error| Item { topic_id, partition, error })?;
@@ -472,7 +455,7 @@ pub(crate) fn elect_leaders(request: pb::ElectLeadersRequest) -> Result<Request,
     }))
 }
 
-pub(crate) fn elected_leaders(reply: Reply, _: ControllerEpoch) -> Result<pb::ElectLeadersResponse, Status> {
+pub(crate) fn elected_leaders(reply: Reply) -> Result<pb::ElectLeadersResponse, Status> {
     use pb::elect_leaders_response::Result as Item;
     let (results, metadata_index) =
         of_partitions(reply, |topic_id, partition, error| Item { topic_id, partition, error })?;
@@ -493,10 +476,7 @@ pub(crate) fn give_up_replicas(request: pb::GiveUpReplicasRequest) -> Result<Req
     }))
 }
 
-pub(crate) fn given_up_replicas(
-    reply: Reply,
-    _: ControllerEpoch,
-) -> Result<pb::GiveUpReplicasResponse, Status> {
+pub(crate) fn given_up_replicas(reply: Reply) -> Result<pb::GiveUpReplicasResponse, Status> {
     let Reply::GivenUpReplicas(given_up) = reply else { return Err(mismatched(&reply)) };
     Ok(pb::GiveUpReplicasResponse { metadata_index: given_up.index.0 })
 }
@@ -523,14 +503,11 @@ pub(crate) fn report_logs(request: pb::ReportLogsRequest) -> Result<Request, Mal
     }))
 }
 
-pub(crate) fn reported_logs(reply: Reply, epoch: ControllerEpoch) -> Result<pb::ReportLogsResponse, Status> {
-    Ok(pb::ReportLogsResponse { metadata_index: given_up_replicas(reply, epoch)?.metadata_index })
+pub(crate) fn reported_logs(reply: Reply) -> Result<pb::ReportLogsResponse, Status> {
+    Ok(pb::ReportLogsResponse { metadata_index: given_up_replicas(reply)?.metadata_index })
 }
 
-pub(crate) fn unregistered_broker(
-    reply: Reply,
-    _: ControllerEpoch,
-) -> Result<pb::UnregisterBrokerResponse, Status> {
+pub(crate) fn unregistered_broker(reply: Reply) -> Result<pb::UnregisterBrokerResponse, Status> {
     let Reply::UnregisteredBroker(unregistered) = reply else { return Err(mismatched(&reply)) };
     Ok(pb::UnregisterBrokerResponse { metadata_index: unregistered.index.0 })
 }
@@ -544,7 +521,7 @@ pub(crate) fn alter_acls(request: pb::AlterAclsRequest) -> Result<Request, Malfo
     }))
 }
 
-pub(crate) fn altered_acls(reply: Reply, _: ControllerEpoch) -> Result<pb::AlterAclsResponse, Status> {
+pub(crate) fn altered_acls(reply: Reply) -> Result<pb::AlterAclsResponse, Status> {
     let Reply::AlteredAcls(altered) = reply else { return Err(mismatched(&reply)) };
     let [deleted, created] =
         [altered.deleted, altered.created].map(|acls| acls.iter().map(Into::into).collect());
@@ -554,12 +531,12 @@ pub(crate) fn altered_acls(reply: Reply, _: ControllerEpoch) -> Result<pb::Alter
     })
 }
 
-pub(crate) fn changed_tiers(reply: Reply, _: ControllerEpoch) -> Result<pb::ChangeTiersResponse, Status> {
+pub(crate) fn changed_tiers(reply: Reply) -> Result<pb::ChangeTiersResponse, Status> {
     let Reply::ChangedTiers(changed) = reply else { return Err(mismatched(&reply)) };
     Ok(pb::ChangeTiersResponse { metadata_index: changed.index.0, accepted: changed.accepted })
 }
 
-pub(crate) fn changed_mirror(reply: Reply, _: ControllerEpoch) -> Result<pb::ChangeMirrorResponse, Status> {
+pub(crate) fn changed_mirror(reply: Reply) -> Result<pb::ChangeMirrorResponse, Status> {
     let Reply::ChangedMirror(changed) = reply else { return Err(mismatched(&reply)) };
     Ok(pb::ChangeMirrorResponse { metadata_index: changed.index.0, refusals: changed.refusals })
 }
@@ -574,10 +551,7 @@ pub(crate) fn update_features(request: pb::UpdateFeaturesRequest) -> Request {
     Request::UpdateFeatures(UpdateFeatures { features, validate_only: request.validate_only })
 }
 
-pub(crate) fn updated_features(
-    reply: Reply,
-    _: ControllerEpoch,
-) -> Result<pb::UpdateFeaturesResponse, Status> {
+pub(crate) fn updated_features(reply: Reply) -> Result<pb::UpdateFeaturesResponse, Status> {
     let Reply::UpdatedFeatures(updated) = reply else { return Err(mismatched(&reply)) };
     let results = updated.results.into_iter().map(|(name, result)| pb::update_features_response::Result {
         name,

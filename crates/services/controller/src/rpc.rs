@@ -17,6 +17,7 @@ use semel_proto::{
     internal::v1::{
         self as pb, controller_service_server::ControllerService, raft_service_server::RaftService,
     },
+    metadata::MalformedMetadata,
     v1::{self, ErrorCode},
     version,
 };
@@ -75,15 +76,27 @@ impl ControllerRpc {
         answer.map_err(|Refused { error, leader }| refusal(error, leader.as_deref()))
     }
 
-    async fn call<T>(
+    /// Serves a node's own request: `read` converts it for the core, and `write` converts the reply.
+    async fn for_node<Q, A>(
         &self,
-        permit: Option<Permit>,
-        request: Request,
-        convert: impl FnOnce(Reply, ControllerEpoch) -> Result<T, Status>,
-    ) -> Result<Response<T>, Status> {
-        let Answered { reply, controller_epoch, .. } =
-            self.ask_with(permit, |caller| Event::Call(request, caller)).await?;
-        convert(reply, controller_epoch).map(Response::new)
+        request: Rpc<Q>,
+        read: fn(Q) -> Result<Request, MalformedMetadata>,
+        write: fn(Reply) -> Result<A, Status>,
+    ) -> Result<Response<A>, Status> {
+        let request = read(request.into_inner()).map_err(malformed)?;
+        write(self.ask(request).await?.reply).map(Response::new)
+    }
+
+    /// The same for a request that a broker may forward for a client, within that client's share.
+    async fn for_client<Q, A>(
+        &self,
+        request: Rpc<Q>,
+        read: fn(Q) -> Result<Request, MalformedMetadata>,
+        write: fn(Reply) -> Result<A, Status>,
+    ) -> Result<Response<A>, Status> {
+        let permit = self.clients.admit(request.metadata()).await;
+        let request = read(request.into_inner()).map_err(malformed)?;
+        write(self.ask_with(permit, |caller| Event::Call(request, caller)).await?.reply).map(Response::new)
     }
 
     fn put(&self, event: Event) -> Result<(), Status> {
@@ -172,153 +185,125 @@ impl ControllerService for ControllerRpc {
         &self,
         request: Rpc<pb::CreateTopicsRequest>,
     ) -> Result<Response<pb::CreateTopicsResponse>, Status> {
-        let permit = self.clients.admit(request.metadata()).await;
-        self.call(permit, convert::create_topics(request.into_inner()), convert::created_topics).await
+        self.for_client(request, |asked| Ok(convert::create_topics(asked)), convert::created_topics).await
     }
 
     async fn delete_topics(
         &self,
         request: Rpc<pb::DeleteTopicsRequest>,
     ) -> Result<Response<pb::DeleteTopicsResponse>, Status> {
-        let permit = self.clients.admit(request.metadata()).await;
-        let request = convert::delete_topics(request.into_inner()).map_err(malformed)?;
-        self.call(permit, request, convert::deleted_topics).await
+        self.for_client(request, convert::delete_topics, convert::deleted_topics).await
     }
 
     async fn restore_topic(
         &self,
         request: Rpc<pb::RestoreTopicRequest>,
     ) -> Result<Response<pb::RestoreTopicResponse>, Status> {
-        let permit = self.clients.admit(request.metadata()).await;
-        let request = convert::restore_topic(request.get_ref()).map_err(malformed)?;
-        let answer = |reply, _| Ok(pb::RestoreTopicResponse { metadata_index: convert::left_trash(&reply)? });
-        self.call(permit, request, answer).await
+        let answer = |reply| Ok(pb::RestoreTopicResponse { metadata_index: convert::left_trash(&reply)? });
+        self.for_client(request, convert::restore_topic, answer).await
     }
 
     async fn purge_topic(
         &self,
         request: Rpc<pb::PurgeTopicRequest>,
     ) -> Result<Response<pb::PurgeTopicResponse>, Status> {
-        let permit = self.clients.admit(request.metadata()).await;
-        let request = convert::purge_topic(request.get_ref()).map_err(malformed)?;
-        let answer = |reply, _| Ok(pb::PurgeTopicResponse { metadata_index: convert::left_trash(&reply)? });
-        self.call(permit, request, answer).await
+        let answer = |reply| Ok(pb::PurgeTopicResponse { metadata_index: convert::left_trash(&reply)? });
+        self.for_client(request, convert::purge_topic, answer).await
     }
 
     async fn create_partitions(
         &self,
         request: Rpc<pb::CreatePartitionsRequest>,
     ) -> Result<Response<pb::CreatePartitionsResponse>, Status> {
-        let permit = self.clients.admit(request.metadata()).await;
-        self.call(permit, convert::create_partitions(request.into_inner()), convert::created_partitions).await
+        self.for_client(request, |asked| Ok(convert::create_partitions(asked)), convert::created_partitions)
+            .await
     }
 
     async fn alter_configs(
         &self,
         request: Rpc<pb::AlterConfigsRequest>,
     ) -> Result<Response<pb::AlterConfigsResponse>, Status> {
-        let permit = self.clients.admit(request.metadata()).await;
-        let request = convert::alter_configs(request.into_inner()).map_err(malformed)?;
-        self.call(permit, request, convert::altered_configs).await
+        self.for_client(request, convert::alter_configs, convert::altered_configs).await
     }
 
     async fn alter_acls(
         &self,
         request: Rpc<pb::AlterAclsRequest>,
     ) -> Result<Response<pb::AlterAclsResponse>, Status> {
-        let permit = self.clients.admit(request.metadata()).await;
-        self.call(
-            permit,
-            convert::alter_acls(request.into_inner()).map_err(malformed)?,
-            convert::altered_acls,
-        )
-        .await
+        self.for_client(request, convert::alter_acls, convert::altered_acls).await
     }
 
     async fn change_tiers(
         &self,
         request: Rpc<pb::ChangeTiersRequest>,
     ) -> Result<Response<pb::ChangeTiersResponse>, Status> {
-        let permit = self.clients.admit(request.metadata()).await;
-        let changes = request.into_inner().try_into().map_err(malformed)?;
-        self.call(permit, Request::ChangeTiers(changes), convert::changed_tiers).await
+        let read = |asked: pb::ChangeTiersRequest| asked.try_into().map(Request::ChangeTiers);
+        self.for_client(request, read, convert::changed_tiers).await
     }
 
     async fn change_mirror(
         &self,
         request: Rpc<pb::ChangeMirrorRequest>,
     ) -> Result<Response<pb::ChangeMirrorResponse>, Status> {
-        let permit = self.clients.admit(request.metadata()).await;
-        let change = request.into_inner().try_into().map_err(malformed)?;
-        self.call(permit, Request::ChangeMirror(Box::new(change)), convert::changed_mirror).await
+        let read = |asked: pb::ChangeMirrorRequest| asked.try_into().map(Box::new).map(Request::ChangeMirror);
+        self.for_client(request, read, convert::changed_mirror).await
     }
 
     async fn allocate_producer_ids(
         &self,
         request: Rpc<pb::AllocateProducerIdsRequest>,
     ) -> Result<Response<pb::AllocateProducerIdsResponse>, Status> {
-        let request = convert::allocate_producer_ids(&request.into_inner()).map_err(malformed)?;
-        self.call(None, request, convert::producer_ids).await
+        self.for_node(request, convert::allocate_producer_ids, convert::producer_ids).await
     }
 
     async fn alter_partition(
         &self,
         request: Rpc<pb::AlterPartitionRequest>,
     ) -> Result<Response<pb::AlterPartitionResponse>, Status> {
-        let request = convert::alter_partition(request.into_inner()).map_err(malformed)?;
-        self.call(None, request, convert::altered_partitions).await
+        self.for_node(request, convert::alter_partition, convert::altered_partitions).await
     }
 
     async fn elect_leaders(
         &self,
         request: Rpc<pb::ElectLeadersRequest>,
     ) -> Result<Response<pb::ElectLeadersResponse>, Status> {
-        let permit = self.clients.admit(request.metadata()).await;
-        let request = convert::elect_leaders(request.into_inner()).map_err(malformed)?;
-        self.call(permit, request, convert::elected_leaders).await
+        self.for_client(request, convert::elect_leaders, convert::elected_leaders).await
     }
 
     async fn alter_partition_reassignments(
         &self,
         request: Rpc<pb::AlterPartitionReassignmentsRequest>,
     ) -> Result<Response<pb::AlterPartitionReassignmentsResponse>, Status> {
-        let permit = self.clients.admit(request.metadata()).await;
-        let request = convert::alter_reassignments(request.into_inner()).map_err(malformed)?;
-        self.call(permit, request, convert::altered_reassignments).await
+        self.for_client(request, convert::alter_reassignments, convert::altered_reassignments).await
     }
 
     async fn give_up_replicas(
         &self,
         request: Rpc<pb::GiveUpReplicasRequest>,
     ) -> Result<Response<pb::GiveUpReplicasResponse>, Status> {
-        let request = convert::give_up_replicas(request.into_inner()).map_err(malformed)?;
-        self.call(None, request, convert::given_up_replicas).await
+        self.for_node(request, convert::give_up_replicas, convert::given_up_replicas).await
     }
 
     async fn report_logs(
         &self,
         request: Rpc<pb::ReportLogsRequest>,
     ) -> Result<Response<pb::ReportLogsResponse>, Status> {
-        let request = convert::report_logs(request.into_inner()).map_err(malformed)?;
-        self.call(None, request, convert::reported_logs).await
+        self.for_node(request, convert::report_logs, convert::reported_logs).await
     }
 
     async fn unregister_broker(
         &self,
         request: Rpc<pb::UnregisterBrokerRequest>,
     ) -> Result<Response<pb::UnregisterBrokerResponse>, Status> {
-        let permit = self.clients.admit(request.metadata()).await;
-        let broker = BrokerId(request.into_inner().broker_id);
-        let request = Request::UnregisterBroker(UnregisterBroker { broker });
-        self.call(permit, request, convert::unregistered_broker).await
+        let read = |id| Ok(Request::UnregisterBroker(UnregisterBroker { broker: BrokerId(id) }));
+        self.for_client(request.map(|asked| asked.broker_id), read, convert::unregistered_broker).await
     }
 
     async fn update_features(
         &self,
         request: Rpc<pb::UpdateFeaturesRequest>,
     ) -> Result<Response<pb::UpdateFeaturesResponse>, Status> {
-        let permit = self.clients.admit(request.metadata()).await;
-        self.call(permit, convert::update_features(request.into_inner()), convert::updated_features).await
+        self.for_client(request, |asked| Ok(convert::update_features(asked)), convert::updated_features).await
     }
 
     async fn change_voters(

@@ -44,10 +44,8 @@ impl Watchers {
     ) {
         let mut watcher = Watcher { sender, next: after.next() };
         let is_added = match changes {
-            Some(changes) => {
-                changes.iter().all(|delta| watcher.send_delta(delta.index, || delta_message(delta)))
-            }
-            None => watcher.send_image(image.index(), || image_message(image)),
+            Some(changes) => changes.iter().all(|delta| watcher.send(delta.index, || delta_message(delta))),
+            None => watcher.send(image.index(), || image_message(image)),
         };
         if is_added {
             self.watchers.push(watcher);
@@ -60,16 +58,11 @@ impl Watchers {
         if before == 0 {
             return 0;
         }
-        match message {
-            Message::Delta(delta) => {
-                let encoded = delta_message(delta);
-                self.watchers.retain_mut(|watcher| watcher.send_delta(delta.index, || encoded.clone()));
-            }
-            Message::Image(image) => {
-                let encoded = image_message(image);
-                self.watchers.retain_mut(|watcher| watcher.send_image(image.index(), || encoded.clone()));
-            }
-        }
+        let (index, encoded) = match message {
+            Message::Delta(delta) => (delta.index, delta_message(delta)),
+            Message::Image(image) => (image.index(), image_message(image)),
+        };
+        self.watchers.retain_mut(|watcher| watcher.send(index, || encoded.clone()));
         before - self.watchers.len()
     }
 
@@ -81,15 +74,7 @@ impl Watchers {
 
 impl Watcher {
     /// Whether the watcher is still to be served.
-    fn send_delta(&mut self, index: MetadataIndex, message: impl FnOnce() -> WatchMetadataResponse) -> bool {
-        if index < self.next {
-            return true;
-        }
-        self.next = index.next();
-        self.sender.try_send(Ok(message())).is_ok()
-    }
-
-    fn send_image(&mut self, index: MetadataIndex, message: impl FnOnce() -> WatchMetadataResponse) -> bool {
+    fn send(&mut self, index: MetadataIndex, message: impl FnOnce() -> WatchMetadataResponse) -> bool {
         if index < self.next {
             return true;
         }
