@@ -1,6 +1,6 @@
 //! How a shard that answers nothing is told by gRPC, and why a coordinator does not start.
 
-use std::path::PathBuf;
+use std::{fmt::Display, path::PathBuf};
 
 use semel_proto::v1::{Error, ErrorCode};
 use semel_shard::Unavailable;
@@ -9,8 +9,15 @@ use tonic::Status;
 /// What the contract between brokers and coordinators asks for where a shard answers nothing.
 #[must_use]
 pub fn status_of(why: Unavailable) -> Status {
-    let code = ErrorCode::try_from(i32::from(why.code().code())).unwrap_or(ErrorCode::UnknownServerError);
-    Error::new(code, why.to_string()).into_status()
+    grpc_error(why.code(), &why).into_status()
+}
+
+/// One of Kafka's errors, for gRPC.
+#[doc(hidden)]
+#[must_use]
+pub fn grpc_error(code: semel_kafka_wire::ErrorCode, why: &dyn Display) -> Error {
+    let code = ErrorCode::try_from(i32::from(code.code())).unwrap_or(ErrorCode::UnknownServerError);
+    Error::new(code, why.to_string())
 }
 
 /// Why a coordinator can't start.

@@ -192,32 +192,12 @@ impl<R: Role> Worker<R> {
                 |at: Duration| Box::pin(tokio::time::sleep(at.saturating_sub(self.clock.monotonic())));
             errands.alarm = wake_at.map(|at| (at, sleep(at)));
         }
-        let time = async {
-            match &mut errands.alarm {
-                Some((_, alarm)) => alarm.await,
-                None => std::future::pending().await,
-            }
-        };
+        let time = or_pending(errands.alarm.as_mut().map(|(_, alarm)| alarm));
         let stop =
             std::future::poll_fn(|cx| if errands.stop.poll(cx) { Poll::Ready(()) } else { Poll::Pending });
-        let read = async {
-            match &mut errands.reads {
-                Some((reads, _)) => reads.recv().await,
-                None => std::future::pending().await,
-            }
-        };
-        let appended = async {
-            match &mut errands.append {
-                Some(append) => append.await,
-                None => std::future::pending().await,
-            }
-        };
-        let proven = async {
-            match &mut errands.proof {
-                Some(proof) => proof.await,
-                None => std::future::pending().await,
-            }
-        };
+        let read = or_pending(errands.reads.as_mut().map(|(reads, _)| reads.recv()));
+        let appended = or_pending(errands.append.as_mut());
+        let proven = or_pending(errands.proof.as_mut());
         tokio::select! {
             biased;
             () = stop, if !ended => Event::Ended,
@@ -444,5 +424,13 @@ impl<R: Role> Worker<R> {
 
     fn moment(&self) -> Moment {
         Moment { now: self.clock.now(), monotonic: self.clock.monotonic() }
+    }
+}
+
+/// Waits for `errand`, or forever if there is none.
+async fn or_pending<F: Future>(errand: Option<F>) -> F::Output {
+    match errand {
+        Some(errand) => errand.await,
+        None => std::future::pending().await,
     }
 }

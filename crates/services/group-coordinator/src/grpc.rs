@@ -12,7 +12,7 @@ use std::{
     sync::Arc,
 };
 
-use semel_coordinator_runtime::{Unavailable, status_of};
+use semel_coordinator_runtime::{Unavailable, error::grpc_error, status_of};
 use semel_group::{
     Error, GroupId, InstanceId, Reply, Request as Ask,
     consumer::{self, assignor::Partitions, heartbeat::Heartbeat},
@@ -26,14 +26,17 @@ use semel_group::{
 };
 use semel_metadata::access::Viewer;
 use semel_metadata::{ClusterImage, CoordinatorKind, shard_of};
-use semel_model::{LeaderEpoch, Millis, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
+use semel_model::{LeaderEpoch, Millis, Offset, PartitionIndex, ProducerEpoch, ProducerId};
 use semel_proto::v1::{
-    self, ErrorCode, GroupOffset, GroupPartitions, group_service_server::GroupService,
+    self, GroupOffset, GroupPartitions, group_service_server::GroupService,
     list_groups_response::Group as ListedGroup,
 };
 use tonic::{Request, Response, Status};
 
-use crate::front::{Failure, Front, Shards, partitions_of, unexpected};
+use crate::{
+    front::{Failure, Front, Shards, partitions_of, unexpected},
+    kafka::by_topic,
+};
 
 /// The `client.id` of a gRPC client that does not name itself.
 const CLIENT_ID: &str = "grpc";
@@ -73,12 +76,7 @@ impl<S: Shards> Groups<S> {
 
     /// The shard of a group; another coordinator's is refused by the runtime.
     fn shard(&self, group_id: &str) -> Result<PartitionIndex, Status> {
-        if group_id.is_empty() {
-            return Err(Failure::Refused(Error::InvalidGroupId).into());
-        }
-        let partitions = partitions_of(&self.front.shards().image(), CoordinatorKind::Group);
-        // Nobody has used a group yet: finding the coordinator creates what is missing.
-        shard_of(group_id, partitions).ok_or_else(|| status_of(Unavailable::NotCoordinator))
+        shard_of_group(&self.front.shards().image(), group_id)
     }
 
     /// Removes repeated partitions, so that a response is bounded by what the caller may see.
@@ -117,33 +115,34 @@ impl<S: Shards> Groups<S> {
 
 impl From<Failure> for Status {
     fn from(failure: Failure) -> Self {
-        let error =
-            |code: semel_kafka_wire::ErrorCode, why: String| v1::Error::new(code_of(code), why).into_status();
         match failure {
             Failure::Unavailable(why) => status_of(why),
-            Failure::Transaction(code) => error(code, failure.to_string()),
-            Failure::Refused(why) => error(why.code(), why.to_string()),
+            Failure::Transaction(code) => grpc_error(code, &failure).into_status(),
+            Failure::Refused(why) => grpc_error(why.code(), &why).into_status(),
         }
     }
-}
-
-fn code_of(code: semel_kafka_wire::ErrorCode) -> ErrorCode {
-    ErrorCode::try_from(i32::from(code.code())).unwrap_or(ErrorCode::UnknownServerError)
 }
 
 fn wrong(reply: &Reply) -> Status {
     Failure::Refused(unexpected(reply)).into()
 }
 
+pub(crate) fn shard_of_group(image: &ClusterImage, group_id: &str) -> Result<PartitionIndex, Status> {
+    if group_id.is_empty() {
+        return Err(Failure::Refused(Error::InvalidGroupId).into());
+    }
+    let partitions = partitions_of(image, CoordinatorKind::Group);
+    // Nobody has used a group yet: finding the coordinator creates what is missing.
+    shard_of(group_id, partitions).ok_or_else(|| status_of(Unavailable::NotCoordinator))
+}
+
 fn error_of(error: &Error) -> Option<v1::Error> {
-    Some(v1::Error::new(code_of(error.code()), error.to_string()))
+    Some(grpc_error(error.code(), error))
 }
 
 /// By name; topics that are gone are left out.
 fn named(partitions: &Partitions, image: &ClusterImage) -> Vec<GroupPartitions> {
-    let mut topics = BTreeMap::<TopicId, Vec<i32>>::new();
-    partitions.iter().for_each(|of| topics.entry(of.topic).or_default().push(of.partition.0));
-    let topics = topics.into_iter().filter_map(|(id, partitions)| {
+    let topics = by_topic(partitions).into_iter().filter_map(|(id, partitions)| {
         let topic = image.topic(id)?.name.to_string();
         Some(GroupPartitions { topic, partitions })
     });
@@ -518,6 +517,7 @@ fn host<T>(request: &Request<T>) -> String {
 mod tests {
     use semel_budget::Principal;
     use semel_coordinator_runtime::principal;
+    use semel_proto::v1::ErrorCode;
 
     use super::*;
     use crate::{members::MemberBudget, testing::Memory};

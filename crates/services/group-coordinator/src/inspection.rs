@@ -4,19 +4,18 @@ use std::sync::Arc;
 
 use semel_access::{Authorizer, Rights};
 use semel_acl::{CLUSTER, Operation, Resource};
-use semel_coordinator_runtime::{Host, Unavailable, status_of};
+use semel_coordinator_runtime::{Host, status_of};
 use semel_group::{
-    Error, Group, GroupId, GroupRole,
+    Group, GroupId, GroupRole,
     groups::inspect::{AwaitedStep, MemberIdentity},
 };
-use semel_metadata::{CoordinatorKind, shard_of};
 use semel_model::Timestamp;
 use semel_proto::v1::{
     self, group_inspection as wire, group_inspection_service_server::GroupInspectionService,
 };
 use tonic::{Request, Response, Status};
 
-use crate::front::{Failure, partitions_of};
+use crate::grpc::shard_of_group;
 
 /// The offsets in one response.
 const POSITIONS_MAX: usize = 500_000;
@@ -38,11 +37,7 @@ impl GroupInspectionService for Inspection {
             None => None,
             Some(id) => {
                 rights.require(Operation::Describe, Resource::group(id))?;
-                if id.is_empty() {
-                    return Err(Failure::Refused(Error::InvalidGroupId).into());
-                }
-                let shard = shard_of(id, partitions_of(&image, CoordinatorKind::Group));
-                Some(shard.ok_or_else(|| status_of(Unavailable::NotCoordinator))?)
+                Some(shard_of_group(&image, id)?)
             }
         };
         let permit = self.host.scan_permit().await;

@@ -6,8 +6,8 @@ use semel_identity::caller::Caller;
 use semel_runtime::audit;
 use std::{collections::BTreeSet, sync::Arc};
 
-use semel_coordinator_runtime::{CallError, Unavailable, status_of};
-use semel_metadata::{CoordinatorKind, shard_of};
+use semel_coordinator_runtime::{CallError, Unavailable, error::grpc_error, status_of};
+use semel_metadata::{ClusterImage, CoordinatorKind, shard_of};
 use semel_model::{Millis, PartitionIndex, ProducerEpoch, ProducerId, TopicName};
 use semel_proto::v1::{self, ErrorCode, transaction_service_server::TransactionService};
 use semel_txn::{
@@ -50,13 +50,8 @@ impl<S: Shards> Transactions<S> {
 
     /// Asks the shard of `id`; another coordinator's is refused by the runtime.
     async fn ask(&self, id: &str, request: Ask) -> Result<Reply, Status> {
-        self.front.ask(self.shard(id)?, request).await.map_err(Status::from)
-    }
-
-    fn shard(&self, id: &str) -> Result<PartitionIndex, Status> {
-        let partitions =
-            partitions_of(&self.front.shards().image(), CoordinatorKind::Transaction).map_err(status_of)?;
-        shard_of(id, partitions).ok_or_else(|| status_of(Unavailable::NotCoordinator))
+        let shard = shard_of_id(&self.front.shards().image(), id)?;
+        self.front.ask(shard, request).await.map_err(Status::from)
     }
 }
 
@@ -64,14 +59,14 @@ impl From<Failure> for Status {
     fn from(failure: Failure) -> Self {
         match failure {
             Failure::Unavailable(why) => status_of(why),
-            Failure::Refused(error) => refused(&error).into_status(),
+            Failure::Refused(error) => grpc_error(error.code(), &error).into_status(),
         }
     }
 }
 
-fn refused(error: &semel_txn::Error) -> v1::Error {
-    let code = ErrorCode::try_from(i32::from(error.code().code())).unwrap_or(ErrorCode::UnknownServerError);
-    v1::Error::new(code, error.to_string())
+pub(crate) fn shard_of_id(image: &ClusterImage, id: &str) -> Result<PartitionIndex, Status> {
+    let partitions = partitions_of(image, CoordinatorKind::Transaction).map_err(status_of)?;
+    shard_of(id, partitions).ok_or_else(|| status_of(Unavailable::NotCoordinator))
 }
 
 fn invalid(why: impl Into<String>) -> Status {
@@ -153,7 +148,8 @@ impl<S: Shards> TransactionService for Transactions<S> {
             keep_prepared: false,
             new_producer_id: None,
         };
-        match self.front.init(self.shard(id.as_str())?, init, client).await? {
+        let shard = shard_of_id(&self.front.shards().image(), id.as_str())?;
+        match self.front.init(shard, init, client).await? {
             Reply::Producer(producer) => {
                 Ok(Response::new(v1::InitResponse { producer: Some(to_wire(producer)) }))
             }
@@ -269,7 +265,7 @@ impl<S: Shards> TransactionService for Transactions<S> {
                 // It has just gone to somebody else, who lists it.
                 Err(CallError::Unavailable(Unavailable::NotCoordinator)) => {}
                 Err(CallError::Unavailable(why)) => return Err(status_of(why)),
-                Err(CallError::Refused(error)) => return Err(refused(&error).into_status()),
+                Err(CallError::Refused(error)) => return Err(grpc_error(error.code(), &error).into_status()),
             }
         }
         transactions.retain(|one| {

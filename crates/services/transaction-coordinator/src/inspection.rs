@@ -4,16 +4,15 @@ use std::{sync::Arc, time::Duration};
 
 use semel_access::{Authorizer, Rights};
 use semel_acl::{CLUSTER, Operation, Resource};
-use semel_coordinator_runtime::{Host, Unavailable, status_of};
-use semel_metadata::{CoordinatorKind, shard_of};
+use semel_coordinator_runtime::{Host, status_of};
 use semel_model::Timestamp;
 use semel_proto::v1::{self, transaction_inspection_service_server::TransactionInspectionService};
 use semel_txn::{TransactionRole, TransactionalId, Transactions};
 use tonic::{Request, Response, Status};
 
 use crate::{
-    front::{Front, partitions_of},
-    grpc::description_to_wire,
+    front::Front,
+    grpc::{description_to_wire, shard_of_id},
     role::Hosted,
 };
 
@@ -36,9 +35,7 @@ impl TransactionInspectionService for Inspection {
         let mut shard = None;
         if let Some(id) = &named {
             rights.require(Operation::Describe, Resource::transactional_id(id.as_str()))?;
-            let shards = partitions_of(&image, CoordinatorKind::Transaction).map_err(status_of)?;
-            shard =
-                Some(shard_of(id.as_str(), shards).ok_or_else(|| status_of(Unavailable::NotCoordinator))?);
+            shard = Some(shard_of_id(&image, id.as_str())?);
         }
         let permit = self.host.scan_permit().await;
         let (states, this) = (self.host.states(shard).await.map_err(status_of)?, self.clone());

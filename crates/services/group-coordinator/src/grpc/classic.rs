@@ -43,7 +43,7 @@ fn partitions(of: Vec<GroupPartitions>) -> Vec<TopicPartitions> {
         .collect()
 }
 
-fn partitions_back(of: Vec<TopicPartitions>) -> Vec<GroupPartitions> {
+pub(super) fn partitions_back(of: Vec<TopicPartitions>) -> Vec<GroupPartitions> {
     of.into_iter()
         .map(|one| GroupPartitions { topic: one.topic.into(), partitions: one.partitions })
         .collect()

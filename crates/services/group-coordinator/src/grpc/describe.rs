@@ -13,7 +13,7 @@ use semel_model::PartitionIndex;
 use semel_proto::v1::{self, GroupOffset, GroupPartitions, describe_group_response::Member};
 use tonic::Status;
 
-use super::wrong;
+use super::{classic::partitions_back, wrong};
 use crate::front::{Failure, Front, Shards};
 
 pub(super) async fn describe<S: Shards>(
@@ -153,10 +153,7 @@ fn classic_group(group: Described) -> v1::DescribeGroupResponse {
             client_host: member.client_host.to_string(),
             member_epoch: group.generation,
             subscribed: topics.into_iter().map(String::from).collect(),
-            assigned: assigned
-                .into_iter()
-                .map(|topic| GroupPartitions { topic: topic.topic.into(), partitions: topic.partitions })
-                .collect(),
+            assigned: partitions_back(assigned),
         }
     });
     v1::DescribeGroupResponse {

@@ -23,8 +23,8 @@ use semel_kafka_wire::{
 };
 use semel_model::Millis;
 
-use super::{Asked, group, instance, member, refusal};
-use crate::front::{Failure, Front, Shards, unexpected};
+use super::{Asked, code_of, group, instance, member};
+use crate::front::{Failure, Front, Shards};
 
 /// From here on a new member gets its id first and joins with that (KIP-394).
 const MEMBER_ID_REQUIRED_FROM: i16 = 4;
@@ -92,11 +92,10 @@ pub(super) async fn join<S: Shards>(
                 .collect(),
             ..Default::default()
         }),
-        Ok(reply) => Ok(refused(unexpected(&reply).code(), request.member_id)),
         Err(Failure::Refused(Error::MemberIdRequired(id))) => {
             Ok(refused(ErrorCode::MemberIdRequired, KString::from(id.as_str())))
         }
-        Err(failure) => Ok(refused(refusal(failure)?, request.member_id)),
+        other => Ok(refused(code_of(other)?, request.member_id)),
     }
 }
 
@@ -126,8 +125,7 @@ pub(super) async fn sync<S: Shards>(
             assignment: synced.assignment,
             ..Default::default()
         }),
-        Ok(reply) => Ok(refused(unexpected(&reply).code())),
-        Err(failure) => refusal(failure).map(refused),
+        other => code_of(other).map(refused),
     }
 }
 
@@ -148,8 +146,7 @@ pub(super) async fn heartbeat<S: Shards>(
     };
     let error_code = match front.ask(asked.shard, question).await {
         Ok(Reply::Done) => ErrorCode::None,
-        Ok(reply) => unexpected(&reply).code(),
-        Err(failure) => refusal(failure)?,
+        other => code_of(other)?,
     };
     Ok(HeartbeatResponse { error_code, ..Default::default() })
 }
@@ -180,12 +177,7 @@ pub(super) async fn leave<S: Shards>(
         Err(Failure::Refused(Error::UnknownMemberId)) => {
             vec![ErrorCode::UnknownMemberId; request.members.len().max(1)]
         }
-        Ok(reply) => {
-            return Ok(LeaveGroupResponse { error_code: unexpected(&reply).code(), ..Default::default() });
-        }
-        Err(failure) => {
-            return Ok(LeaveGroupResponse { error_code: refusal(failure)?, ..Default::default() });
-        }
+        other => return Ok(LeaveGroupResponse { error_code: code_of(other)?, ..Default::default() }),
     };
     if asked.version < LEAVE_MANY_FROM {
         let error_code = each.first().copied().unwrap_or(ErrorCode::None);

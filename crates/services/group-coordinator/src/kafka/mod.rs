@@ -144,7 +144,12 @@ fn why_not(answer: Result<Reply, Failure>) -> Result<(ErrorCode, Option<KString>
     Ok((refusal(failure)?, Some(message)))
 }
 
-/// The same of a question that is answered [`Reply::Done`]; no error if it was.
+/// The same, for a response without a message.
+fn code_of(answer: Result<Reply, Failure>) -> Result<ErrorCode, Unavailable> {
+    answer.map_or_else(refusal, |reply| Ok(unexpected(&reply).code()))
+}
+
+/// As [`why_not`], of a question that is answered [`Reply::Done`]; no error if it was.
 fn done(answer: Result<Reply, Failure>) -> Result<(ErrorCode, Option<KString>), Unavailable> {
     if matches!(answer, Ok(Reply::Done)) { Ok((ErrorCode::None, None)) } else { why_not(answer) }
 }
@@ -164,7 +169,7 @@ fn millis(span: Millis) -> i32 {
 }
 
 /// Partitions as the protocol lists them.
-fn by_topic(partitions: &Partitions) -> Vec<(TopicId, Vec<i32>)> {
+pub(crate) fn by_topic(partitions: &Partitions) -> Vec<(TopicId, Vec<i32>)> {
     let mut topics = BTreeMap::<TopicId, Vec<i32>>::new();
     partitions.iter().for_each(|of| topics.entry(of.topic).or_default().push(of.partition.0));
     topics.into_iter().collect()

@@ -35,8 +35,8 @@ use semel_kafka_wire::{
 };
 use semel_model::{LeaderEpoch, Millis, Offset, PartitionIndex, ProducerEpoch, ProducerId};
 
-use super::{Asked, group, instance, refusal};
-use crate::front::{Failure, Front, Shards, unexpected};
+use super::{Asked, code_of, group, instance};
+use crate::front::{Failure, Front, Shards};
 
 /// From here on TxnOffsetCommit takes the group into the transaction, and clients know TRANSACTION_ABORTABLE one version
 /// earlier (KIP-890).
@@ -64,22 +64,6 @@ impl Codes {
     }
 }
 
-fn new_offset(
-    topic: &Arc<str>,
-    partition: i32,
-    offset: i64,
-    leader_epoch: i32,
-    metadata: Option<KString>,
-) -> NewOffset {
-    NewOffset {
-        topic: topic.clone(),
-        partition: PartitionIndex(partition),
-        offset: Offset(offset),
-        leader_epoch: LeaderEpoch(leader_epoch),
-        metadata: metadata.map_or_else(|| Arc::from(""), |metadata| Arc::from(&*metadata)),
-    }
-}
-
 /// What a commit's topics ask for, and the partitions of each for the answer: OffsetCommit and TxnOffsetCommit have the same
 /// fields in messages of their own.
 macro_rules! asked_for {
@@ -89,9 +73,12 @@ macro_rules! asked_for {
             let name = Arc::from(&*topic.name);
             let partitions: Vec<i32> = topic.partitions.iter().map(|one| one.partition_index).collect();
             topics.push((topic.name, partitions));
-            offsets.extend(topic.partitions.into_iter().map(|one| {
-                let (index, epoch) = (one.partition_index, one.committed_leader_epoch);
-                new_offset(&name, index, one.committed_offset, epoch, one.committed_metadata)
+            offsets.extend(topic.partitions.into_iter().map(|one| NewOffset {
+                topic: Arc::clone(&name),
+                partition: PartitionIndex(one.partition_index),
+                offset: Offset(one.committed_offset),
+                leader_epoch: LeaderEpoch(one.committed_leader_epoch),
+                metadata: one.committed_metadata.as_deref().unwrap_or_default().into(),
             }));
         }
         (offsets, topics)
@@ -123,10 +110,9 @@ fn codes_of<S: Shards>(
             front.committed(&results);
             Codes::of(&results, code)
         }
-        Ok(reply) => Codes::all(unexpected(&reply).code()),
         Err(Failure::Refused(error)) => Codes::all(code(&error)),
         Err(Failure::Unavailable(Unavailable::TooLarge)) => Codes::all(ErrorCode::InvalidCommitOffsetSize),
-        Err(failure) => Codes::all(refusal(failure)?),
+        other => Codes::all(code_of(other)?),
     })
 }
 
@@ -239,8 +225,7 @@ async fn fetch_group<S: Shards>(
             });
             Ok(OffsetFetchResponseGroup { topics: topics.collect(), ..refused(ErrorCode::None) })
         }
-        Ok(reply) => Ok(refused(unexpected(&reply).code())),
-        Err(failure) => refusal(failure).map(refused),
+        other => code_of(other).map(refused),
     }
 }
 
@@ -277,8 +262,7 @@ pub(super) async fn delete<S: Shards>(
     let refused = |error_code| OffsetDeleteResponse { error_code, ..Default::default() };
     let mut codes = match front.ask(asked.shard, Request::DeleteOffsets(delete)).await {
         Ok(Reply::Partitions(results)) => Codes::of(&results, Error::code),
-        Ok(reply) => return Ok(refused(unexpected(&reply).code())),
-        Err(failure) => return refusal(failure).map(refused),
+        other => return code_of(other).map(refused),
     };
     let topics = request.topics.into_iter().map(|topic| OffsetDeleteResponseTopic {
         name: topic.name,

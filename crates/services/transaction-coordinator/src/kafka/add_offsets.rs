@@ -6,10 +6,9 @@ use semel_kafka_wire::{
     messages::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse},
 };
 use semel_metadata::CoordinatorKind;
-use semel_model::{ProducerEpoch, ProducerId};
-use semel_txn::{AddOffsets, Producer, Reply, Request, TransactionVersion, asking::UNPROVEN_ADD};
+use semel_txn::{AddOffsets, Reply, Request, TransactionVersion, asking::UNPROVEN_ADD};
 
-use super::{Asked, refusal, unexpected};
+use super::{Asked, producer, refusal, unexpected};
 use crate::front::{Front, Shards, partitions_of};
 
 /// The first version whose clients know PRODUCER_FENCED.
@@ -22,10 +21,7 @@ pub(super) async fn answer<S: Shards>(
 ) -> Result<AddOffsetsToTxnResponse, Unavailable> {
     let add = AddOffsets {
         id: (&*request.transactional_id).into(),
-        producer: Producer {
-            id: ProducerId(request.producer_id),
-            epoch: ProducerEpoch(request.producer_epoch),
-        },
+        producer: producer(request.producer_id, request.producer_epoch),
         group_id: request.group_id.to_string(),
         offsets_partitions: partitions_of(&front.shards().image(), CoordinatorKind::Group)?,
         version: TransactionVersion::V0,

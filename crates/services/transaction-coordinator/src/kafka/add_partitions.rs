@@ -12,16 +12,14 @@ use semel_kafka_wire::{
         AddPartitionsToTxnTransaction,
     },
 };
-use semel_model::{
-    LeaderEpoch, PartitionIndex, ProducerEpoch, ProducerId, TopicId, TopicName, TopicPartition,
-};
+use semel_model::{LeaderEpoch, PartitionIndex, TopicId, TopicName, TopicPartition};
 use semel_proto::internal::v1::PartitionLeadership;
 use semel_txn::{
-    AddPartitions, Partition, Producer, Reply, Request, TransactionVersion, deferred::was_deleted,
-    placing::Address, verification,
+    AddPartitions, Partition, Reply, Request, TransactionVersion, deferred::was_deleted, placing::Address,
+    verification,
 };
 
-use super::{Asked, refusal, unexpected};
+use super::{Asked, producer, refusal, unexpected};
 use crate::front::{Front, Shards};
 
 /// The first version whose clients know PRODUCER_FENCED.
@@ -104,10 +102,7 @@ async fn outcome_of<S: Shards>(
         );
     }
     let id = (&*transaction.transactional_id).into();
-    let producer = Producer {
-        id: ProducerId(transaction.producer_id),
-        epoch: ProducerEpoch(transaction.producer_epoch),
-    };
+    let producer = producer(transaction.producer_id, transaction.producer_epoch);
     let request = if asked.version < FROM_BROKERS {
         let version = TransactionVersion::V0;
         Request::AddPartitions(AddPartitions { id, producer, partitions, version, sent: asked.sent })

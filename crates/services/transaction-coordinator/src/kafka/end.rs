@@ -2,10 +2,9 @@
 
 use semel_coordinator_runtime::Unavailable;
 use semel_kafka_wire::messages::end_txn::{EndTxnRequest, EndTxnResponse};
-use semel_model::{ProducerEpoch, ProducerId};
-use semel_txn::{EndTransaction, Producer, Reply, Request, TransactionVersion, asking::UNPROVEN_END};
+use semel_txn::{EndTransaction, Reply, Request, TransactionVersion, asking::UNPROVEN_END};
 
-use super::{Asked, refusal, unexpected};
+use super::{Asked, producer, refusal, unexpected};
 use crate::front::{Front, Shards};
 
 /// The first version whose clients know PRODUCER_FENCED.
@@ -22,10 +21,7 @@ pub(super) async fn answer<S: Shards>(
     let newer = asked.version >= EPOCH_PER_TRANSACTION_FROM;
     let end = EndTransaction {
         id: (&*request.transactional_id).into(),
-        producer: Producer {
-            id: ProducerId(request.producer_id),
-            epoch: ProducerEpoch(request.producer_epoch),
-        },
+        producer: producer(request.producer_id, request.producer_epoch),
         commit: request.committed,
         version: if newer { TransactionVersion::V2 } else { TransactionVersion::V0 },
         new_producer_id: None,

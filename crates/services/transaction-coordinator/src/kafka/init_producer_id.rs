@@ -5,11 +5,11 @@ use semel_kafka_wire::{
     ErrorCode,
     messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse},
 };
-use semel_model::{Millis, ProducerEpoch, ProducerId};
+use semel_model::Millis;
 use semel_proto::v1::ClientIdentity;
-use semel_txn::{InitProducer, Producer, Reply};
+use semel_txn::{InitProducer, Reply};
 
-use super::{Asked, refusal, unexpected};
+use super::{Asked, producer, refusal, unexpected};
 use crate::front::{Front, Shards};
 
 /// The first version whose clients know PRODUCER_FENCED.
@@ -24,9 +24,7 @@ pub(super) async fn answer<S: Shards>(
         |error_code| InitProducerIdResponse { error_code, producer_epoch: -1, ..Default::default() };
     let current = match (request.producer_id, request.producer_epoch) {
         (-1, -1) => None,
-        (id, epoch) if id >= 0 && epoch >= 0 => {
-            Some(Producer { id: ProducerId(id), epoch: ProducerEpoch(epoch) })
-        }
+        (id, epoch) if id >= 0 && epoch >= 0 => Some(producer(id, epoch)),
         // One without the other.
         _ => return Ok(refused(ErrorCode::InvalidRequest)),
     };

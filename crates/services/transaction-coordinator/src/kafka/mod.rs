@@ -20,12 +20,13 @@ use semel_coordinator_runtime::{
     carried::{Asked, answer, api_of, not_served},
 };
 use semel_kafka_wire::{ApiKey, ErrorCode};
+use semel_model::{ProducerEpoch, ProducerId};
 use semel_proto::internal::v1::{
     CallsRequest, CallsResponse, CoordinatorCallRequest, CoordinatorCallResponse,
     transaction_coordinator_service_server::TransactionCoordinatorService,
 };
 use semel_transport::grpc::answer_calls;
-use semel_txn::Error;
+use semel_txn::{Error, Producer};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -107,4 +108,8 @@ fn refusal(failure: Failure, version: i16, fenced_from: i16) -> Result<ErrorCode
 fn unexpected(reply: &semel_txn::Reply) -> ErrorCode {
     tracing::error!(?reply, "internal error: the response does not match the request");
     ErrorCode::UnknownServerError
+}
+
+const fn producer(id: i64, epoch: i16) -> Producer {
+    Producer { id: ProducerId(id), epoch: ProducerEpoch(epoch) }
 }
