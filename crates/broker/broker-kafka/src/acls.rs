@@ -15,14 +15,13 @@ use semel_kafka_wire::{
 };
 use semel_proto::v1;
 
-use crate::{call::Call, errors::error_fields};
+use crate::{
+    call::Call,
+    errors::{error_fields, invalid},
+};
 
 /// These requests have no limit of their own: Kafka's clients' default for a request.
 const TIMEOUT_MS: i32 = 30_000;
-
-fn invalid(why: impl ToString) -> Failure {
-    Failure::new(ErrorCode::InvalidRequest, why.to_string())
-}
 
 /// Kafka's 1 is "any", which gRPC leaves unspecified; its 0 is "unknown", and stays a mistake.
 fn selected(code: i8) -> i32 {
@@ -46,25 +45,18 @@ fn filter(asked: &DeleteAclsFilter) -> v1::AclFilter {
 }
 
 pub(crate) fn describe(access: &Access, call: &Call, request: &DescribeAclsRequest) -> DescribeAclsResponse {
-    let DescribeAclsRequest {
-        resource_type_filter,
-        resource_name_filter,
-        pattern_type_filter,
-        principal_filter,
-        host_filter,
-        operation,
-        permission_type,
-    } = request.clone();
     let asked = DeleteAclsFilter {
-        resource_type_filter,
-        resource_name_filter,
-        pattern_type_filter,
-        principal_filter,
-        host_filter,
-        operation,
-        permission_type,
+        resource_type_filter: request.resource_type_filter,
+        resource_name_filter: request.resource_name_filter.clone(),
+        pattern_type_filter: request.pattern_type_filter,
+        principal_filter: request.principal_filter.clone(),
+        host_filter: request.host_filter.clone(),
+        operation: request.operation,
+        permission_type: request.permission_type,
     };
-    let has_unknown = [resource_type_filter, pattern_type_filter, operation, permission_type].contains(&0);
+    let codes =
+        [asked.resource_type_filter, asked.pattern_type_filter, asked.operation, asked.permission_type];
+    let has_unknown = codes.contains(&0);
     let (acls, failure) = match access.describe_acls(&call.context, &filter(&asked)) {
         Ok(acls) => (acls, None),
         // A code from a newer client matches nothing. Only the code UNKNOWN itself is an error.

@@ -34,36 +34,9 @@ impl KafkaBackend {
     /// `clock` ages the fetch sessions.
     #[must_use]
     pub fn new(operations: Operations, sessions: SessionCache, clock: Arc<dyn Clock>) -> Self {
-        let Operations {
-            access,
-            cluster,
-            admin,
-            records,
-            log_dirs,
-            coordinators,
-            shares,
-            quotas,
-            client_metrics,
-            health: _,
-            inspection: _,
-        } = operations;
         let fetch_sessions = Arc::new(FetchSessions { cache: sessions, clock });
         let held_heartbeats = Arc::default();
-        Self {
-            services: Arc::new(Services {
-                access,
-                cluster,
-                admin,
-                records,
-                log_dirs,
-                coordinators,
-                shares,
-                quotas,
-                client_metrics,
-                fetch_sessions,
-                held_heartbeats,
-            }),
-        }
+        Self { services: Arc::new(Services { operations, fetch_sessions, held_heartbeats }) }
     }
 }
 

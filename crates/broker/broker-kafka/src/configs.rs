@@ -27,7 +27,11 @@ use semel_proto::{
     },
 };
 
-use crate::{call::Call, config_listing, errors::error_fields};
+use crate::{
+    call::Call,
+    config_listing,
+    errors::{error_fields, invalid},
+};
 
 /// Kafka's numbers of the resource types that have configurations here.
 const TOPIC: i8 = 2;
@@ -45,16 +49,10 @@ fn resource_type(kafka: i8) -> Result<v1::ResourceType, Failure> {
         TOPIC => Ok(v1::ResourceType::Topic),
         BROKER => Ok(v1::ResourceType::Broker),
         GROUP => Ok(v1::ResourceType::Group),
-        BROKER_LOGGER => Err(Failure::new(
-            ErrorCode::InvalidRequest,
-            "loggers are changed by IncrementalAlterConfigs only",
-        )),
-        other => Err(Failure::new(
-            ErrorCode::InvalidRequest,
-            format!(
-                "there is no resource type {other}: use 2 (topic), 4 (broker), 8 (broker logger), 16 (client metrics) or 32 (group)"
-            ),
-        )),
+        BROKER_LOGGER => Err(invalid("loggers are changed by IncrementalAlterConfigs only")),
+        other => Err(invalid(format!(
+            "there is no resource type {other}: use 2 (topic), 4 (broker), 8 (broker logger), 16 (client metrics) or 32 (group)"
+        ))),
     }
 }
 
@@ -65,7 +63,6 @@ pub(crate) fn describe_configs(
 ) -> DescribeConfigsResponse {
     /// Any name has the defaults of a group or a subscription, so what exists does not bound these.
     const OTHER_THAN_TOPICS_MAX: usize = 2000;
-    const TOPIC_TYPE: i8 = 2;
     let mut others = 0;
     let results = request
         .resources
@@ -76,11 +73,11 @@ pub(crate) fn describe_configs(
                 resource_name: resource.resource_name.clone(),
                 ..Default::default()
             };
-            others += usize::from(resource.resource_type != TOPIC_TYPE);
-            let entries = if resource.resource_type == TOPIC_TYPE || others <= OTHER_THAN_TOPICS_MAX {
+            others += usize::from(resource.resource_type != TOPIC);
+            let entries = if resource.resource_type == TOPIC || others <= OTHER_THAN_TOPICS_MAX {
                 entries(admin, call, request, resource)
             } else {
-                Err(Failure::new(ErrorCode::InvalidRequest, "too many resources in one request"))
+                Err(invalid("too many resources in one request"))
             };
             match entries {
                 Err(failure) => {
@@ -121,7 +118,7 @@ fn entries(
         kind => {
             let entries = admin.config_entries(context, resource_type(kind)?, name)?.into_iter();
             if kind == GROUP && name.is_empty() {
-                return Err(Failure::new(ErrorCode::InvalidRequest, "specify a group"));
+                return Err(invalid("specify a group"));
             }
             entries
                 .map(|mut entry| {
@@ -285,7 +282,7 @@ fn wanted(
 
 fn change(name: &KString, operation: Operation, value: Option<&KString>) -> Result<Change, Failure> {
     if value.is_none() && operation != Operation::Delete {
-        return Err(Failure::new(ErrorCode::InvalidRequest, format!("null value for {name:?}")));
+        return Err(invalid(format!("null value for {name:?}")));
     }
     let value = value.map(KString::to_string).unwrap_or_default();
     Ok(Change { name: name.to_string(), operation: operation.into(), value })
@@ -328,12 +325,7 @@ fn incremental_changes(resource: &IncrementalResource) -> Result<Vec<Change>, Fa
             1 => Operation::Delete,
             2 => Operation::Append,
             3 => Operation::Subtract,
-            other => {
-                return Err(Failure::new(
-                    ErrorCode::InvalidRequest,
-                    format!("unknown config operation {other}"),
-                ));
-            }
+            other => return Err(invalid(format!("unknown config operation {other}"))),
         };
         change(&config.name, operation, config.value.as_ref())
     });
@@ -351,10 +343,7 @@ pub(crate) async fn incremental_alter_configs(
     let are_loggers_repeated = resources.iter().filter(is_logger).count() > 1;
     let alter_loggers = |resource: &IncrementalResource| {
         if are_loggers_repeated {
-            return Err(Failure::new(
-                ErrorCode::InvalidRequest,
-                "a request may contain only one broker logger resource",
-            ));
+            return Err(invalid("a request may contain only one broker logger resource"));
         }
         admin.alter_log_levels(
             &call.context,

@@ -114,6 +114,29 @@ pub(crate) async fn each_shard<R: ApiRequest, K: Clone>(
     parts
 }
 
+/// Asks about several groups or transactional ids, each at its shard, and gives what is said of each in the order asked. A shard that
+/// failed did so for each of its keys.
+pub(crate) async fn each_key<R: ApiRequest, I>(
+    coordinators: &Coordinators,
+    call: &Call,
+    (kind, need, keys): (CoordinatorKind, Operation, Vec<KString>),
+    request_of: impl Fn(Vec<KString>) -> R,
+    items: impl Fn(R::Response) -> Vec<I>,
+    key_of: impl Fn(&I) -> &KString,
+    failed: impl Fn(KString, ErrorCode) -> I,
+) -> Vec<I> {
+    let (asked, right, mut all) = (distinct(keys), (kind, Some(need)), Vec::new());
+    let parts =
+        each_shard(coordinators, call, right, call.version, asked.clone(), |key| key.as_str(), request_of);
+    for part in parts.await {
+        match part.answer {
+            Ok(answer) => all.extend(items(answer)),
+            Err(failure) => all.extend(part.items.into_iter().map(|key| failed(key, failure.code))),
+        }
+    }
+    in_order(&asked, all, key_of, |key| failed(key, ErrorCode::UnknownServerError))
+}
+
 fn by_shard<K>(
     items: Vec<K>,
     partitions: i32,
@@ -134,7 +157,7 @@ pub(crate) fn distinct(keys: Vec<KString>) -> Vec<KString> {
 
 /// Puts the answers of several shards back into the order in which their keys were asked about. A key that its
 /// coordinator left out is answered by `missing`.
-pub(crate) fn in_order<T>(
+fn in_order<T>(
     keys: &[KString],
     answers: Vec<T>,
     key_of: impl Fn(&T) -> &KString,

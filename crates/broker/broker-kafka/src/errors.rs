@@ -12,6 +12,11 @@ pub(crate) fn error_fields(failure: Option<Failure>) -> (ErrorCode, Option<KStri
     }
 }
 
+/// INVALID_REQUEST.
+pub(crate) fn invalid(why: impl ToString) -> Failure {
+    Failure::new(ErrorCode::InvalidRequest, why.to_string())
+}
+
 /// For the requests in which Kafka tells a name that no topic can have from one that none has.
 pub(crate) fn code_for_name(code: ErrorCode, topic: &str) -> ErrorCode {
     if code == ErrorCode::UnknownTopicOrPartition && TopicName::new(topic).is_err() {

@@ -129,18 +129,21 @@ fn refuse_follower(call: &Call, request: FetchRequest) -> FetchResponse {
         Ok(()) => ErrorCode::NotLeaderOrFollower,
         Err(_) => ErrorCode::TopicAuthorizationFailed,
     };
-    let refused = |partition_index| PartitionData {
+    let responses = request.topics.into_iter().map(|FetchTopic { topic, topic_id, partitions }| {
+        let partitions = partitions.iter().map(|asked| refused(asked.partition, error_code)).collect();
+        FetchableTopicResponse { topic, topic_id, partitions }
+    });
+    FetchResponse { responses: responses.collect(), ..Default::default() }
+}
+
+fn refused(partition_index: i32, error_code: ErrorCode) -> PartitionData {
+    PartitionData {
         partition_index,
         error_code,
         high_watermark: -1,
         records: RecordsField::Bytes(Bytes::new()),
         ..Default::default()
-    };
-    let responses = request.topics.into_iter().map(|FetchTopic { topic, topic_id, partitions }| {
-        let partitions = partitions.iter().map(|asked| refused(asked.partition)).collect();
-        FetchableTopicResponse { topic, topic_id, partitions }
-    });
-    FetchResponse { responses: responses.collect(), ..Default::default() }
+    }
 }
 
 fn respond(
@@ -162,13 +165,7 @@ fn respond(
                     found(asked.partition, fetched, splices.remove(&index), isolation, &mut ranges)
                 }
                 Err(failure) => {
-                    let mut data = PartitionData {
-                        partition_index: asked.partition,
-                        error_code: failure.code,
-                        high_watermark: -1,
-                        records: RecordsField::Bytes(Bytes::new()),
-                        ..Default::default()
-                    };
+                    let mut data = refused(asked.partition, failure.code);
                     if call.version >= CURRENT_LEADER_FROM
                         && let Some((leader_id, leader_epoch)) =
                             leaders.after(&failure, topic_ref(topic, call.version), asked.partition)

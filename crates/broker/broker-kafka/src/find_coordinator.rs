@@ -12,6 +12,7 @@ use semel_metadata::{ClusterImage, CoordinatorKind};
 use crate::{
     call::Call,
     coordinated::{broker_of, resource_of},
+    errors::invalid,
 };
 
 /// From here on a request names several keys.
@@ -26,14 +27,8 @@ pub(crate) async fn find_coordinator(
     let kind = match request.key_type {
         0 => Ok(CoordinatorKind::Group),
         1 => Ok(CoordinatorKind::Transaction),
-        2 => Err(Failure::new(
-            ErrorCode::InvalidRequest,
-            "a share group's progress is kept by its group coordinator",
-        )),
-        other => Err(Failure::new(
-            ErrorCode::InvalidRequest,
-            format!("coordinator type {other} is neither 0 (group) nor 1 (transaction)"),
-        )),
+        2 => Err(invalid("a share group's progress is kept by its group coordinator")),
+        other => Err(invalid(format!("coordinator type {other} is neither 0 (group) nor 1 (transaction)"))),
     };
     let keys = if call.version >= SEVERAL_KEYS_FROM { request.coordinator_keys } else { vec![request.key] };
     let check = |key: &KString| {

@@ -37,7 +37,7 @@ use semel_metadata::CoordinatorKind::Group;
 
 use crate::{
     call::Call,
-    coordinated::{distinct, each_shard, in_order, is_ours, one, presence, readable},
+    coordinated::{distinct, each_key, is_ours, one, presence, readable},
 };
 
 /// Of OffsetCommit: from here on topics are named by id; the newest version that names them.
@@ -305,10 +305,10 @@ pub(crate) async fn describe_groups(
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
     let include_authorized_operations = request.include_authorized_operations;
-    let groups = each_group(
+    let groups = each_key(
         coordinators,
         call,
-        (Operation::Describe, request.groups),
+        (Group, Operation::Describe, request.groups),
         |groups| DescribeGroupsRequest { groups, include_authorized_operations },
         |answer| answer.groups,
         |group| &group.group_id,
@@ -369,10 +369,10 @@ macro_rules! describe {
             let asked = std::mem::take(&mut request.group_ids);
             let mut groups = if coordinators.speaks($protocol) {
                 let part = |group_ids| messages::$request { group_ids, ..request };
-                each_group(
+                each_key(
                     coordinators,
                     call,
-                    (Operation::Describe, asked),
+                    (Group, Operation::Describe, asked),
                     part,
                     |answer| answer.groups,
                     |one| &one.group_id,
@@ -427,10 +427,10 @@ pub(crate) async fn delete_groups(
     call: &Call,
     request: DeleteGroupsRequest,
 ) -> DeleteGroupsResponse {
-    let results = each_group(
+    let results = each_key(
         coordinators,
         call,
-        (Operation::Delete, request.groups_names),
+        (Group, Operation::Delete, request.groups_names),
         |groups_names| DeleteGroupsRequest { groups_names },
         |answer| answer.results,
         |result| &result.group_id,
@@ -445,37 +445,6 @@ pub(crate) async fn delete_groups(
         );
     }
     DeleteGroupsResponse { results, ..Default::default() }
-}
-
-/// Asks about several groups, each at its shard, and gives what is said of each in the order asked. A shard that failed did so for
-/// each of its groups.
-pub(crate) async fn each_group<R: ApiRequest, I>(
-    coordinators: &Coordinators,
-    call: &Call,
-    (need, groups): (Operation, Vec<KString>),
-    request_of: impl Fn(Vec<KString>) -> R,
-    items: impl Fn(R::Response) -> Vec<I>,
-    group_of: impl Fn(&I) -> &KString,
-    failed: impl Fn(KString, ErrorCode) -> I,
-) -> Vec<I> {
-    let (asked, mut all) = (distinct(groups), Vec::new());
-    for part in each_shard(
-        coordinators,
-        call,
-        (Group, Some(need)),
-        call.version,
-        asked.clone(),
-        |key| key.as_str(),
-        request_of,
-    )
-    .await
-    {
-        match part.answer {
-            Ok(answer) => all.extend(items(answer)),
-            Err(failure) => all.extend(part.items.into_iter().map(|key| failed(key, failure.code))),
-        }
-    }
-    in_order(&asked, all, group_of, |key| failed(key, ErrorCode::UnknownServerError))
 }
 
 pub(crate) async fn list_groups(

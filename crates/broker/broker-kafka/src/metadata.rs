@@ -22,7 +22,7 @@ use semel_kafka_wire::{
 use semel_metadata::{ClusterImage, Partition, Topic};
 use semel_model::{BrokerId, TopicId, TopicName};
 
-use crate::{call::Call, range::Range, topics::auto_create};
+use crate::{call::Call, errors::code_for_name, range::Range, topics::auto_create};
 
 /// DescribeTopicPartitions: partitions in one answer at the most (Kafka's `max.request.partition.size.limit`).
 const PARTITIONS_MAX: i32 = 2000;
@@ -54,7 +54,7 @@ pub(crate) fn metadata(
         .iter_mut()
         .filter(|topic| topic.name.as_deref().is_some_and(|name| denied.contains(name)))
     {
-        *topic = hidden(topic.name.take(), TopicId::ZERO);
+        *topic = refused(ErrorCode::TopicAuthorizationFailed, topic.name.take(), TopicId::ZERO);
     }
     if missing.is_empty() {
         return Reply::now(response);
@@ -132,44 +132,29 @@ fn all_topics(call: &Call, image: &ClusterImage) -> Vec<MetadataResponseTopic> {
 }
 
 /// It tells no more of a topic than the request did.
-fn hidden(name: Option<KString>, topic_id: TopicId) -> MetadataResponseTopic {
-    MetadataResponseTopic {
-        error_code: ErrorCode::TopicAuthorizationFailed,
-        name,
-        topic_id,
-        ..Default::default()
-    }
+fn refused(error_code: ErrorCode, name: Option<KString>, topic_id: TopicId) -> MetadataResponseTopic {
+    MetadataResponseTopic { error_code, name, topic_id, ..Default::default() }
 }
 
 fn by_name(call: &Call, image: &ClusterImage, name: &KString) -> MetadataResponseTopic {
-    if call.require_on_topic(Operation::Describe, name).is_err() {
-        return hidden(Some(name.clone()), TopicId::ZERO);
-    }
-    if let Some(topic) = image.topic_by_name(name) {
-        return known(call, image, topic);
-    }
-    let error_code = match TopicName::new(name) {
-        Ok(_) => ErrorCode::UnknownTopicOrPartition,
-        Err(_) => ErrorCode::InvalidTopicException,
+    let error_code = match (call.require_on_topic(Operation::Describe, name), image.topic_by_name(name)) {
+        (Err(denied), _) => denied,
+        (Ok(()), Some(topic)) => return known(call, image, topic),
+        (Ok(()), None) => code_for_name(ErrorCode::UnknownTopicOrPartition, name),
     };
-    MetadataResponseTopic { error_code, name: Some(name.clone()), ..Default::default() }
+    refused(error_code, Some(name.clone()), TopicId::ZERO)
 }
 
 fn by_id(call: &Call, image: &ClusterImage, id: TopicId) -> MetadataResponseTopic {
-    match image.topic(id) {
-        Some(topic) if call.require_on_topic(Operation::Describe, topic.name.as_str()).is_ok() => {
-            known(call, image, topic)
-        }
-        // Before version 12 a name can't be null.
-        Some(_) => hidden((call.version < 12).then(KString::default), id),
-        None => MetadataResponseTopic {
-            error_code: ErrorCode::UnknownTopicId,
-            // Before version 12 a name can't be null.
-            name: (call.version < 12).then(KString::default),
-            topic_id: id,
-            ..Default::default()
+    let error_code = match image.topic(id) {
+        Some(topic) => match call.require_on_topic(Operation::Describe, topic.name.as_str()) {
+            Ok(()) => return known(call, image, topic),
+            Err(denied) => denied,
         },
-    }
+        None => ErrorCode::UnknownTopicId,
+    };
+    // Before version 12 a name can't be null.
+    refused(error_code, (call.version < 12).then(KString::default), id)
 }
 
 fn known(call: &Call, image: &ClusterImage, topic: &Topic) -> MetadataResponseTopic {
@@ -263,12 +248,13 @@ pub(crate) fn describe_topic_partitions(
     call: &Call,
     request: &DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
+    let entry = |name: &str, error_code| DescribeTopicPartitionsResponseTopic {
+        error_code,
+        name: Some(KString::from(name)),
+        ..Default::default()
+    };
     if request.cursor.as_ref().is_some_and(|cursor| !fits(cursor, request)) {
-        let topics = request.topics.iter().map(|topic| DescribeTopicPartitionsResponseTopic {
-            error_code: ErrorCode::InvalidRequest,
-            name: Some(topic.name.clone()),
-            ..Default::default()
-        });
+        let topics = request.topics.iter().map(|topic| entry(&topic.name, ErrorCode::InvalidRequest));
         return DescribeTopicPartitionsResponse { topics: topics.collect(), ..Default::default() };
     }
     let image = cluster.image(&call.context);
@@ -301,23 +287,13 @@ pub(crate) fn describe_topic_partitions(
             break;
         }
         if let Err(error_code) = call.require_on_topic(Operation::Describe, &name) {
-            let name = Some(KString::from(&*name));
-            response.topics.push(DescribeTopicPartitionsResponseTopic {
-                error_code,
-                name,
-                ..Default::default()
-            });
+            response.topics.push(entry(&name, error_code));
             continue;
         }
         let Some(topic) = image.topic_by_name(&name) else {
             response.topics.push(DescribeTopicPartitionsResponseTopic {
-                error_code: match TopicName::new(&name) {
-                    Ok(_) => ErrorCode::UnknownTopicOrPartition,
-                    Err(_) => ErrorCode::InvalidTopicException,
-                },
-                name: Some(KString::from(&*name)),
                 topic_authorized_operations: call.rights.operations(Resource::topic(&name)),
-                ..Default::default()
+                ..entry(&name, code_for_name(ErrorCode::UnknownTopicOrPartition, &name))
             });
             continue;
         };
@@ -344,12 +320,11 @@ pub(crate) fn describe_topic_partitions(
             });
         }
         response.topics.push(DescribeTopicPartitionsResponseTopic {
-            name: Some(KString::from(&*name)),
             topic_id: topic.id,
             is_internal: topic.name.is_internal(),
             topic_authorized_operations: call.rights.operations(Resource::topic(&name)),
             partitions: described,
-            ..Default::default()
+            ..entry(&name, ErrorCode::None)
         });
         if response.next_cursor.is_some() {
             break;

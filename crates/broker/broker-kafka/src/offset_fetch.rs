@@ -50,15 +50,15 @@ pub(crate) async fn offset_fetch(
         |group| group.group_id.as_str(),
         |groups| OffsetFetchRequest { groups, require_stable, ..Default::default() },
     );
+    let failed =
+        |group_id, error_code| OffsetFetchResponseGroup { group_id, error_code, ..Default::default() };
     let mut answered = Vec::new();
     for part in parts.await {
         match part.answer {
             Ok(answer) => answered.extend(answer.groups),
-            Err(failure) => answered.extend(part.items.into_iter().map(|group| OffsetFetchResponseGroup {
-                group_id: group.group_id,
-                error_code: failure.code,
-                ..Default::default()
-            })),
+            Err(failure) => {
+                answered.extend(part.items.into_iter().map(|group| failed(group.group_id, failure.code)))
+            }
         }
     }
     let mut by_group = BTreeMap::<KString, VecDeque<_>>::new();
@@ -67,14 +67,9 @@ pub(crate) async fn offset_fetch(
     }
     let image = cluster.image(&call.context);
     let groups = asked.iter().zip(unknown).map(|(group, unknown)| {
+        let answer = by_group.get_mut(&group.group_id).and_then(VecDeque::pop_front);
         let mut answer =
-            by_group.get_mut(&group.group_id).and_then(VecDeque::pop_front).unwrap_or_else(|| {
-                OffsetFetchResponseGroup {
-                    group_id: group.group_id.clone(),
-                    error_code: ErrorCode::UnknownServerError,
-                    ..Default::default()
-                }
-            });
+            answer.unwrap_or_else(|| failed(group.group_id.clone(), ErrorCode::UnknownServerError));
         hide_topics(call, group, &mut answer);
         if call.version >= IDS_FROM {
             identify_topics(&image, group, &mut answer);

@@ -17,7 +17,10 @@ use semel_kafka_wire::{
 use semel_model::BrokerId;
 use semel_proto::internal::v1 as internal;
 
-use crate::{call::Call, errors::error_fields};
+use crate::{
+    call::Call,
+    errors::{error_fields, invalid},
+};
 
 /// Kafka's name of the metadata log. It has one partition, 0, and is no topic that a client can read.
 const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -126,9 +129,7 @@ fn voter(
     {
         return Err(Failure::new(ErrorCode::InconsistentClusterId, format!("this is cluster {own}")));
     }
-    u64::try_from(voter_id).map_err(|_| {
-        Failure::new(ErrorCode::InvalidRequest, format!("{voter_id} is not the id of a controller"))
-    })
+    u64::try_from(voter_id).map_err(|_| invalid(format!("{voter_id} is not the id of a controller")))
 }
 
 pub(crate) async fn add_raft_voter(
@@ -138,12 +139,10 @@ pub(crate) async fn add_raft_voter(
     request: AddRaftVoterRequest,
 ) -> AddRaftVoterResponse {
     let change = voter(cluster, call, request.cluster_id.as_ref(), request.voter_id).and_then(|id| {
-        let listener = request.listeners.first().ok_or_else(|| {
-            Failure::new(
-                ErrorCode::InvalidRequest,
-                "the request does not specify a listener for the new voter",
-            )
-        })?;
+        let listener = request
+            .listeners
+            .first()
+            .ok_or_else(|| invalid("the request does not specify a listener for the new voter"))?;
         let grpc_address = address(&listener.host, listener.port);
         Ok(VoterChange::Add(internal::change_voters_request::Voter { id, grpc_address }))
     });

@@ -14,15 +14,15 @@ use semel_proto::{
     },
 };
 
-use crate::{call::Call, configs, errors::error_fields};
+use crate::{
+    call::Call,
+    configs,
+    errors::{error_fields, invalid},
+};
 
 const USER: &str = "user";
 const CLIENT: &str = "client-id";
 const IP: &str = "ip";
-
-fn invalid(why: String) -> Failure {
-    Failure::new(ErrorCode::InvalidRequest, why)
-}
 
 /// Kafka's entity types with their names; `None` is the default.
 type Parts = Vec<(&'static str, Option<String>)>;
@@ -142,7 +142,7 @@ fn resource(entry: &alter::EntryData) -> Result<Resource, Failure> {
             {
                 return Err(invalid(format!("{name} must be at most {}", i64::MAX)));
             }
-            validate(&name, &value).map_err(|why| invalid(why.to_string()))?;
+            validate(&name, &value).map_err(invalid)?;
         }
         Ok(Change {
             name,

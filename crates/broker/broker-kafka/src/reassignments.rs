@@ -19,7 +19,11 @@ use semel_kafka_wire::{
 };
 use semel_metadata::{ClusterImage, Partition, Topic};
 
-use crate::{call::Call, coordinated::presence, errors::error_fields};
+use crate::{
+    call::Call,
+    coordinated::presence,
+    errors::{error_fields, invalid},
+};
 
 /// KIP-460: which election is asked for. Version 0 knows the first only.
 const PREFERRED: i8 = 0;
@@ -59,7 +63,7 @@ pub(crate) async fn elect_leaders(
             let unclean = request.election_type == UNCLEAN;
             admin.elect_leaders(&call.context, partitions.clone(), unclean, within(request.timeout_ms)).await
         }
-        other => Err(Failure::new(ErrorCode::InvalidRequest, format!("there is no election type {other}"))),
+        other => Err(invalid(format!("there is no election type {other}"))),
     };
     elections(elected, partitions, call.version)
 }
@@ -92,15 +96,14 @@ pub(crate) async fn alter_partition_reassignments(
 ) -> AlterPartitionReassignmentsResponse {
     // Kafka responds to a request without topics with the default.
     let allow_factor_change = request.allow_replication_factor_change || request.topics.is_empty();
+    let mut response = AlterPartitionReassignmentsResponse {
+        allow_replication_factor_change: allow_factor_change,
+        ..Default::default()
+    };
     let named = request.topics.iter().map(|topic| (&*topic.name, topic.partitions.len()));
     if let Err(failure) = Named::check_sizes(named) {
-        let (error_code, error_message) = error_fields(Some(failure));
-        return AlterPartitionReassignmentsResponse {
-            allow_replication_factor_change: allow_factor_change,
-            error_code,
-            error_message,
-            ..Default::default()
-        };
+        (response.error_code, response.error_message) = error_fields(Some(failure));
+        return response;
     }
     let mut outcomes: Vec<Outcome> = Vec::new();
     let mut targets = Vec::new();
@@ -123,10 +126,6 @@ pub(crate) async fn alter_partition_reassignments(
             }
         }
     }
-    let mut response = AlterPartitionReassignmentsResponse {
-        allow_replication_factor_change: allow_factor_change,
-        ..Default::default()
-    };
     match admin.reassign(&call.context, targets, allow_factor_change, within(request.timeout_ms)).await {
         Err(failure) => {
             // As in Kafka, each partition has the code too.

@@ -13,11 +13,9 @@
 //! | `in_order` | as `in_turn`, but several go on side by side: the coordinator takes them in order, and one append keeps many |
 //! | `custom` | chooses its own [`Reply`] |
 
-use std::sync::Arc;
+use std::{ops::Deref, sync::Arc};
 
-use semel_broker_ops::{
-    Access, Admin, ClientMetrics, Cluster, Coordinators, LogDirAdmin, Quotas, Records, Shares,
-};
+use semel_broker_ops::Operations;
 use semel_kafka_gateway::Reply;
 use semel_kafka_wire::{ApiKey, Request};
 
@@ -25,17 +23,17 @@ use crate::{call::Call, fetch::FetchSessions, held_heartbeats::HeldHeartbeats, r
 
 /// What a row may name: the operations, and the state that only Kafka's protocol has.
 pub(crate) struct Services {
-    pub(crate) access: Arc<Access>,
-    pub(crate) cluster: Arc<Cluster>,
-    pub(crate) admin: Arc<Admin>,
-    pub(crate) records: Arc<Records>,
-    pub(crate) log_dirs: Arc<LogDirAdmin>,
-    pub(crate) coordinators: Arc<Coordinators>,
-    pub(crate) shares: Arc<Shares>,
-    pub(crate) quotas: Arc<Quotas>,
-    pub(crate) client_metrics: Arc<ClientMetrics>,
+    pub(crate) operations: Operations,
     pub(crate) fetch_sessions: Arc<FetchSessions>,
     pub(crate) held_heartbeats: Arc<HeldHeartbeats>,
+}
+
+impl Deref for Services {
+    type Target = Operations;
+
+    fn deref(&self) -> &Operations {
+        &self.operations
+    }
 }
 
 macro_rules! schedule {

@@ -20,7 +20,12 @@ use semel_kafka_wire::{
 use semel_model::{Offset, PartitionIndex, TopicId, TopicPartition};
 use semel_share::{Acknowledgement, Acquired, Limits, Member, Verdict, Wanted};
 
-use crate::{call::Call, errors::error_fields, leader_hints::LeaderHints, range::Range};
+use crate::{
+    call::Call,
+    errors::{error_fields, invalid},
+    leader_hints::LeaderHints,
+    range::Range,
+};
 
 /// `share_acquire_mode`: no more than `max_records`.
 const RECORD_LIMIT: i8 = 1;
@@ -229,8 +234,4 @@ fn acknowledgements(
 
 const fn place(topic: TopicId, index: i32) -> TopicPartition {
     TopicPartition { topic, partition: PartitionIndex(index) }
-}
-
-fn invalid(why: &str) -> Failure {
-    Failure::new(ErrorCode::InvalidRequest, why)
 }

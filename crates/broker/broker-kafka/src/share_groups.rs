@@ -1,6 +1,7 @@
 //! Requests for a share group's coordinator (KIP-932). What its members read is in [`share_fetch`](super::share_fetch).
 
 use semel_acl::Operation;
+use semel_metadata::CoordinatorKind;
 use semel_model::TopicId;
 use std::collections::BTreeMap;
 
@@ -21,10 +22,7 @@ use semel_kafka_wire::{
     },
 };
 
-use crate::{
-    call::Call,
-    groups::{each_group, in_protocol},
-};
+use crate::{call::Call, coordinated::each_key, groups::in_protocol};
 
 pub(crate) async fn heartbeat(
     coordinators: &Coordinators,
@@ -118,10 +116,10 @@ pub(crate) async fn describe_offsets(
         let part = |ids: Vec<KString>| DescribeShareGroupOffsetsRequest {
             groups: ids.iter().map(|id| by_id[id].clone()).collect(),
         };
-        let mut groups = each_group(
+        let mut groups = each_key(
             coordinators,
             call,
-            (Operation::Describe, asked.collect()),
+            (CoordinatorKind::Group, Operation::Describe, asked.collect()),
             part,
             |answer| answer.groups,
             |one| &one.group_id,

@@ -23,7 +23,10 @@ use semel_kafka_wire::{
 use semel_model::{TopicId, TopicName};
 use semel_proto::{internal::v1 as internal, v1};
 
-use crate::{call::Call, errors::error_fields};
+use crate::{
+    call::Call,
+    errors::{error_fields, invalid},
+};
 
 /// Kafka refuses every mention of a name that one request names twice.
 fn duplicates<T: Copy + Ord>(names: impl Iterator<Item = T>) -> BTreeSet<T> {
@@ -31,13 +34,14 @@ fn duplicates<T: Copy + Ord>(names: impl Iterator<Item = T>) -> BTreeSet<T> {
     names.filter(|name| !seen.insert(*name)).collect()
 }
 
+fn named_twice() -> Failure {
+    invalid("the request contains this topic more than once")
+}
+
 fn new_topic(topic: &CreatableTopic) -> Result<v1::NewTopic, Failure> {
     let assigned = !topic.assignments.is_empty();
     if assigned && (topic.num_partitions != -1 || topic.replication_factor != -1) {
-        return Err(Failure::new(
-            ErrorCode::InvalidRequest,
-            "with a replica assignment, partition count and replication factor must be -1",
-        ));
+        return Err(invalid("with a replica assignment, partition count and replication factor must be -1"));
     }
     // On Kafka's wire -1 asks for the default and 0 is wrong; in gRPC 0 is the default.
     let count = |value: i32, code: ErrorCode, what: &str| match value {
@@ -90,7 +94,7 @@ pub(crate) async fn create_topics(
     };
     for topic in &request.topics {
         let checked = if twice.contains(topic.name.as_str()) {
-            Err(Failure::new(ErrorCode::InvalidRequest, "the request contains this topic more than once"))
+            Err(named_twice())
         } else {
             let allowed = call.rights.require_unless(
                 Operation::Create,
@@ -254,12 +258,12 @@ pub(crate) async fn delete_topics(
         request.topics.iter().partition(|topic| topic.name.is_some() == (topic.topic_id == TopicId::ZERO));
     // Each version of the request has only one of the two lists.
     let named = clear.iter().map(|topic| (topic.name.as_ref(), topic.topic_id));
-    let named: Vec<_> =
+    let mut named: Vec<_> =
         named.chain(request.topic_names.iter().map(|name| (Some(name), TopicId::ZERO))).collect();
     let twice = duplicates(named.iter().copied());
+    named.retain(|topic| !twice.contains(topic));
     let topics: Vec<Topic> = named
         .iter()
-        .filter(|topic| !twice.contains(topic))
         .map(|(name, id)| Topic {
             by: Some(match name {
                 Some(name) => By::Name(name.to_string()),
@@ -268,55 +272,29 @@ pub(crate) async fn delete_topics(
         })
         .collect();
     let by_id = |bytes: &[u8]| <[u8; 16]>::try_from(bytes).map_or(TopicId::ZERO, TopicId::from_bytes);
-    let mut responses: Vec<_> = match admin
-        .delete_topics(&paced(admin, call, 5).await, topics.clone(), within(request.timeout_ms))
-        .await
-    {
-        Ok(response) => response
-            .results
-            .into_iter()
-            .map(|result| {
-                let (error_code, error_message) = error_fields(result.error.map(Failure::from));
-                let topic_id = by_id(&result.topic_id);
-                // Only an id that no topic has goes without a name.
-                let has_name = !result.name.is_empty() || topic_id == TopicId::ZERO;
-                DeletableTopicResult {
-                    name: has_name.then(|| KString::from(&*result.name)),
-                    topic_id,
-                    error_code,
-                    error_message,
-                }
-            })
-            .collect(),
-        Err(failure) => topics
-            .into_iter()
-            .map(|topic| {
-                let (name, topic_id) = match topic.by {
-                    Some(By::Name(name)) => (Some(KString::from(name)), TopicId::ZERO),
-                    Some(By::TopicId(id)) => (None, by_id(&id)),
-                    None => (None, TopicId::ZERO),
-                };
-                DeletableTopicResult {
-                    name,
-                    topic_id,
-                    error_code: failure.code,
-                    error_message: Some(KString::from(&*failure.message)),
-                }
-            })
-            .collect(),
+    let result = |name, topic_id, failure| {
+        let (error_code, error_message) = error_fields(failure);
+        DeletableTopicResult { name, topic_id, error_code, error_message }
     };
-    responses.extend(twice.into_iter().map(|(name, topic_id)| DeletableTopicResult {
-        name: name.cloned(),
-        topic_id,
-        error_code: ErrorCode::InvalidRequest,
-        error_message: Some(KString::from_static("the request contains this topic more than once")),
-    }));
-    responses.extend(unclear.into_iter().map(|topic| DeletableTopicResult {
-        name: topic.name.clone(),
-        topic_id: topic.topic_id,
-        error_code: ErrorCode::InvalidRequest,
-        error_message: Some(KString::from_static("specify the topic either by its name or by its id")),
-    }));
+    let mut responses = Vec::new();
+    match admin.delete_topics(&paced(admin, call, 5).await, topics, within(request.timeout_ms)).await {
+        Ok(response) => responses.extend(response.results.into_iter().map(|one| {
+            let topic_id = by_id(&one.topic_id);
+            // Only an id that no topic has goes without a name.
+            let has_name = !one.name.is_empty() || topic_id == TopicId::ZERO;
+            result(has_name.then(|| KString::from(&*one.name)), topic_id, one.error.map(Failure::from))
+        })),
+        Err(failure) => {
+            for (name, id) in named {
+                responses.push(result(name.cloned(), id, Some(failure.clone())));
+            }
+        }
+    }
+    responses.extend(twice.into_iter().map(|(name, id)| result(name.cloned(), id, Some(named_twice()))));
+    for topic in unclear {
+        let failure = invalid("specify the topic either by its name or by its id");
+        responses.push(result(topic.name.clone(), topic.topic_id, Some(failure)));
+    }
     DeleteTopicsResponse { responses, throttle_time_ms: throttle_time_ms(admin, call) }
 }
 
@@ -327,14 +305,11 @@ pub(crate) async fn create_partitions(
     request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
     let twice = duplicates(request.topics.iter().map(|topic| topic.name.as_str()));
-    let mut results: Vec<CreatePartitionsTopicResult> = twice
-        .iter()
-        .map(|name| CreatePartitionsTopicResult {
-            name: KString::from(*name),
-            error_code: ErrorCode::InvalidRequest,
-            error_message: Some(KString::from_static("the request contains this topic more than once")),
-        })
-        .collect();
+    let result = |name: &str, failure| {
+        let (error_code, error_message) = error_fields(failure);
+        CreatePartitionsTopicResult { name: KString::from(name), error_code, error_message }
+    };
+    let mut results: Vec<_> = twice.iter().map(|name| result(name, Some(named_twice()))).collect();
     let image = cluster.image(&call.context);
     let topics: Vec<_> = request
         .topics
@@ -363,15 +338,12 @@ pub(crate) async fn create_partitions(
         };
         match admin.create_partitions(&paced(admin, call, 3).await, carried, within(request.timeout_ms)).await
         {
-            Ok(response) => results.extend(response.results.into_iter().map(|result| {
-                let (error_code, error_message) = error_fields(result.error.map(Failure::from));
-                CreatePartitionsTopicResult { name: KString::from(&*result.name), error_code, error_message }
-            })),
-            Err(failure) => results.extend(topics.into_iter().map(|topic| CreatePartitionsTopicResult {
-                name: KString::from(topic.name),
-                error_code: failure.code,
-                error_message: Some(KString::from(&*failure.message)),
-            })),
+            Ok(done) => {
+                results.extend(
+                    done.results.into_iter().map(|one| result(&one.name, one.error.map(Failure::from))),
+                );
+            }
+            Err(failure) => results.extend(topics.iter().map(|one| result(&one.name, Some(failure.clone())))),
         }
     }
     CreatePartitionsResponse { results, throttle_time_ms: throttle_time_ms(admin, call) }

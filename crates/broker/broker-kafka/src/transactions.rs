@@ -31,7 +31,7 @@ use semel_record::{EndTransactionMarker, Outcome};
 
 use crate::{
     call::Call,
-    coordinated::{distinct, each_shard, in_order, is_ours, one, presence},
+    coordinated::{distinct, each_key, each_shard, is_ours, one, presence},
     producers::new_producer_id,
 };
 
@@ -224,35 +224,21 @@ pub(crate) async fn describe_transactions(
     call: &Call,
     request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
-    let asked = distinct(request.transactional_ids);
-    let failed = |transactional_id: KString, error_code| TransactionState {
-        transactional_id,
-        error_code,
-        ..Default::default()
-    };
-    let parts = each_shard(
+    let states = each_key(
         coordinators,
         call,
-        (CoordinatorKind::Transaction, Some(Operation::Describe)),
-        call.version,
-        asked.clone(),
-        KString::as_str,
+        (CoordinatorKind::Transaction, Operation::Describe, request.transactional_ids),
         |transactional_ids| DescribeTransactionsRequest { transactional_ids },
-    );
-    let mut states = Vec::new();
-    for part in parts.await {
-        match part.answer {
-            Ok(answer) => states.extend(answer.transaction_states),
-            Err(failure) => states.extend(part.items.into_iter().map(|id| failed(id, failure.code))),
-        }
-    }
-    states.iter_mut().for_each(|state| state.topics.retain(|one| call.rights.sees(&one.topic)));
-    let states = in_order(
-        &asked,
-        states,
+        |answer| answer.transaction_states,
         |state| &state.transactional_id,
-        |id| failed(id, ErrorCode::UnknownServerError),
+        |transactional_id, error_code| TransactionState {
+            transactional_id,
+            error_code,
+            ..Default::default()
+        },
     );
+    let mut states = states.await;
+    states.iter_mut().for_each(|state| state.topics.retain(|one| call.rights.sees(&one.topic)));
     DescribeTransactionsResponse { transaction_states: states, ..Default::default() }
 }
 
