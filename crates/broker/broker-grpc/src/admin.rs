@@ -13,7 +13,11 @@ use semel_proto::{
 };
 use tonic::{Request, Response, Status};
 
-use crate::{context::context, gate::OperationsGate, service::service};
+use crate::{
+    context::{context, split},
+    gate::OperationsGate,
+    service::service,
+};
 
 /// How long a change may take when the caller gave no deadline.
 pub(crate) const WITHIN: Duration = Duration::from_secs(30);
@@ -132,8 +136,7 @@ impl AdminService for AdminApi {
         &self,
         request: Request<v1::CreateTopicsRequest>,
     ) -> Result<Response<v1::CreateTopicsResponse>, Status> {
-        let context = context(&request);
-        let v1::CreateTopicsRequest { topics, validate_only } = request.into_inner();
+        let (context, v1::CreateTopicsRequest { topics, validate_only }) = split(request);
         let forwarded = internal::CreateTopicsRequest { topics, validate_only };
         let response = self.gate.get()?.admin.create_topics(&context, forwarded, WITHIN).await?;
         Ok(Response::new(v1::CreateTopicsResponse { results: response.results }))
@@ -234,8 +237,7 @@ impl AdminService for AdminApi {
         &self,
         request: Request<v1::DescribeConfigsRequest>,
     ) -> Result<Response<v1::DescribeConfigsResponse>, Status> {
-        let context = context(&request);
-        let request = request.into_inner();
+        let (context, request) = split(request);
         let entries = self.gate.get()?.admin.config_entries(&context, request.r#type(), &request.name)?;
         let entries = entries
             .into_iter()
@@ -344,8 +346,7 @@ impl AdminService for AdminApi {
         &self,
         request: Request<v1::DescribeProducersRequest>,
     ) -> Result<Response<v1::DescribeProducersResponse>, Status> {
-        let context = context(&request);
-        let request = request.into_inner();
+        let (context, request) = split(request);
         let (producers, watermarks) =
             self.gate.get()?.records.describe_producers(&context, &request.topic, request.partition)?;
         let producers = producers.into_iter().map(|row| v1::describe_producers_response::Producer {
@@ -369,8 +370,7 @@ impl AdminService for AdminApi {
         &self,
         request: Request<v1::AbortHangingRequest>,
     ) -> Result<Response<v1::AbortHangingResponse>, Status> {
-        let context = context(&request);
-        let request = request.into_inner();
+        let (context, request) = split(request);
         let partition = (&*request.topic, request.partition);
         let (producer_id, open_from) = (ProducerId(request.producer_id), Offset(request.open_from_offset));
         if request.topic == semel_metadata::CoordinatorKind::Group.topic() {
@@ -391,8 +391,7 @@ impl AdminService for AdminApi {
         &self,
         request: Request<v1::ElectLeadersRequest>,
     ) -> Result<Response<v1::ElectLeadersResponse>, Status> {
-        let context = context(&request);
-        let v1::ElectLeadersRequest { topics, unclean } = request.into_inner();
+        let (context, v1::ElectLeadersRequest { topics, unclean }) = split(request);
         let ops = self.gate.get()?;
         let partitions =
             (!topics.is_empty()).then(|| partitions_of(&ops.cluster.image(&context), topics)).transpose()?;
@@ -502,8 +501,7 @@ impl AdminService for AdminApi {
         &self,
         request: Request<v1::UpdateFeaturesRequest>,
     ) -> Result<Response<v1::UpdateFeaturesResponse>, Status> {
-        let context = context(&request);
-        let v1::UpdateFeaturesRequest { features, validate_only } = request.into_inner();
+        let (context, v1::UpdateFeaturesRequest { features, validate_only }) = split(request);
         let features = features.into_iter().map(|one| internal::update_features_request::Feature {
             name: one.name,
             level: one.level,

@@ -8,7 +8,7 @@ use tonic::{Request, Response, Status};
 
 use crate::{
     context::{context, split},
-    gate::OperationsGate,
+    gate::{Gate, OperationsGate},
     service::service,
 };
 
@@ -24,16 +24,19 @@ impl InspectionApi {
     pub(crate) fn new(gate: OperationsGate) -> Self {
         Self { gate, permits: Budget::new("partition_inspections", INSPECTIONS_MAX) }
     }
+}
 
+impl Gate<Operations> {
     /// Runs a call that reads logs on a blocking thread, within the caller's quota and share.
-    async fn inspect<M: Send + 'static, T: Send + 'static>(
+    pub(crate) async fn read_blocking<M: Send + 'static, T: Send + 'static>(
         &self,
+        permits: &Budget,
         request: Request<M>,
         read: fn(&Operations, &RequestContext, &M) -> Result<T, Failure>,
     ) -> Result<T, Status> {
-        let (ops, (context, request)) = (self.gate.get()?, split(request));
+        let (ops, (context, request)) = (self.get()?, split(request));
         ops.quotas.throttle(&context, QuotaKind::RequestTime).await;
-        let permit = self.permits.of(&context).acquire(1).await;
+        let permit = permits.of(&context).acquire(1).await;
         let reading = tokio::task::spawn_blocking(move || {
             let _permit = permit;
             read(&ops, &context, &request)
@@ -48,8 +51,10 @@ impl BrokerInspectionService for InspectionApi {
         &self,
         request: Request<v1::InspectPartitionsRequest>,
     ) -> Result<Response<v1::InspectPartitionsResponse>, Status> {
-        let partitions = self.inspect(request, |ops, context, request| ops.records.inspect(context, &request.partitions)).await?;
-        Ok(Response::new(v1::InspectPartitionsResponse { partitions }))
+        let partitions = self.gate.read_blocking(&self.permits, request, |ops, context, request| {
+            ops.records.inspect(context, &request.partitions)
+        });
+        Ok(Response::new(v1::InspectPartitionsResponse { partitions: partitions.await? }))
     }
 
     async fn list_shards(
@@ -90,7 +95,10 @@ impl DiagnosisService for InspectionApi {
         &self,
         request: Request<diagnosis::DescribeActivityRequest>,
     ) -> Result<Response<diagnosis::DescribeActivityResponse>, Status> {
-        self.inspect(request, |ops, context, request| ops.inspection.activity(context, request)).await.map(Response::new)
+        let activity = self.gate.read_blocking(&self.permits, request, |ops, context, request| {
+            ops.inspection.activity(context, request)
+        });
+        activity.await.map(Response::new)
     }
 
     async fn check_listeners(
