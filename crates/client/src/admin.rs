@@ -13,7 +13,7 @@ use crate::{
     Cluster, Error,
     channel::Channel,
     cluster::admin_client,
-    error::{Failed, Safety},
+    error::{Failed, Safety, only},
 };
 
 /// The administrative calls. Cheap to clone.
@@ -146,10 +146,8 @@ impl Admin {
                     let mut client = cluster.admin_client(&address)?;
                     let response = cluster.settle(&address, client.create_topics(request.clone())).await?;
                     let result = only(&address, response.results)?;
-                    match result.error.clone() {
-                        Some(error) => Err(Failed::answered(&address, error)),
-                        None => Ok(result),
-                    }
+                    Failed::check(&address, result.error.as_ref())?;
+                    Ok(result)
                 })
                 .await;
             self.cluster.forget_topic(&name);
@@ -177,10 +175,7 @@ impl Admin {
                     let mut client = cluster.admin_client(&address)?;
                     let request = v1::DeleteTopicsRequest { names: vec![name.to_owned()] };
                     let response = cluster.settle(&address, client.delete_topics(request)).await?;
-                    match only(&address, response.results)?.error {
-                        Some(error) => Err(Failed::answered(&address, error)),
-                        None => Ok(()),
-                    }
+                    Failed::check(&address, only(&address, response.results)?.error.as_ref())
                 })
                 .await;
             self.cluster.forget_topic(name);
@@ -314,23 +309,8 @@ impl Admin {
     /// ```
     pub async fn describe_topic(&self, name: &str) -> Result<v1::Topic, Error> {
         let cluster = &self.cluster;
-        cluster
-            .retry(&format!("describe topic {name}"), Safety::Read, || async move {
-                let address = cluster.any();
-                let mut client = cluster.admin_client(&address)?;
-                let request = v1::DescribeTopicsRequest { names: vec![name.to_owned()] };
-                let response = cluster.settle(&address, client.describe_topics(request)).await?;
-                let Some(topic) = response.topics.into_iter().find(|topic| topic.name == name) else {
-                    let text = format!("topic {name} does not exist");
-                    let error = v1::Error::new(ErrorCode::UnknownTopicOrPartition, text);
-                    return Err(Failed::answered(&address, error));
-                };
-                match topic.error.clone() {
-                    Some(error) => Err(Failed::answered(&address, error)),
-                    None => Ok(topic),
-                }
-            })
-            .await
+        let attempt = || async move { cluster.topic_at(&cluster.any(), name).await };
+        cluster.retry(&format!("describe topic {name}"), Safety::Read, attempt).await
     }
 
     /// All entries of a resource, with where each value comes from, in the order of their names.
@@ -645,14 +625,6 @@ impl Admin {
         .await
         .map(|_| ())
     }
-}
-
-/// The answer for the one item asked about.
-fn only<T>(address: &str, results: Vec<T>) -> Result<T, Failed> {
-    results.into_iter().next().ok_or_else(|| {
-        let error = v1::Error::new(ErrorCode::UnknownServerError, "the broker's response has no result");
-        Failed::answered(address, error)
-    })
 }
 
 impl Resource {

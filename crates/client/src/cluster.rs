@@ -620,19 +620,7 @@ impl Cluster {
             let address = self.any();
             // Brokers first: a leader that is newer than the list of brokers could not be reached.
             let lags = self.look_at(&address).await?;
-            let mut client = self.admin_client(&address)?;
-            let request = v1::DescribeTopicsRequest { names: vec![name.to_owned()] };
-            let response = self.settle(&address, client.describe_topics(request)).await?;
-            let Some(topic) = response.topics.into_iter().find(|topic| topic.name == name) else {
-                let error = v1::Error::new(
-                    ErrorCode::UnknownTopicOrPartition,
-                    format!("topic {name} does not exist"),
-                );
-                return Err(Failed::answered(&address, error));
-            };
-            if let Some(error) = topic.error {
-                return Err(Failed::answered(&address, error));
-            }
+            let topic = self.topic_at(&address, name).await?;
             let mut partitions =
                 vec![PartitionView { leader: None, leader_epoch: LeaderEpoch::NONE }; topic.partitions.len()];
             for one in &topic.partitions {
@@ -664,6 +652,18 @@ impl Cluster {
         let described = self.description_at(address).await?;
         self.learn_brokers(&described);
         Ok(described)
+    }
+
+    /// Asks one broker about a topic, once.
+    pub(crate) async fn topic_at(&self, address: &str, name: &str) -> Result<v1::Topic, Failed> {
+        let request = v1::DescribeTopicsRequest { names: vec![name.to_owned()] };
+        let response = self.settle(address, self.admin_client(address)?.describe_topics(request)).await?;
+        let Some(topic) = response.topics.into_iter().find(|topic| topic.name == name) else {
+            let text = format!("topic {name} does not exist");
+            return Err(Failed::answered(address, v1::Error::new(ErrorCode::UnknownTopicOrPartition, text)));
+        };
+        Failed::check(address, topic.error.as_ref())?;
+        Ok(topic)
     }
 
     /// Learns of the brokers from the one at `address`; whether that one lags.
@@ -720,11 +720,8 @@ impl Cluster {
             return Ok(channel.clone());
         }
         let config = self.config();
-        let refused = |text: String| Failed {
-            address: address.to_owned(),
-            error: Box::new(v1::Error::new(ErrorCode::InvalidRequest, text)),
-            fate: crate::error::Fate::Answered,
-        };
+        let refused =
+            |text: String| Failed::answered(address, v1::Error::new(ErrorCode::InvalidRequest, text));
         // A broker's own address comes from its configuration, so it is as untrusted as the user's.
         let target = self.inner.via.as_deref().unwrap_or(address);
         check_address(target).map_err(|error| refused(error.to_string()))?;

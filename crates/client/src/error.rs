@@ -242,7 +242,7 @@ fn after(attempts: u32) -> String {
 }
 
 fn list(tried: &[Tried]) -> String {
-    tried.iter().map(|one| format!("{} ({})", one.address, one.reason)).collect::<Vec<_>>().join(", ")
+    tried.iter().map(Tried::to_string).collect::<Vec<_>>().join(", ")
 }
 
 /// What is known about a request whose attempt failed.
@@ -272,6 +272,11 @@ pub(crate) struct LoginFailed(pub(crate) Failed);
 impl Failed {
     pub(crate) fn answered(address: &str, error: v1::Error) -> Self {
         Self { address: address.to_owned(), error: Box::new(error), fate: Fate::Answered }
+    }
+
+    /// Fails with the error that a response has for one of its items, if any.
+    pub(crate) fn check(address: &str, error: Option<&v1::Error>) -> Result<(), Self> {
+        error.map_or(Ok(()), |error| Err(Self::answered(address, error.clone())))
     }
 
     pub(crate) fn status(address: &str, status: &Status) -> Self {
@@ -399,6 +404,14 @@ fn innermost(status: &Status) -> String {
         Some(cause) if !cause.is::<Status>() => cause.to_string(),
         _ => status.message().to_owned(),
     }
+}
+
+/// The answer for the one item asked about.
+pub(crate) fn only<T>(address: &str, results: Vec<T>) -> Result<T, Failed> {
+    results.into_iter().next().ok_or_else(|| {
+        let error = v1::Error::new(ErrorCode::UnknownServerError, "the broker's response has no result");
+        Failed::answered(address, error)
+    })
 }
 
 impl fmt::Display for Tried {

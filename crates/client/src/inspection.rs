@@ -201,18 +201,8 @@ impl Inspector {
     /// # Ok(()) }
     /// ```
     pub async fn group(&self, group_id: &str) -> Result<Option<v1::GroupInspection>, Error> {
-        self.group_boxed(group_id).await
-    }
-
-    fn group_boxed<'a>(
-        &'a self,
-        group_id: &'a str,
-    ) -> BoxFuture<'a, Result<Option<v1::GroupInspection>, Error>> {
-        Box::pin(async move {
-            let filter =
-                v1::InspectGroupsRequest { group_id: Some(group_id.to_owned()), ..Default::default() };
-            Ok(self.groups(filter).await?.groups.pop())
-        })
+        let filter = v1::InspectGroupsRequest { group_id: Some(group_id.to_owned()), ..Default::default() };
+        Ok(self.groups_boxed(filter).await?.groups.pop())
     }
 
     /// Every transaction that is open or still owes markers, the oldest first.

@@ -22,14 +22,7 @@ impl Admin {
     pub async fn check_mirror_source(&self, spec: pb::MirrorSpec) -> Result<pb::CheckSourceResponse, Error> {
         let request = &pb::CheckSourceRequest { spec: Some(spec) };
         let call = |channel| async move { client(channel).check_source(request.clone()).await };
-        let retry_for = self.cluster.config().operation_timeout;
-        self.call_slow(
-            "run the source check",
-            Safety::Read,
-            Limits { attempt: SOURCE_TIMEOUT, retry_for },
-            call,
-        )
-        .await
+        self.call_slow("run the source check", Safety::Read, self.source_limits(), call).await
     }
 
     /// Checks the source, and starts copying unless there is a blocker. It may take longer than the operation timeout.
@@ -40,14 +33,14 @@ impl Admin {
     ) -> Result<pb::CreateMirrorResponse, Error> {
         let request = &pb::CreateMirrorRequest { name: name.to_owned(), spec: Some(spec) };
         let call = |channel| async move { client(channel).create_mirror(request.clone()).await };
-        let limits = Limits { attempt: SOURCE_TIMEOUT, retry_for: self.cluster.config().operation_timeout };
+        let limits = self.source_limits();
         self.call_slow(&format!("create mirror {name}"), Safety::Repeatable, limits, call).await
     }
 
     /// Changes a mirror's settings, pauses or resumes it, or starts copying back.
     pub async fn alter_mirror(&self, request: &pb::AlterMirrorRequest) -> Result<(), Error> {
         let call = |channel| async move { client(channel).alter_mirror(request.clone()).await };
-        let limits = Limits { attempt: SOURCE_TIMEOUT, retry_for: self.cluster.config().operation_timeout };
+        let limits = self.source_limits();
         self.call_slow(&format!("change mirror {}", request.name), Safety::Repeatable, limits, call)
             .await
             .map(drop)
@@ -79,6 +72,10 @@ impl Admin {
         let request = &pb::DeleteMirrorRequest { name: name.to_owned(), delete_topics };
         let call = |channel| async move { client(channel).delete_mirror(request.clone()).await };
         self.call_any(&format!("delete mirror {name}"), Safety::Once, call).await.map(drop).map_err(explained)
+    }
+
+    fn source_limits(&self) -> Limits {
+        Limits { attempt: SOURCE_TIMEOUT, retry_for: self.cluster.config().operation_timeout }
     }
 
     /// As [`Admin::call_any`], but the configured timeouts do not cut an attempt short.

@@ -4,11 +4,11 @@ use std::ops::Range;
 
 use futures::future::BoxFuture;
 use semel_model::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
-use semel_proto::v1::{self, ErrorCode, list_offsets_request as proto};
+use semel_proto::v1::{self, list_offsets_request as proto};
 
 use crate::{
     Cluster, Error, Isolation,
-    error::{Failed, Safety},
+    error::{Failed, Safety, only},
 };
 
 /// What to look for in a partition.
@@ -152,38 +152,29 @@ impl Cluster {
     ) -> BoxFuture<'a, Result<FoundOffset, Error>> {
         Box::pin(async move {
             let (topic, partition) = (query.topic.as_str(), query.partition);
-            let request = v1::ListOffsetsRequest {
-                queries: vec![proto::Query {
-                    topic: topic.to_owned(),
-                    partition: partition.get(),
-                    at: Some(query.at.to_proto()),
-                }],
-                isolation: isolation.to_proto().into(),
-            };
-            let request = &request;
             let doing = format!("look up an offset of {topic}-{partition}");
-            let answer = self
-                .at_leader(&doing, Safety::Read, topic, partition, |address| async move {
-                    let mut client = self.log_client(&address)?;
-                    let response = self.settle(&address, client.list_offsets(request.clone())).await?;
-                    let Some(answer) = response.answers.into_iter().next() else {
-                        let error = v1::Error::new(
-                            ErrorCode::UnknownServerError,
-                            "the broker's response has no result",
-                        );
-                        return Err(Failed::answered(&address, error));
-                    };
-                    match answer.error.clone() {
-                        Some(error) => Err(Failed::answered(&address, error)),
-                        None => Ok(answer),
-                    }
-                })
-                .await?;
-            Ok(FoundOffset {
-                offset: (answer.offset >= 0).then_some(Offset(answer.offset)),
-                timestamp: (answer.timestamp_ms >= 0).then_some(Timestamp(answer.timestamp_ms)),
-                leader_epoch: LeaderEpoch(answer.leader_epoch),
-            })
+            let call = |address| self.offset_at(address, query, isolation);
+            self.at_leader(&doing, Safety::Read, topic, partition, call).await
+        })
+    }
+
+    /// Asks one broker for an offset, once.
+    pub(crate) async fn offset_at(
+        &self,
+        address: String,
+        query: &OffsetQuery,
+        isolation: Isolation,
+    ) -> Result<FoundOffset, Failed> {
+        let at = Some(query.at.to_proto());
+        let queries = vec![proto::Query { topic: query.topic.clone(), partition: query.partition.get(), at }];
+        let request = v1::ListOffsetsRequest { queries, isolation: isolation.to_proto().into() };
+        let response = self.settle(&address, self.log_client(&address)?.list_offsets(request)).await?;
+        let answer = only(&address, response.answers)?;
+        Failed::check(&address, answer.error.as_ref())?;
+        Ok(FoundOffset {
+            offset: (answer.offset >= 0).then_some(Offset(answer.offset)),
+            timestamp: (answer.timestamp_ms >= 0).then_some(Timestamp(answer.timestamp_ms)),
+            leader_epoch: LeaderEpoch(answer.leader_epoch),
         })
     }
 

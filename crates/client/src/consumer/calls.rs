@@ -8,12 +8,11 @@ use semel_client_core::consumer::{
 };
 use semel_model::{LeaderEpoch, Millis, Offset, ProducerId};
 use semel_proto::v1::{
-    self, ErrorCode, GroupPartitions, join_group_request::Protocol, list_offsets_request as look_up,
-    sync_group_request::Assignment,
+    self, ErrorCode, GroupPartitions, join_group_request::Protocol, sync_group_request::Assignment,
 };
 
 use crate::{
-    Cluster, Isolation,
+    Cluster, Isolation, OffsetQuery,
     coordinator::{Coordinator, groups},
     error::{Failed, Fate, Safety},
 };
@@ -295,9 +294,7 @@ impl Calls {
                 let mut positions = BTreeMap::new();
                 for one in answer.offsets {
                     // One that a transaction may still change makes the whole answer too early.
-                    if let Some(error) = one.error {
-                        return Err(Failed::answered("the group's coordinator", error));
-                    }
+                    Failed::check("the group's coordinator", one.error.as_ref())?;
                     if one.offset >= 0 {
                         let position = Position { offset: Offset(one.offset), metadata: one.metadata.into() };
                         positions.insert(TopicPartition::new(one.topic, one.partition), position);
@@ -327,34 +324,16 @@ impl Calls {
     async fn find(&self, of: &TopicPartition, at: At) -> Result<Response, Failed> {
         // The next attempt looks the leader up again, as this one may have found it moved.
         let route = self.cluster.route(&of.topic, of.partition, 0).await?;
-        let mut client = self.cluster.log_client(&route.address)?;
-        let position = |position: look_up::Position| look_up::query::At::Position(position.into());
-        let query = look_up::Query {
-            topic: of.topic.to_string(),
-            partition: of.partition.get(),
-            at: Some(match at {
-                At::Beginning => position(look_up::Position::Earliest),
-                At::End => position(look_up::Position::Latest),
-                At::Time(time) => look_up::query::At::TimestampMs(time.get()),
-            }),
+        let at = match at {
+            At::Beginning => crate::At::Earliest,
+            At::End => crate::At::Latest,
+            At::Time(time) => crate::At::Time(time),
         };
-        let request =
-            v1::ListOffsetsRequest { queries: vec![query], isolation: self.isolation.to_proto().into() };
-        let answered = self.cluster.settle(&route.address, client.list_offsets(request)).await;
-        let found = answered.and_then(|answer| match answer.answers.into_iter().next() {
-            Some(v1::list_offsets_response::Answer { error: Some(error), .. }) => {
-                Err(Failed::answered(&route.address, error))
-            }
-            Some(answer) => Ok(Response::Found((answer.offset >= 0).then_some(Offset(answer.offset)))),
-            None => {
-                let error =
-                    v1::Error::new(ErrorCode::UnknownServerError, "the broker's response has no result");
-                Err(Failed::answered(&route.address, error))
-            }
-        });
+        let query = OffsetQuery { topic: of.topic.to_string(), partition: of.partition, at };
+        let found = self.cluster.offset_at(route.address, &query, self.isolation).await;
         if found.is_err() {
             self.cluster.forget_topic(&of.topic);
         }
-        found
+        Ok(Response::Found(found?.offset))
     }
 }
