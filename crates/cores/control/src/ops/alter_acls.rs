@@ -65,13 +65,9 @@ impl Control {
         }
         let (acls, wanted) = (self.image.acls(), BTreeSet::from_iter(&request.create));
         let selected = request.delete.iter().flat_map(|filter| acls.select(filter));
-        let deleted = Vec::from_iter(selected.filter(|acl| !wanted.contains(acl)).fold(
-            BTreeSet::new(),
-            |mut all, acl| {
-                all.insert(acl);
-                all
-            },
-        ));
+        let mut deleted = BTreeSet::new();
+        deleted.extend(selected.filter(|acl| !wanted.contains(acl)));
+        let deleted = Vec::from_iter(deleted);
         let created: Vec<Acl> = wanted.into_iter().filter(|acl| !acls.contains(acl)).cloned().collect();
         if !created.is_empty() && acls.len() - deleted.len() + created.len() > ACLS_MAX {
             return Err(Error::PolicyViolation(format!("the cluster would have more than {ACLS_MAX} ACLs")));

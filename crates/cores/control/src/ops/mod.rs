@@ -41,16 +41,9 @@ use semel_model::TopicPartition;
 use crate::error::Error;
 
 /// The first of `items` that comes twice, by key.
-pub(crate) fn repeated<'a, K: Ord + 'a>(items: impl IntoIterator<Item = K>) -> Option<K> {
+pub(crate) fn repeated<K: Ord>(items: impl IntoIterator<Item = K>) -> Option<K> {
     let mut seen = BTreeSet::new();
-    items.into_iter().find_map(|key| {
-        if seen.contains(&key) {
-            Some(key)
-        } else {
-            seen.insert(key);
-            None
-        }
-    })
+    items.into_iter().find_map(|key| seen.replace(key))
 }
 
 /// Those of `items` that come more than once.

@@ -199,15 +199,24 @@ impl ConsumerGroup {
         instance_id: Option<&InstanceId>,
         generation: i32,
     ) -> Result<(&Arc<Member>, Arc<Current>), Error> {
-        match instance_id.map(|instance_id| self.statics.get(instance_id)) {
-            Some(Some(holder)) if holder != id => return Err(Error::FencedInstanceId),
-            Some(None) => return Err(Error::UnknownMemberId),
-            Some(Some(_)) | None => {}
-        }
+        self.check_instance(id, instance_id)?;
         let member =
             self.members.get(id).filter(|member| member.classic.is_some()).ok_or(Error::UnknownMemberId)?;
         let current = self.currents.get(id).cloned().unwrap_or_default();
         if current.epoch == generation { Ok((member, current)) } else { Err(Error::IllegalGeneration) }
+    }
+
+    /// Checks that the instance id, if a request has one, is this member's.
+    pub(super) fn check_instance(
+        &self,
+        id: &MemberId,
+        instance_id: Option<&InstanceId>,
+    ) -> Result<(), Error> {
+        match instance_id.map(|instance_id| self.statics.get(instance_id)) {
+            Some(Some(holder)) if holder != id => Err(Error::FencedInstanceId),
+            Some(None) => Err(Error::UnknownMemberId),
+            Some(Some(_)) | None => Ok(()),
+        }
     }
 
     fn leaving(&self, leaving: &Leaving) -> Result<MemberId, Error> {

@@ -137,36 +137,28 @@ impl Group {
 
 impl Heartbeat {
     fn check(&self, assignors: &[Assignor]) -> Result<(), Error> {
-        let refuse = |why: &str| Err(Error::InvalidRequest(why.to_owned()));
-        let is_empty = |text: Option<&str>| text.is_some_and(str::is_empty);
-        if self.group_id.is_empty() {
-            return refuse("GroupId can't be empty.");
-        }
-        if self.member_id.is_none() && self.epoch != 0 || is_empty(self.member_id.as_deref()) {
-            return refuse("MemberId can't be empty.");
-        }
-        if is_empty(self.instance_id.as_deref()) {
-            return refuse("InstanceId can't be empty.");
-        }
-        if is_empty(self.rack_id.as_deref()) {
-            return refuse("RackId can't be empty.");
-        }
-        match self.epoch {
-            0 if self.rebalance_timeout.is_none() => {
-                return refuse("RebalanceTimeoutMs must be provided in first request.");
+        let why = match self.epoch {
+            _ if self.group_id.is_empty() => "GroupId can't be empty.",
+            _ if self.member_id.as_deref().map_or(self.epoch != 0, str::is_empty) => {
+                "MemberId can't be empty."
             }
+            _ if self.instance_id.as_deref() == Some("") => "InstanceId can't be empty.",
+            _ if self.rack_id.as_deref() == Some("") => "RackId can't be empty.",
+            0 if self.rebalance_timeout.is_none() => "RebalanceTimeoutMs must be provided in first request.",
             0 if self.owned.as_ref().is_none_or(|owned| !owned.is_empty()) => {
-                return refuse("TopicPartitions must be empty when (re-)joining.");
+                "TopicPartitions must be empty when (re-)joining."
             }
             0 if self.topics.is_none() && self.regex.is_none() => {
-                return refuse(
-                    "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.",
-                );
+                "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining."
             }
-            AWAY if self.instance_id.is_none() => return refuse("InstanceId can't be null."),
-            ..AWAY => return refuse("MemberEpoch is invalid."),
-            _ => {}
-        }
+            AWAY if self.instance_id.is_none() => "InstanceId can't be null.",
+            ..AWAY => "MemberEpoch is invalid.",
+            _ => return self.check_assignor(assignors),
+        };
+        Err(Error::InvalidRequest(why.to_owned()))
+    }
+
+    fn check_assignor(&self, assignors: &[Assignor]) -> Result<(), Error> {
         match &self.assignor {
             Some(name) if !assignors.iter().any(|assignor| assignor.name() == &**name) => {
                 let names: Vec<_> = assignors.iter().map(|assignor| assignor.name()).collect();
@@ -220,11 +212,8 @@ impl Turn<'_> {
                 }
             };
         }
-        let member = match holder {
-            Some((_, None)) => return Err(Error::UnknownMemberId),
-            Some((_, Some(holder))) if holder != id => return Err(Error::FencedInstanceId),
-            Some(_) | None => group.members.get(id).ok_or(Error::UnknownMemberId)?,
-        };
+        group.check_instance(id, request.instance_id.as_ref())?;
+        let member = group.members.get(id).ok_or(Error::UnknownMemberId)?;
         if member.classic.is_some() {
             return Err(Error::UnknownMemberId);
         }
@@ -236,17 +225,7 @@ impl Turn<'_> {
     /// Takes over what the request says of the member; why the group must be assigned anew, if it must.
     fn describe_itself(&mut self, request: &Heartbeat, id: &MemberId) -> Result<Option<String>, Error> {
         let earlier = self.group().members.get(id).cloned();
-        let mut member = earlier.as_deref().cloned().unwrap_or_else(|| Member {
-            instance_id: None,
-            rack_id: None,
-            client_id: request.client_id.clone(),
-            client_host: request.client_host.clone(),
-            topics: Arc::from([]),
-            regex: None,
-            rebalance_timeout: Millis(0),
-            assignor: None,
-            classic: None,
-        });
+        let mut member = earlier.as_deref().cloned().unwrap_or_default();
         member.classic = None;
         member.client_id.clone_from(&request.client_id);
         member.client_host.clone_from(&request.client_host);
@@ -264,16 +243,9 @@ impl Turn<'_> {
             member.regex = Some(regex.clone()).filter(|regex| !regex.is_empty());
         }
         member.rebalance_timeout = request.rebalance_timeout.unwrap_or(member.rebalance_timeout);
-        let update = |field: &mut Option<Arc<str>>, new: &Option<Arc<str>>| {
-            if new.is_some() {
-                field.clone_from(new);
-            }
-        };
-        update(&mut member.rack_id, &request.rack_id);
-        update(&mut member.assignor, &request.assignor);
-        if request.instance_id.is_some() {
-            member.instance_id.clone_from(&request.instance_id);
-        }
+        member.rack_id = request.rack_id.clone().or(member.rack_id);
+        member.assignor = request.assignor.clone().or(member.assignor);
+        member.instance_id = request.instance_id.clone().or(member.instance_id);
         self.update_member(id, member)
     }
 

@@ -27,11 +27,9 @@ impl Group {
         let group_id = &request.group_id;
         let group =
             self.consumer_group(group_id).ok_or_else(|| Error::GroupIdNotFound(group_id.to_string()))?;
-        match request.instance_id.as_ref().map(|instance_id| group.statics.get(instance_id)) {
-            Some(Some(holder)) if holder != id => return Err(Error::FencedInstanceId),
-            Some(None) => return Err(Error::UnknownMemberId),
-            Some(Some(_)) | None if !group.members.contains_key(id) => return Err(Error::UnknownMemberId),
-            Some(Some(_)) | None => {}
+        group.check_instance(id, request.instance_id.as_ref())?;
+        if !group.members.contains_key(id) {
+            return Err(Error::UnknownMemberId);
         }
         let mut turn = self.consumer_turn(ctx, group_id, (**group).clone());
         let beaten =

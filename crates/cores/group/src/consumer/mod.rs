@@ -170,7 +170,7 @@ impl Default for TargetEpoch {
 }
 
 /// A member as it described itself.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
     /// Of a static member.
     pub instance_id: Option<InstanceId>,
