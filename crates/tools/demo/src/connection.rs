@@ -3,7 +3,7 @@
 use std::{path::Path, time::Duration};
 
 use anyhow::Context as _;
-use semel_client::{Cluster, Config, Connector, Credentials, Tls, TlsSettings};
+use semel_client::{Cluster, Config, Connector, Credentials, Tls, TlsSettings, v1};
 use tokio::time::Instant;
 
 /// How long nodes may take to serve, and the services to finish once nothing is killed any more.
@@ -34,6 +34,12 @@ pub(crate) async fn connect(
         connector = connector.credentials(Credentials::node_secret(secret));
     }
     connector.connect(&servers).await.with_context(|| format!("cannot reach {server}"))
+}
+
+/// Creates a topic, as soon as the cluster can.
+pub(crate) async fn create_topic(cluster: &Cluster, topic: v1::NewTopic) -> anyhow::Result<()> {
+    let create = || async { anyhow::Ok(cluster.admin().create_topic(topic.clone(), false).await?) };
+    within("cannot create a topic", create).await.map(drop)
 }
 
 /// Repeats until it succeeds.

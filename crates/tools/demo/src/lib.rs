@@ -19,6 +19,7 @@ pub mod bank;
 mod connection;
 mod nodes;
 pub mod orders;
+mod summary;
 
 use std::process::ExitCode;
 

@@ -47,9 +47,10 @@ impl Process {
         }
     }
 
-    /// From its next start on it speaks TLS.
-    pub(crate) fn certify(&mut self, tls: Option<&TlsSettings>) {
+    /// Starts it for the first time. It speaks TLS then and after each restart, if `tls` is given.
+    pub(crate) fn launch(&mut self, tls: Option<&TlsSettings>) -> anyhow::Result<()> {
         self.variables.extend(tls_variables(tls).into_iter().map(|(name, value)| (name.to_owned(), value)));
+        self.start()
     }
 
     pub(crate) fn start(&mut self) -> anyhow::Result<()> {

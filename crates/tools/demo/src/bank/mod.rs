@@ -20,7 +20,7 @@ mod services;
 mod supervisor;
 mod teller;
 
-use std::{path::PathBuf, process::ExitCode, time::Duration};
+use std::{path::PathBuf, time::Duration};
 
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
@@ -28,6 +28,7 @@ use semel_client::{Cluster, Consumer, ConsumerConfig, GroupProtocol, Strategy, T
 use semel_sql::ConnectionString;
 
 pub use self::restore::RestoreArguments;
+pub(crate) use self::supervisor::run;
 use crate::connection::{connect, within};
 
 /// What a bank's things are called in the cluster: several banks may share one.
@@ -141,15 +142,6 @@ impl Service {
             Self::Ledger => "ledger",
         }
     }
-}
-
-/// Runs the whole bank. The last line on standard output says the counts; exit code 0 only if the books are exact.
-pub(crate) async fn run(
-    arguments: &Arguments,
-    tls: Option<&TlsSettings>,
-    json: bool,
-) -> anyhow::Result<ExitCode> {
-    supervisor::run(arguments, tls, json).await
 }
 
 /// Runs one service until it is killed, or fails: whoever started it starts it again.

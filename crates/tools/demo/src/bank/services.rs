@@ -3,13 +3,17 @@
 use std::path::Path;
 
 use anyhow::Context as _;
-use semel_sql::ConnectionString;
+use semel_client::TlsSettings;
 
-use super::{Service, ServiceArguments};
+use super::ServiceArguments;
 use crate::nodes::Process;
 
-/// One of the bank's services.
-pub(super) fn process(data: &Path, arguments: &ServiceArguments) -> anyhow::Result<Process> {
+/// Starts one of the bank's services.
+pub(super) fn launch(
+    data: &Path,
+    arguments: &ServiceArguments,
+    tls: Option<&TlsSettings>,
+) -> anyhow::Result<Process> {
     let own = std::env::current_exe().context("cannot find this program")?;
     let name = arguments.service.name();
     let mut words: Vec<String> = ["demo", "bank-service", name, "--server", &arguments.server]
@@ -31,31 +35,7 @@ pub(super) fn process(data: &Path, arguments: &ServiceArguments) -> anyhow::Resu
     words.extend(
         arguments.node_secret_file.iter().map(|file| format!("--node-secret-file={}", file.display())),
     );
-    Ok(Process::new(data, name, own, words))
-}
-
-impl Service {
-    /// What it is told.
-    pub(super) fn arguments(
-        self,
-        server: &str,
-        bank: &str,
-        database: &ConnectionString,
-        accounts: u32,
-        at_least_once: bool,
-        node_secret_file: Option<&Path>,
-    ) -> ServiceArguments {
-        let (server, bank, database) = (server.to_owned(), bank.to_owned(), database.to_owned());
-        let node_secret_file = node_secret_file.map(Path::to_owned);
-        ServiceArguments {
-            service: self,
-            server,
-            bank,
-            database,
-            accounts,
-            at_least_once,
-            receipts: false,
-            node_secret_file,
-        }
-    }
+    let mut process = Process::new(data, name, own, words);
+    process.launch(tls)?;
+    Ok(process)
 }

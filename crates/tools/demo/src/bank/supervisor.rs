@@ -1,7 +1,6 @@
 //! Starts everything, kills at random, waits until the last posting is booked, and audits.
 
 use std::{
-    io::Write as _,
     path::{Path, PathBuf},
     process::ExitCode,
     time::Duration,
@@ -15,13 +14,17 @@ use semel_signals::{ProgramKind, StopSignal, stop_requested};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{ABORTED, Arguments, Names, PARTITIONS, Service, books, ledger, services, teller};
+use super::{
+    ABORTED, Arguments, Names, PARTITIONS, Service, ServiceArguments, books, ledger, services, teller,
+};
 use crate::{
-    connection::{LOOK, PATIENCE, connect, within},
+    connection::{LOOK, PATIENCE, connect, create_topic, within},
     nodes::{self, Nodes, Process},
+    summary,
 };
 
-pub(super) async fn run(
+/// Runs the whole bank. The last line on standard output says the counts; exit code 0 only if the books are exact.
+pub(crate) async fn run(
     arguments: &Arguments,
     tls: Option<&semel_client::TlsSettings>,
     json: bool,
@@ -38,8 +41,7 @@ pub(super) async fn run(
         None => (nodes::prepare(&data)?, "bank".to_owned()),
     };
     for node in &mut all {
-        node.certify(tls);
-        node.start()?;
+        node.launch(tls)?;
     }
     if arguments.cluster.is_none() {
         let kinds: Vec<_> = all.iter().map(|node| node.name.as_str()).collect();
@@ -51,16 +53,24 @@ pub(super) async fn run(
     // The bank's own nodes have no secret.
     let secret = arguments.node_secret_file.as_deref().filter(|_| arguments.cluster.is_some());
     let cluster = within("the cluster did not become ready", || connect(&server, tls, secret)).await?;
-    open_bank(&cluster, &names).await?;
+    for name in [&names.transfers, &names.postings] {
+        let topic = v1::NewTopic { name: name.clone(), partitions: PARTITIONS, ..Default::default() };
+        create_topic(&cluster, topic).await?;
+    }
     let balances = ledger::open(&database).await?;
     ledger::create(&balances, &names, arguments.accounts).await?;
     for service in Service::ALL {
-        let told =
-            service.arguments(&server, &bank, &database, arguments.accounts, arguments.at_least_once, secret);
-        let mut process = services::process(&data, &told)?;
-        process.certify(tls);
-        process.start()?;
-        all.push(process);
+        let told = ServiceArguments {
+            service,
+            server: server.clone(),
+            bank: bank.clone(),
+            database: database.clone(),
+            accounts: arguments.accounts,
+            at_least_once: arguments.at_least_once,
+            receipts: false,
+            node_secret_file: secret.map(Path::to_owned),
+        };
+        all.push(services::launch(&data, &told, tls)?);
     }
 
     let _console = if arguments.console { Some(console(arguments, &server, tls).await?) } else { None };
@@ -105,12 +115,7 @@ pub(super) async fn run(
     let counts = format!(
         "books={verdict} {audit} kills={kills} failures={ends} aborts={aborts} longest-pause-ms={pause}"
     );
-    let _ = writeln!(
-        std::io::stdout(),
-        "{}",
-        if json { as_json(&counts).to_string() } else { format!("bank {counts}") }
-    );
-    Ok(if audit.is_exact() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(summary::print("bank", &counts, json, audit.is_exact()))
 }
 
 /// Serves the console until the guard is dropped. It is read-only, since a change by hand would spoil the books.
@@ -133,15 +138,6 @@ async fn console(
     Ok(stop.drop_guard())
 }
 
-/// `name=value` words as an object, with numbers as numbers.
-pub(super) fn as_json(counts: &str) -> serde_json::Value {
-    let pairs = counts.split(' ').filter_map(|word| word.split_once('='));
-    let value = |text: &str| {
-        text.parse::<i64>().map_or_else(|_| serde_json::Value::from(text), serde_json::Value::from)
-    };
-    pairs.map(|(name, text)| (name.replace('-', "_"), value(text))).collect()
-}
-
 /// Where everything is kept, and whether that is a folder of this run's own.
 pub(super) fn folder(given: Option<&Path>) -> anyhow::Result<(PathBuf, bool)> {
     let (folder, is_ours) = match given {
@@ -152,18 +148,6 @@ pub(super) fn folder(given: Option<&Path>) -> anyhow::Result<(PathBuf, bool)> {
     let is_empty = std::fs::read_dir(&folder)?.next().is_none();
     anyhow::ensure!(is_empty, "{} is not empty: the demo needs an empty directory", folder.display());
     Ok((std::path::absolute(folder)?, is_ours))
-}
-
-async fn open_bank(cluster: &Cluster, names: &Names) -> anyhow::Result<()> {
-    for name in [&names.transfers, &names.postings] {
-        within("cannot create a topic", || async move {
-            let topic = v1::NewTopic { name: name.clone(), partitions: PARTITIONS, ..Default::default() };
-            cluster.admin().create_topic(topic, false).await?;
-            Ok(())
-        })
-        .await?;
-    }
-    Ok(())
 }
 
 /// Kills one process after another, each started again at once; how many. Ends early when it is told to: the books are

@@ -12,19 +12,18 @@ mod audit;
 mod customer;
 mod service;
 
-use std::{io::Write as _, path::PathBuf, process::ExitCode};
+use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::Context as _;
 use clap::Args;
-use semel_client::{Cluster, TlsSettings, v1};
+use semel_client::{TlsSettings, v1};
 use semel_env::{Entropy as _, RealEntropy};
 use semel_signals::{ProgramKind, stop_requested};
-use serde_json::json;
 
 use self::customer::{Counts, Customer};
 pub(crate) use self::service::serve;
 use crate::{
-    connection::{connect, within},
+    connection::{connect, create_topic, within},
     nodes::{self, Nodes},
 };
 
@@ -92,8 +91,7 @@ pub(crate) async fn run(
         }
     };
     for node in &mut processes {
-        node.certify(tls);
-        node.start()?;
+        node.launch(tls)?;
     }
     let counted = tokio::select! {
         counted = both_ways(arguments, &server, tls) => counted.map(Some),
@@ -126,7 +124,9 @@ async fn both_ways(
     let mut counts = [Counts::default(); 2];
     for (counts, (keys, how)) in counts.iter_mut().zip([(false, "without"), (true, "with")]) {
         let topic = &format!("orders-{run:08x}-{how}-keys");
-        create_topic(cluster, topic, keys).await?;
+        let configs = [("semel.idempotency.keys".to_owned(), keys.to_string())].into_iter().collect();
+        let new = v1::NewTopic { name: topic.clone(), partitions: PARTITIONS, configs, ..Default::default() };
+        create_topic(cluster, new).await?;
         progress!("{} orders {how} idempotency keys", arguments.orders);
         let customer = Customer { cluster, server, tls, secret, topic, keys };
         *counts = customer.order(arguments.orders, arguments.kills).await?;
@@ -136,37 +136,15 @@ async fn both_ways(
     Ok(counts)
 }
 
-async fn create_topic(cluster: &Cluster, name: &str, keys: bool) -> anyhow::Result<()> {
-    let configs = [("semel.idempotency.keys".to_owned(), keys.to_string())].into_iter().collect();
-    let topic =
-        &v1::NewTopic { name: name.to_owned(), partitions: PARTITIONS, configs, ..Default::default() };
-    within("cannot create a topic", || async move {
-        cluster.admin().create_topic(topic.clone(), false).await?;
-        Ok(())
-    })
-    .await
-}
-
 fn report(arguments: &Arguments, plain: Counts, keyed: Counts, json: bool) -> ExitCode {
     let &Arguments { orders, kills, .. } = arguments;
     let lost = plain.lost + keyed.lost;
     let is_once = lost == 0 && keyed.duplicates == 0 && keyed.recognised == kills;
     let result = if is_once { "once" } else { "WRONG" };
-    if json {
-        let counts = json!({
-            "result": result, "orders": orders, "kills": kills, "duplicates_without_keys": plain.duplicates,
-            "duplicates_with_keys": keyed.duplicates, "recognised": keyed.recognised, "lost": lost,
-        });
-        let _ = writeln!(std::io::stdout(), "{counts}");
-    } else {
-        let _ = writeln!(
-            std::io::stdout(),
-            "orders result={result} orders={orders} kills={kills} duplicates-without-keys={} duplicates-with-keys={} \
-             recognised={} lost={lost}",
-            plain.duplicates,
-            keyed.duplicates,
-            keyed.recognised
-        );
-    }
-    if is_once { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    let counts = format!(
+        "result={result} orders={orders} kills={kills} duplicates-without-keys={} duplicates-with-keys={} \
+         recognised={} lost={lost}",
+        plain.duplicates, keyed.duplicates, keyed.recognised
+    );
+    crate::summary::print("orders", &counts, json, is_once)
 }

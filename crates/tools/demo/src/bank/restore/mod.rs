@@ -13,7 +13,6 @@ mod backups;
 mod site;
 
 use std::{
-    io::Write as _,
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -25,8 +24,8 @@ use semel_env::{Entropy as _, RealEntropy};
 use semel_signals::{ProgramKind, stop_requested};
 
 use self::{backups::Backups, site::Site};
-use super::supervisor::{as_json, folder};
-use crate::nodes;
+use super::supervisor::folder;
+use crate::{nodes, summary};
 
 /// Later rounds restore a cluster that was itself restored. Each audit reads all records, so a bank does not last longer.
 const ROUNDS_PER_BANK: u32 = 4;
@@ -84,14 +83,13 @@ pub(crate) async fn run(
     } else {
         progress!("the data is kept in {}", data.display());
     }
-    let (verdict, code) = if outcome? { ("exact", ExitCode::SUCCESS) } else { ("WRONG", ExitCode::FAILURE) };
+    let is_exact = outcome?;
+    let verdict = if is_exact { "exact" } else { "WRONG" };
     let Totals { rounds, transfers, after_cut, tiered_bytes, failures } = totals;
     let counts = format!(
         "books={verdict} rounds={rounds} transfers={transfers} after-cut={after_cut} tiered-bytes={tiered_bytes} failures={failures}"
     );
-    let line = if json { as_json(&counts).to_string() } else { format!("restore {counts}") };
-    let _ = writeln!(std::io::stdout(), "{line}");
-    Ok(code)
+    Ok(summary::print("restore", &counts, json, is_exact))
 }
 
 /// Returns whether all audits passed. Stops at the first that fails.

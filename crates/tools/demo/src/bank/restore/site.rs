@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     bank::{Names, PARTITIONS, Service, ServiceArguments, books::Audit, ledger, services, supervisor},
-    connection::{LOOK, PATIENCE, connect, within},
+    connection::{LOOK, PATIENCE, connect, create_topic, within},
     nodes::{self, Layout, Nodes, PortClaims, Process},
 };
 
@@ -77,8 +77,7 @@ impl Site {
         let layout = Layout { disks: &disks, brokers: Some(brokers), settings: &settings };
         let Nodes { processes: mut running, server, ports } = nodes::prepare_with(folder, &layout)?;
         for node in &mut running {
-            node.certify(tls);
-            node.start()?;
+            node.launch(tls)?;
         }
         for node in &mut running {
             node.until_ready().await?;
@@ -113,9 +112,7 @@ impl Site {
                 configs: owned(settings).collect(),
                 ..Default::default()
             };
-            let create =
-                || async { anyhow::Ok(self.cluster.admin().create_topic(topic.clone(), false).await?) };
-            within("cannot create a topic", create).await?;
+            create_topic(&self.cluster, topic).await?;
         }
         Ok(())
     }
@@ -198,12 +195,17 @@ impl Site {
     fn start_services(&mut self) -> anyhow::Result<()> {
         for service in Service::ALL {
             if self.process(service).is_none() {
-                let arguments = service.arguments(&self.server, BANK, &self.database, ACCOUNTS, false, None);
-                let mut process =
-                    services::process(&self.folder, &ServiceArguments { receipts: true, ..arguments })?;
-                process.certify(self.tls.as_ref());
-                process.start()?;
-                self.running.push(process);
+                let arguments = ServiceArguments {
+                    service,
+                    server: self.server.clone(),
+                    bank: BANK.to_owned(),
+                    database: self.database.clone(),
+                    accounts: ACCOUNTS,
+                    at_least_once: false,
+                    receipts: true,
+                    node_secret_file: None,
+                };
+                self.running.push(services::launch(&self.folder, &arguments, self.tls.as_ref())?);
             }
         }
         Ok(())
