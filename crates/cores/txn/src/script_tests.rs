@@ -35,7 +35,7 @@ struct Script {
     tickets: u128,
 }
 
-fn check(config: Config, script: &str, expected: Expect) {
+fn check(config: Config, expected: Expect) {
     let mut run = Script {
         state: Transactions::new(Arc::new(config)),
         log: Vec::new(),
@@ -44,10 +44,12 @@ fn check(config: Config, script: &str, expected: Expect) {
         tickets: 0,
     };
     let mut out = String::new();
-    for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
+    for row in expected.data().trim().lines() {
+        // Two spaces separate a command from its expected answer.
+        let line = row.trim().split("  ").next().unwrap();
         let answer = run.run(line);
         let id = line.split_whitespace().nth(1).unwrap_or_default();
-        writeln!(out, "{line:<36} {answer:<34} {}", run.show(id)).unwrap();
+        writeln!(out, "{line:<35}  {answer:<34} {}", run.show(id)).unwrap();
         run.state.invariants().unwrap();
         run.compare_with_log();
     }
@@ -260,27 +262,6 @@ impl Script {
 fn a_producer_of_the_newer_protocol() {
     check(
         Config::default(),
-        "init t
-         add t 1000/0 a-0
-         add t 1000/0 a-0
-         add t 1000/0 a-1,b-0
-         verify t 1000/0 a-0,c-0
-         end t 1000/0 commit
-         end t 1000/0 commit
-         end t 1000/0 abort
-         add t 1000/1 a-0
-         marked t a-0,a-1
-         reload
-         marked t
-         end t 1000/0 commit
-         add t 1000/0 a-0
-         add t 1000/1 a-0
-         end t 1000/0 commit
-         end t 1000/1 abort
-         marked t
-         end t 1000/1 abort
-         end t 1000/2 commit
-         end t 1000/2 abort",
         expect![[r#"
             init t                               1000/0                             1000/0 last -1 Empty
             add t 1000/0 a-0                     Done, timeout in 60000             1000/0 last -1 Ongoing a-0
@@ -311,19 +292,6 @@ fn a_producer_of_the_newer_protocol() {
 fn a_producer_of_the_older_protocol() {
     check(
         Config::default(),
-        "init t
-         end t 1000/0 commit v0
-         add t 1000/0 a-0 v0
-         offsets t 1000/0 group v0
-         end t 1000/0 commit v0
-         end t 1000/0 commit v0
-         end t 1000/0 abort v0
-         verify t 1000/0 a-0
-         marked t
-         end t 1000/0 commit v0
-         add t 1000/0 a-0 v0
-         end t 1000/0 abort v0
-         marked t",
         expect![[r#"
             init t                               1000/0                             1000/0 last -1 Empty
             end t 1000/0 commit v0               InvalidTxnState                    1000/0 last -1 Empty
@@ -346,22 +314,6 @@ fn a_producer_of_the_older_protocol() {
 fn wrong_identities() {
     check(
         Config::default(),
-        "add t 1/0 a-0
-         init t timeout=0
-         init t timeout=-1
-         init t timeout=900001
-         init t timeout=900000
-         add t 999/0 a-0
-         add t 1000/-1 a-0
-         add t 1000/1 a-0
-         init t as=1000/0
-         init t as=1000/0
-         init t as=1000/-1
-         init t as=1000/1
-         init t as=1000/0
-         init t as=999/0
-         init t 2pc
-         abort x",
         expect![[r#"
             add t 1/0 a-0                        InvalidProducerIdMapping
             init t timeout=0                     InvalidTransactionTimeout
@@ -387,16 +339,6 @@ fn wrong_identities() {
 fn a_newer_producer_takes_over() {
     check(
         Config::default(),
-        "init t
-         add t 1000/0 a-0 v0
-         init t
-         init t as=1000/0
-         marked t
-         init t
-         end t 1000/0 commit v0
-         end t 1000/0 commit
-         add t 1000/0 a-0
-         init t as=1000/0",
         expect![[r#"
             init t                               1000/0                             1000/0 last -1 Empty
             add t 1000/0 a-0 v0                  Done, timeout in 60000             1000/0 last -1 Ongoing a-0
@@ -416,15 +358,6 @@ fn a_newer_producer_takes_over() {
 fn a_timeout_is_a_span_whatever_the_wall_clock_does() {
     check(
         Config::default(),
-        "init t timeout=3000
-         wait 3600000
-         add t 1000/0 a-0
-         end t 1000/0 commit
-         marked t
-         wait -3600000
-         add t 1000/1 a-0
-         reload
-         timeout t",
         expect![[r#"
             init t timeout=3000                  1000/0                             1000/0 last -1 Empty
             wait 3600000
@@ -443,25 +376,6 @@ fn a_timeout_is_a_span_whatever_the_wall_clock_does() {
 fn a_transaction_times_out_and_its_producer_goes_on() {
     check(
         Config::default(),
-        "init t timeout=5000
-         add t 1000/0 a-0
-         wait 3000
-         timeout t earlier
-         reload
-         wait 2000
-         timeout t
-         timeout t
-         end t 1000/0 commit
-         init t as=1000/0
-         marked t
-         end t 1000/0 commit
-         end t 1000/0 abort
-         init t as=1000/0
-         init t as=1000/0
-         add t 1000/1 a-0
-         init t as=1000/0
-         abort t
-         abort t",
         expect![[r#"
             init t timeout=5000                  1000/0                             1000/0 last -1 Empty
             add t 1000/0 a-0                     Done, timeout in 5000              1000/0 last -1 Ongoing a-0
@@ -511,7 +425,7 @@ fn epochs_run_out() {
         "end t 1000/32766 commit",
     ] {
         let answer = script.run(line);
-        writeln!(out, "{line:<26} {answer:<24} {}", script.show("t")).unwrap();
+        writeln!(out, "{line:<25}  {answer:<24} {}", script.show("t")).unwrap();
         script.compare_with_log();
     }
     expect![[r#"
@@ -532,20 +446,6 @@ fn unused_ids_are_forgotten() {
     let config = Config { expiration: Millis(5000), ..Config::default() };
     check(
         config,
-        "init t
-         init u
-         add u 1001/0 a-0
-         wait 4999
-         expire
-         wait 1
-         expire
-         add t 1000/0 a-0
-         end t 1000/0 commit
-         init t as=1000/0
-         init t as=1000/0
-         list
-         list Ongoing
-         list for=6000",
         expect![[r#"
             init t                               1000/0                             1000/0 last -1 Empty
             init u                               1001/0                             1001/0 last -1 Empty
@@ -569,12 +469,6 @@ fn unused_ids_are_forgotten() {
 fn a_deleted_topic_needs_no_marker() {
     check(
         Config::default(),
-        "init t
-         add t 1000/0 a-0,b-0
-         end t 1000/0 commit
-         add t 1000/1 a-0
-         unknown t a-0
-         marked t b-0",
         expect![[r#"
             init t                               1000/0                             1000/0 last -1 Empty
             add t 1000/0 a-0,b-0                 Done, timeout in 60000             1000/0 last -1 Ongoing a-0,b-0
@@ -590,24 +484,6 @@ fn a_deleted_topic_needs_no_marker() {
 fn late_requests_of_older_clients_are_refused() {
     check(
         Config::default(),
-        "init t
-         add t 1000/0 a-0 v0 at=1.2
-         end t 1000/0 commit v0 at=2.1
-         end t 1000/0 commit v0 at=2.2
-         marked t
-         add t 1000/0 a-0 v0 at=2.3
-         end t 1000/0 commit v0 at=1.3
-         end t 1000/0 commit v0 at=2.1
-         reload
-         end t 1000/0 commit v0 at=1.3
-         end t 1000/0 abort v0 at=2.4
-         marked t
-         add t 1000/0 a-0 v0 at=1.3
-         add t 1000/0 a-0 v0 at=3.2
-         add t 1000/0 a-0 v0 at=3.3
-         end t 1000/0 commit v0 at=5.1
-         marked t
-         add t 1000/0 a-0 v0 at=4.1",
         expect![[r#"
             init t                               1000/0                             1000/0 last -1 Empty
             add t 1000/0 a-0 v0 at=1.2           Done, timeout in 60000             1000/0 last -1 Ongoing a-0

@@ -87,8 +87,16 @@ async fn semel(fake: &FakeCluster, args: &str, stdin: &str) -> Ran {
     ran
 }
 
-/// Runs commands one after the other and compares what they print.
-async fn check(fake: &FakeCluster, commands: &[(&str, &str)], expected: Expect) {
+/// Runs the `$ semel` lines of a transcript, without standard input, and compares what they print.
+async fn check(fake: &FakeCluster, transcript: Expect) {
+    let text = transcript.data().to_owned();
+    let commands = text.lines().filter_map(|line| line.trim_start().strip_prefix("$ semel "));
+    let commands: Vec<_> = commands.map(|args| (args, "")).collect();
+    check_with_input(fake, &commands, transcript).await;
+}
+
+/// Runs commands one after the other, each with its standard input, and compares what they print.
+async fn check_with_input(fake: &FakeCluster, commands: &[(&str, &str)], expected: Expect) {
     let mut all = String::new();
     for (args, stdin) in commands {
         let ran = semel(fake, args, stdin).await;
@@ -115,26 +123,7 @@ fn record(value: &str, timestamp: i64) -> v1::Record {
 #[tokio::test]
 async fn topics_live_and_die() {
     let fake = FakeCluster::start(2).await;
-    check(
-        &fake,
-        &[
-            ("topic list", ""),
-            ("topic create orders -p 3 --set retention.ms=3600000", ""),
-            ("topic create orders", ""),
-            ("topic create orders --if-not-exists", ""),
-            ("topic create other --validate-only", ""),
-            ("topic ls", ""),
-            ("topic describe orders", ""),
-            ("topic add-partitions orders --total 4", ""),
-            ("topic add-partitions orders --total 2", ""),
-            ("topic alter orders --set max.message.bytes=2097152 --unset retention.ms", ""),
-            ("topic configs orders", ""),
-            ("topic configs orders --changed -v", ""),
-            ("topic delete orders", ""),
-            ("topic delete orders --if-exists", ""),
-            ("topic describe orders", ""),
-        ],
-        expect![[r#"
+    check(&fake, expect![[r#"
             $ semel topic list
             ! no topics; create one with: semel topic create NAME
             $ semel topic create orders -p 3 --set retention.ms=3600000
@@ -179,8 +168,7 @@ async fn topics_live_and_die() {
             ! semel: cannot describe topic orders at BROKER0 after 5 attempts: UNKNOWN_TOPIC_OR_PARTITION: topic orders does not exist
             !   list the topics: semel topic list --server BROKER0,BROKER1; or create it: semel topic create orders --server BROKER0,BROKER1
             exit 1
-        "#]],
-    )
+        "#]])
     .await;
 }
 
@@ -189,17 +177,6 @@ async fn json_is_exact() {
     let fake = FakeCluster::start(1).await;
     check(
         &fake,
-        &[
-            ("--output json topic create t", ""),
-            ("--output json topic list", ""),
-            ("--output json topic describe t", ""),
-            ("--output json topic offsets t", ""),
-            ("--output json topic configs t", ""),
-            ("--output json cluster status", ""),
-            ("--output json cluster quorum", ""),
-            ("--output json cluster log-dirs", ""),
-            ("--output json topic delete t", ""),
-        ],
         expect![[r#"
             $ semel --output json topic create t
             [
@@ -345,17 +322,7 @@ async fn the_cluster_is_shown() {
     let fake = FakeCluster::start(2).await;
     fake.create_topic("t", 2);
     fake.put("t", 0, (0..20).map(|at| record("v", at)));
-    check(
-        &fake,
-        &[
-            ("cluster status", ""),
-            ("cluster brokers", ""),
-            ("cluster quorum", ""),
-            ("cluster log-dirs -v", ""),
-            ("cluster log-dirs -b 7", ""),
-            ("cluster watch -c 1", ""),
-        ],
-        expect![[r#"
+    check(&fake, expect![[r#"
             $ semel cluster status
             cluster      AAAAAAAAAAAAAAAAAAAAKg
             brokers      2
@@ -388,8 +355,7 @@ async fn the_cluster_is_shown() {
             9  broker 0 serving at BROKER0
             9  broker 1 serving at BROKER1
             9  topic t with 2 partitions
-        "#]],
-    )
+        "#]])
     .await;
 }
 
@@ -398,19 +364,7 @@ async fn offsets_are_looked_up_and_records_deleted() {
     let fake = FakeCluster::start(2).await;
     fake.create_topic("t", 2);
     fake.put("t", 0, (0..10).map(|at| record("v", 1_700_000_000_000 + at)));
-    check(
-        &fake,
-        &[
-            ("topic offsets t", ""),
-            ("topic offsets t -p 0 --at @1700000000004", ""),
-            ("topic offsets t --at -3", ""),
-            ("topic offsets t -p 5", ""),
-            ("topic delete-records t -p 0 --before 4", ""),
-            ("topic delete-records t -p 0 --before 99", ""),
-            ("topic delete-records t --all-partitions --before end", ""),
-            ("topic offsets absent", ""),
-        ],
-        expect![[r#"
+    check(&fake, expect![[r#"
             $ semel topic offsets t
             PARTITION  START  END  RECORDS  LATEST TIME
                     0      0   10       10  2023-11-14T22:13:20.009Z
@@ -440,8 +394,7 @@ async fn offsets_are_looked_up_and_records_deleted() {
             ! semel: cannot find topic absent at BROKER0 after 5 attempts: UNKNOWN_TOPIC_OR_PARTITION: topic absent does not exist
             !   list the topics: semel topic list --server BROKER0,BROKER1; or create it: semel topic create absent --server BROKER0,BROKER1
             exit 1
-        "#]],
-    )
+        "#]])
     .await;
 }
 
@@ -449,7 +402,7 @@ async fn offsets_are_looked_up_and_records_deleted() {
 async fn lines_go_in_and_come_out() {
     let fake = FakeCluster::start(1).await;
     fake.create_topic("t", 1);
-    check(
+    check_with_input(
         &fake,
         &[
             ("produce t", "one\n\nthree"),
@@ -544,7 +497,7 @@ async fn what_consume_prints_as_json_produce_takes() {
     let ran = semel_with(&fake.addresses(), &["produce", "b", "--json"], printed.out.as_bytes()).await;
     assert_eq!(ran.code, 0, "{}", ran.err);
     assert_eq!(fake.records("a", 0), fake.records("b", 0));
-    check(
+    check_with_input(
         &fake,
         &[
             ("produce b --json", "\n{\"value\":\"x\",\"timestamp\":9}\n{\"vaule\":\"y\"}\n"),

@@ -25,6 +25,7 @@ pub(crate) mod shard;
 use std::{collections::BTreeMap, fmt::Write, sync::Arc};
 
 use bytes::Bytes;
+use expect_test::Expect;
 use semel_kafka_wire::{ConsumerProtocolSubscription, KString};
 use semel_metadata::{ClusterImage, CoordinatorKind};
 use semel_model::{
@@ -471,6 +472,14 @@ impl World {
         }
         self.ask("", Request::Metadata(self.image.clone().into()));
     }
+}
+
+/// The commands of a transcript, without the answers that are indented below them.
+pub(crate) fn script_of(transcript: &Expect) -> String {
+    let indent = |line: &str| line.len() - line.trim_start().len();
+    let lines = transcript.data().lines().filter(|line| !line.trim().is_empty());
+    let margin = lines.clone().map(indent).min().unwrap();
+    lines.filter(|line| indent(line) == margin).map(str::trim).collect::<Vec<_>>().join("\n")
 }
 
 /// A cluster with the topic that every shard of groups is a partition of.

@@ -47,7 +47,7 @@ fn os() -> Config {
     Config { durability: Durability::Os, ..Config::default() }
 }
 
-fn check(config: Config, script: &str, expected: Expect) {
+fn check(config: Config, expected: Expect) {
     let log = RecoveredLog {
         log_start_offset: Offset(0),
         log_end_offset: Offset(0),
@@ -57,12 +57,14 @@ fn check(config: Config, script: &str, expected: Expect) {
     let replica = Replica::recovered(ME, config, log, &[], Timestamp(0));
     let mut state = Script { replica, log: Vec::new(), asked: None, now: Timestamp(1000) };
     let mut out = String::new();
-    for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
+    for row in expected.data().trim().lines() {
+        // Two spaces separate a command from its expected answer.
+        let line = row.trim().split("  ").next().unwrap();
         let answer = state.run(line);
         let replica = &state.replica;
         writeln!(
             out,
-            "{line:<34} {answer:<44} {} {} {} {}",
+            "{line:<33}  {answer:<44} {} {} {} {}",
             replica.log_start_offset(),
             replica.last_stable_offset(),
             replica.high_watermark(),

@@ -4,54 +4,31 @@ use super::*;
 
 #[test]
 fn retries_get_their_first_offset_and_gaps_are_refused() {
-    let script = "
-        lead 0 0 isr=1 of=1
-        send 7/0 0 x1
-        send 7/0 1 x1
-        send 7/0 2 x1
-        send 7/0 3 x1
-        send 7/0 4 x1
-        send 7/0 5 x1
-        send 7/0 6 x1
-        send 7/0 6 x1
-        send 7/0 5 x1
-        send 7/0 4 x1
-        send 7/0 3 x1
-        send 7/0 2 x1
-        send 7/0 1 x1
-        send 7/0 0 x1
-        send 7/0 8 x1
-        send 7/0 6 x2
-        send 7/1 0 x1
-        send 7/0 7 x1
-        send 7/2 5 x1
-        producers";
     check(
         os(),
-        script,
         expect![[r#"
-        lead 0 0 isr=1 of=1                                                             0 0 0 0
-        send 7/0 0 x1                      0..=0 hw 1                                   0 1 1 1
-        send 7/0 1 x1                      1..=1 hw 2                                   0 2 2 2
-        send 7/0 2 x1                      2..=2 hw 3                                   0 3 3 3
-        send 7/0 3 x1                      3..=3 hw 4                                   0 4 4 4
-        send 7/0 4 x1                      4..=4 hw 5                                   0 5 5 5
-        send 7/0 5 x1                      5..=5 hw 6                                   0 6 6 6
-        send 7/0 6 x1                      6..=6 hw 7                                   0 7 7 7
-        send 7/0 6 x1                      duplicate of 6..=6                           0 7 7 7
-        send 7/0 5 x1                      duplicate of 5..=5                           0 7 7 7
-        send 7/0 4 x1                      duplicate of 4..=4                           0 7 7 7
-        send 7/0 3 x1                      duplicate of 3..=3                           0 7 7 7
-        send 7/0 2 x1                      duplicate of 2..=2                           0 7 7 7
-        send 7/0 1 x1                      OUT_OF_ORDER_SEQUENCE_NUMBER                 0 7 7 7
-        send 7/0 0 x1                      OUT_OF_ORDER_SEQUENCE_NUMBER                 0 7 7 7
-        send 7/0 8 x1                      OUT_OF_ORDER_SEQUENCE_NUMBER                 0 7 7 7
-        send 7/0 6 x2                      OUT_OF_ORDER_SEQUENCE_NUMBER                 0 7 7 7
-        send 7/1 0 x1                      7..=7 hw 8                                   0 8 8 8
-        send 7/0 7 x1                      INVALID_PRODUCER_EPOCH                       0 8 8 8
-        send 7/2 5 x1                      OUT_OF_ORDER_SEQUENCE_NUMBER                 0 8 8 8
-        producers                          7/1 seq 0 end 7 c-1 txn -                    0 8 8 8
-    "#]],
+            lead 0 0 isr=1 of=1                                                             0 0 0 0
+            send 7/0 0 x1                      0..=0 hw 1                                   0 1 1 1
+            send 7/0 1 x1                      1..=1 hw 2                                   0 2 2 2
+            send 7/0 2 x1                      2..=2 hw 3                                   0 3 3 3
+            send 7/0 3 x1                      3..=3 hw 4                                   0 4 4 4
+            send 7/0 4 x1                      4..=4 hw 5                                   0 5 5 5
+            send 7/0 5 x1                      5..=5 hw 6                                   0 6 6 6
+            send 7/0 6 x1                      6..=6 hw 7                                   0 7 7 7
+            send 7/0 6 x1                      duplicate of 6..=6                           0 7 7 7
+            send 7/0 5 x1                      duplicate of 5..=5                           0 7 7 7
+            send 7/0 4 x1                      duplicate of 4..=4                           0 7 7 7
+            send 7/0 3 x1                      duplicate of 3..=3                           0 7 7 7
+            send 7/0 2 x1                      duplicate of 2..=2                           0 7 7 7
+            send 7/0 1 x1                      OUT_OF_ORDER_SEQUENCE_NUMBER                 0 7 7 7
+            send 7/0 0 x1                      OUT_OF_ORDER_SEQUENCE_NUMBER                 0 7 7 7
+            send 7/0 8 x1                      OUT_OF_ORDER_SEQUENCE_NUMBER                 0 7 7 7
+            send 7/0 6 x2                      OUT_OF_ORDER_SEQUENCE_NUMBER                 0 7 7 7
+            send 7/1 0 x1                      7..=7 hw 8                                   0 8 8 8
+            send 7/0 7 x1                      INVALID_PRODUCER_EPOCH                       0 8 8 8
+            send 7/2 5 x1                      OUT_OF_ORDER_SEQUENCE_NUMBER                 0 8 8 8
+            producers                          7/1 seq 0 end 7 c-1 txn -                    0 8 8 8
+        "#]],
     );
 }
 
@@ -59,23 +36,6 @@ fn retries_get_their_first_offset_and_gaps_are_refused() {
 fn retries_are_known_after_a_kill_and_a_restart() {
     check(
         os(),
-        "
-        lead 0 0 isr=1 of=1
-        send 7/0 0 x3
-        send 7/0 3 x1
-        send 7/0 4 x2
-        kill
-        lead 1 1 isr=1 of=1
-        send 7/0 3 x1
-        restart
-        lead 2 2 isr=1 of=1
-        send 7/0 4 x2
-        send 7/0 3 x1
-        restart recall
-        lead 3 3 isr=1 of=1
-        send 7/0 3 x1
-        send 7/0 0 x3
-        send 7/0 6 x1",
         expect![[r#"
             lead 0 0 isr=1 of=1                                                             0 0 0 0
             send 7/0 0 x3                      0..=2 hw 3                                   0 3 3 3
@@ -101,17 +61,6 @@ fn retries_are_known_after_a_kill_and_a_restart() {
 fn sequences_wrap_after_the_largest() {
     check(
         os(),
-        "
-        lead 0 0 isr=1 of=1
-        send 7/0 2147483645 x2
-        send 7/0 2147483647 x3
-        send 7/0 2147483647 x3
-        send 7/0 2147483645 x2
-        send 7/0 1 x1
-        send 7/0 2 x1
-        send 8/0 2147483646 x2
-        send 8/0 0 x1
-        send 8/0 0 x1",
         expect![[r#"
             lead 0 0 isr=1 of=1                                                             0 0 0 0
             send 7/0 2147483645 x2             0..=1 hw 2                                   0 2 2 2
@@ -131,21 +80,6 @@ fn sequences_wrap_after_the_largest() {
 fn producers_outlive_their_records_but_not_their_expiry() {
     check(
         Config { producer_id_expiration: Millis(5000), ..os() },
-        "
-        lead 0 0 isr=1 of=1
-        send 7/0 0 x1
-        send 7/0 1 x1
-        send 7/0 2 x1
-        start 3
-        send 7/0 3 x1
-        send 7/0 2 x1
-        expire 5999
-        expire 6000
-        producers
-        send 7/0 4 x1
-        send 9/0 0 x1 txn v1
-        expire 100000
-        producers",
         expect![[r#"
             lead 0 0 isr=1 of=1                                                             0 0 0 0
             send 7/0 0 x1                      0..=0 hw 1                                   0 1 1 1
@@ -169,22 +103,6 @@ fn producers_outlive_their_records_but_not_their_expiry() {
 fn the_least_recently_used_producer_makes_room() {
     check(
         Config { producers_max: 2, ..os() },
-        "
-        lead 0 0 isr=1 of=1
-        send 1/0 0 x1
-        send 2/0 0 x1
-        send 1/0 1 x1
-        send 3/0 0 x1
-        producers
-        send 4/0 0 x1 txn v1
-        send 5/0 0 x1 txn v1
-        producers
-        send 6/0 0 x1
-        send 4/0 1 x1 txn
-        send - - x1 plain
-        marker 4/0 commit coord=1 v1
-        send 6/0 0 x1
-        producers",
         expect![[r#"
             lead 0 0 isr=1 of=1                                                             0 0 0 0
             send 1/0 0 x1                      0..=0 hw 1                                   0 1 1 1

@@ -6,18 +6,6 @@ use super::*;
 fn fsynced_ends_are_what_counts_under_fsync() {
     check(
         Config::default(),
-        "
-        lead 0 0 isr=1,2 of=1,2
-        send - - x5 plain
-        fetched 2 5 5
-        flush
-        send - - x5 plain
-        flush
-        fetched 2 10 5
-        fetched 2 10 7
-        fetched 2 10 10
-        fetched 2 11 11
-        fetched 3 10 10",
         expect![[r#"
             lead 0 0 isr=1,2 of=1,2                                                         0 0 0 0
             send - - x5 plain                  0..=4                                        0 0 0 5
@@ -38,25 +26,6 @@ fn fsynced_ends_are_what_counts_under_fsync() {
 fn too_few_in_sync_replicas_stop_the_high_watermark() {
     check(
         Config { min_insync_replicas: 2, ..os() },
-        "
-        lead 3 0 isr=1,2,3 of=1,2,3
-        send - - x2 plain acks=all
-        acked 2 3
-        fetched 2 2 2
-        fetched 3 2 2
-        acked 2 3
-        lead 3 1 isr=1 of=1,2,3
-        send - - x1 plain acks=all
-        send - - x1 plain
-        acked 2 3
-        acked 3 3
-        lead 3 2 isr=1,3 of=1,2,3
-        fetched 3 3 3
-        acked 3 3
-        follow 4 3 2
-        acked 3 3
-        lead 5 4 isr=1 of=1
-        send - - x1 plain acks=all",
         expect![[r#"
             lead 3 0 isr=1,2,3 of=1,2,3                                                     0 0 0 0
             send - - x2 plain acks=all         0..=1                                        0 0 0 2
@@ -84,27 +53,6 @@ fn too_few_in_sync_replicas_stop_the_high_watermark() {
 fn in_sync_replicas_shrink_and_grow_by_asking() {
     check(
         os(),
-        "
-        lead 0 0 isr=1,2,3 of=1,2,3,4
-        send - - x4 plain
-        fetched 2 4 4
-        fetched 3 2 2
-        isr 5000 10000
-        isr 11001 10000
-        isr 11002 10000
-        send - - x1 plain
-        fetched 3 4 4
-        lead 0 1 isr=1,2 of=1,2,3,4
-        fetched 2 5 5
-        fetched 3 4 4
-        isr 12000 10000
-        fetched 3 5 5
-        isr 12001 10000
-        send - - x1 plain
-        fetched 2 6 6
-        refused
-        fetched 4 1 1
-        isr 12002 10000",
         expect![[r#"
             lead 0 0 isr=1,2,3 of=1,2,3,4                                                   0 0 0 0
             send - - x4 plain                  0..=3                                        0 0 0 4
@@ -134,21 +82,6 @@ fn in_sync_replicas_shrink_and_grow_by_asking() {
 fn epochs_fence() {
     check(
         os(),
-        "
-        send - - x1 plain
-        lead 5 3 isr=1 of=1
-        send - - x1 plain epoch=4
-        send - - x1 plain epoch=6
-        send - - x1 plain epoch=5
-        lead 4 9 isr=1 of=1
-        lead 5 2 isr=1 of=1
-        follow 4 9 2
-        follow 6 4 2
-        send - - x1 plain
-        send - - x1 plain epoch=5
-        hw 9
-        lead 7 5 isr=1,2 of=1,2
-        latest",
         expect![[r#"
             send - - x1 plain                  NOT_LEADER_OR_FOLLOWER                       0 0 0 0
             lead 5 3 isr=1 of=1                                                             0 0 0 0
@@ -172,17 +105,6 @@ fn epochs_fence() {
 fn a_new_leader_does_not_answer_the_latest_offset_too_early() {
     check(
         os(),
-        "
-        lead 0 0 isr=1,2 of=1,2
-        send - - x3 plain
-        latest
-        follow 1 1 2
-        lead 2 2 isr=1,2 of=1,2
-        latest
-        fetched 2 2 2
-        latest
-        fetched 2 3 3
-        latest",
         expect![[r#"
             lead 0 0 isr=1,2 of=1,2                                                         0 0 0 0
             send - - x3 plain                  0..=2                                        0 0 0 3
@@ -202,21 +124,6 @@ fn a_new_leader_does_not_answer_the_latest_offset_too_early() {
 fn a_cut_log_takes_its_transactions_and_producers_with_it() {
     check(
         os(),
-        "
-        lead 0 0 isr=1,2 of=1,2
-        send 10/0 0 x2 txn v1
-        send 11/0 0 x1
-        fetched 2 3 3
-        marker 10/0 abort coord=0 v1
-        send 11/0 1 x1
-        producers
-        follow 1 1 2
-        cut 3
-        producers
-        lead 2 2 isr=1 of=1,2
-        marker 10/0 abort coord=0 v1
-        cut 0
-        producers",
         expect![[r#"
             lead 0 0 isr=1,2 of=1,2                                                         0 0 0 0
             send 10/0 0 x2 txn v1              0..=1                                        0 0 0 2
@@ -242,13 +149,6 @@ fn a_cut_log_takes_its_transactions_and_producers_with_it() {
 fn a_follower_whose_disk_hangs_leaves_the_isr() {
     check(
         Config::default(),
-        "
-        lead 1 1 isr=1,2 of=1,2
-        isr 100 1000
-        send - - x1 plain
-        flush
-        fetched 2 1 0
-        isr 5000 1000",
         expect![[r#"
             lead 1 1 isr=1,2 of=1,2                                                         0 0 0 0
             isr 100 1000                       no change                                    0 0 0 0
@@ -265,14 +165,6 @@ fn a_follower_whose_disk_hangs_leaves_the_isr() {
 fn a_follower_of_an_idle_partition_keeps_up() {
     check(
         os(),
-        "
-        lead 0 0 isr=1,2 of=1,2
-        send - - x1 plain
-        fetched 2 1 1
-        isr 900000 1000
-        send - - x1 plain
-        isr 901000 1000
-        isr 901001 1000",
         expect![[r#"
             lead 0 0 isr=1,2 of=1,2                                                         0 0 0 0
             send - - x1 plain                  0..=0                                        0 0 0 1
@@ -290,15 +182,6 @@ fn a_follower_of_an_idle_partition_keeps_up() {
 fn one_that_may_not_join_is_not_asked_for() {
     check(
         os(),
-        "
-        lead 0 0 isr=1,2 of=1,2,3,4
-        send - - x1 plain
-        fetched 3 1 1
-        isr 1500 1000 but=3
-        fetched 4 1 1
-        isr 1600 1000 but=3
-        refused
-        isr 5000 1000 but=3",
         expect![[r#"
             lead 0 0 isr=1,2 of=1,2,3,4                                                     0 0 0 0
             send - - x1 plain                  0..=0                                        0 0 0 1

@@ -6,16 +6,6 @@ use super::*;
 fn readers_of_committed_records_wait_for_the_first_open_transaction() {
     check(
         os(),
-        "
-        lead 0 0 isr=1 of=1
-        send - - x1 plain
-        send - - x1 plain
-        send 10/0 0 x1 txn v1
-        send 11/0 0 x1 txn v1
-        send - - x1 plain
-        marker 11/0 commit coord=0 v1
-        marker 10/0 abort coord=0 v1
-        producers",
         expect![[r#"
             lead 0 0 isr=1 of=1                                                             0 0 0 0
             send - - x1 plain                  0..=0 hw 1                                   0 1 1 1
@@ -34,15 +24,6 @@ fn readers_of_committed_records_wait_for_the_first_open_transaction() {
 fn a_marker_counts_when_it_is_replicated() {
     check(
         os(),
-        "
-        lead 0 0 isr=1,2 of=1,2
-        send 10/0 0 x1 txn v1
-        send - - x1 plain
-        fetched 2 2 2
-        marker 10/0 commit coord=0 v1
-        send - - x1 plain
-        fetched 2 3 3
-        fetched 2 4 4",
         expect![[r#"
             lead 0 0 isr=1,2 of=1,2                                                         0 0 0 0
             send 10/0 0 x1 txn v1              0..=0                                        0 0 0 1
@@ -60,27 +41,6 @@ fn a_marker_counts_when_it_is_replicated() {
 fn late_batches_of_an_ended_transaction_open_no_other() {
     check(
         os(),
-        "
-        lead 0 0 isr=1 of=1
-        send 10/0 0 x1 txn
-        send 10/0 0 x1 txn v1
-        send 10/0 1 x1 txn
-        send 10/0 2 x1
-        marker 10/0 abort coord=0 v1
-        send 10/0 2 x1 txn
-        send 10/0 1 x1 txn
-        send 10/0 2 x1
-        send 20/0 3 x1 txn v2
-        send 20/0 0 x1 txn v2
-        marker 20/0 abort coord=0 v2
-        marker 20/1 abort coord=0 v2
-        marker 20/1 abort coord=0 v2
-        send 20/0 1 x1 txn
-        send 20/1 1 x1 txn v2
-        send 20/1 0 x1 txn v2
-        marker 20/1 abort coord=0 v2
-        marker 20/2 commit coord=0 v2
-        producers",
         expect![[r#"
             lead 0 0 isr=1 of=1                                                             0 0 0 0
             send 10/0 0 x1 txn                 ask the coordinator                          0 0 0 0
@@ -110,20 +70,6 @@ fn late_batches_of_an_ended_transaction_open_no_other() {
 fn markers_of_a_replaced_coordinator_are_fenced() {
     check(
         os(),
-        "
-        lead 0 0 isr=1 of=1
-        send 10/5 0 x1 txn v1
-        marker 10/4 commit coord=3 v1
-        marker 10/5 commit coord=3 v1
-        marker 10/5 commit coord=3 v1
-        marker 10/5 commit coord=2 v1
-        marker 10/5 abort coord=4 v1
-        marker 10/6 abort coord=4 v1
-        send 10/5 1 x1
-        marker 30/1 abort coord=4 v1
-        send 30/1 5 x1
-        send 30/1 0 x1
-        producers",
         expect![[r#"
             lead 0 0 isr=1 of=1                                                             0 0 0 0
             send 10/5 0 x1 txn v1              0..=0 hw 1                                   0 0 1 1
@@ -146,22 +92,6 @@ fn markers_of_a_replaced_coordinator_are_fenced() {
 fn the_owner_of_the_latest_lease_is_the_only_one_who_appends() {
     check(
         os(),
-        "
-        lead 0 0 isr=1 of=1
-        begin 900/0 coord=1
-        begin 900/0 coord=1
-        leased 900/0 at=1 x2
-        leased 900/0 at=1 x2
-        leased 900/0 at=1 x1
-        leased 900/0 at=4 x1
-        leased 900/1 at=3 x1
-        begin 900/1 coord=2
-        leased 900/0 at=3 x1
-        leased 900/0 at=1 x2
-        begin 900/0 coord=1
-        leased 900/1 at=4 x1
-        begin 900/1 coord=2
-        producers",
         expect![[r#"
             lead 0 0 isr=1 of=1                                                             0 0 0 0
             begin 900/0 coord=1                began at 0                                   0 1 1 1
@@ -186,15 +116,6 @@ fn the_owner_of_the_latest_lease_is_the_only_one_who_appends() {
 fn retention_leaves_what_may_yet_be_decided() {
     check(
         os(),
-        "
-        lead 0 0 isr=1 of=1
-        send - - x3 plain
-        send 10/0 0 x1 txn v1
-        send - - x1 plain
-        retain 1999 1000
-        retain 2000 1000
-        marker 10/0 abort coord=0 v1
-        retain 1999 1000",
         expect![[r#"
             lead 0 0 isr=1 of=1                                                             0 0 0 0
             send - - x3 plain                  0..=2 hw 3                                   0 3 3 3
@@ -213,36 +134,21 @@ fn retention_leaves_what_may_yet_be_decided() {
 fn a_marker_that_was_held_up_ends_no_later_transaction() {
     check(
         os(),
-        "
-        lead 0 0 isr=1 of=1
-        send 10/0 0 x1 txn v1
-        marker 10/0 commit coord=0 v1 started=5
-        marker 10/0 commit coord=0 v1 started=5
-        send 10/0 1 x1 txn v1
-        marker 10/0 commit coord=0 v1 started=5
-        marker 10/0 abort coord=0 v1 started=6
-        marker 10/0 commit coord=0 v1 started=7
-        send 10/0 2 x1 txn v1
-        marker 10/0 commit coord=0 v1 started=7
-        lead 1 1 isr=1 of=1
-        marker 10/0 commit coord=0 v1 started=7 to=0
-        marker 10/0 commit coord=0 v1 started=8 to=2
-        marker 10/0 commit coord=0 v1 started=8 to=1",
         expect![[r#"
             lead 0 0 isr=1 of=1                                                             0 0 0 0
             send 10/0 0 x1 txn v1              0..=0 hw 1                                   0 0 1 1
-            marker 10/0 commit coord=0 v1 started=5 committed 0..=1 lso 2                        0 2 2 2
-            marker 10/0 commit coord=0 v1 started=5 already ended                                0 2 2 2
+            marker 10/0 commit coord=0 v1 started=5  committed 0..=1 lso 2                        0 2 2 2
+            marker 10/0 commit coord=0 v1 started=5  already ended                                0 2 2 2
             send 10/0 1 x1 txn v1              2..=2 hw 3                                   0 2 3 3
-            marker 10/0 commit coord=0 v1 started=5 already ended                                0 2 3 3
-            marker 10/0 abort coord=0 v1 started=6 aborted 2..=3 lso 4                          0 4 4 4
-            marker 10/0 commit coord=0 v1 started=7 already ended                                0 4 4 4
+            marker 10/0 commit coord=0 v1 started=5  already ended                                0 2 3 3
+            marker 10/0 abort coord=0 v1 started=6  aborted 2..=3 lso 4                          0 4 4 4
+            marker 10/0 commit coord=0 v1 started=7  already ended                                0 4 4 4
             send 10/0 2 x1 txn v1              4..=4 hw 5                                   0 4 5 5
-            marker 10/0 commit coord=0 v1 started=7 already ended                                0 4 5 5
+            marker 10/0 commit coord=0 v1 started=7  already ended                                0 4 5 5
             lead 1 1 isr=1 of=1                                                             0 4 5 5
-            marker 10/0 commit coord=0 v1 started=7 to=0 FENCED_LEADER_EPOCH                          0 4 5 5
-            marker 10/0 commit coord=0 v1 started=8 to=2 UNKNOWN_LEADER_EPOCH                         0 4 5 5
-            marker 10/0 commit coord=0 v1 started=8 to=1 committed 4..=5 lso 6                        0 6 6 6
+            marker 10/0 commit coord=0 v1 started=7 to=0  FENCED_LEADER_EPOCH                          0 4 5 5
+            marker 10/0 commit coord=0 v1 started=8 to=2  UNKNOWN_LEADER_EPOCH                         0 4 5 5
+            marker 10/0 commit coord=0 v1 started=8 to=1  committed 4..=5 lso 6                        0 6 6 6
         "#]],
     );
 }
@@ -252,18 +158,6 @@ fn a_marker_that_was_held_up_ends_no_later_transaction() {
 fn owners_write_transactions_of_users() {
     check(
         Config { producers_max: 2, ..os() },
-        "
-        lead 0 0 isr=1 of=1
-        begin 900/0 coord=1
-        leased 900/0 at=1 x1
-        leased 900/0 at=2 x1 for=7/3
-        leased 900/0 at=3 x1 for=8/0
-        leased 900/0 at=4 x1 for=7/2
-        leased 900/0 at=5 x1
-        marker 7/3 commit coord=1 v1
-        marker 8/0 abort coord=1 v1
-        expire 999999999
-        producers",
         expect![[r#"
             lead 0 0 isr=1 of=1                                                             0 0 0 0
             begin 900/0 coord=1                began at 0                                   0 1 1 1
@@ -285,20 +179,6 @@ fn owners_write_transactions_of_users() {
 fn a_retired_lease_stays_fenced() {
     check(
         os(),
-        "
-        lead 0 0 isr=1 of=1
-        begin 900/32766 coord=7
-        leased 900/32766 at=1 x1
-        begin 900/32767 coord=8
-        begin 950/0 coord=8
-        leased 900/32766 at=2 x1
-        begin 900/32766 coord=7
-        leased 950/0 at=4 x1
-        kill
-        lead 1 1 isr=1 of=1
-        leased 900/32766 at=5 x1
-        leased 950/0 at=4 x1
-        leased 950/0 at=5 x1",
         expect![[r#"
             lead 0 0 isr=1 of=1                                                             0 0 0 0
             begin 900/32766 coord=7            began at 0                                   0 1 1 1

@@ -55,21 +55,7 @@ fn committed(fake: &FakeCluster, topic: &str) -> Vec<(usize, String)> {
 #[tokio::test]
 async fn dead_letters_are_listed_and_shown() {
     let fake = stage().await;
-    check(
-        &fake,
-        &[
-            ("dlq list dead", ""),
-            ("dlq list dead --each --group mail", ""),
-            ("dlq list dead --cause column", ""),
-            ("dlq list dead --from elsewhere", ""),
-            ("dlq show dead 0/1", ""),
-            ("dlq show dead 1/0", ""),
-            ("dlq show dead 0/3", ""),
-            ("dlq show dead 7/0", ""),
-            ("--output json dlq list dead --letter 0/2,1/1", ""),
-            ("--output json dlq list dead --each --letter 0/2", ""),
-        ],
-        expect![[r#"
+    check(&fake, expect![[r#"
             $ semel dlq list dead
             TOPIC   GROUP    LETTERS  PUT BACK  LAST                      EXAMPLE  CAUSE
             orders  -              1         0  2023-11-14T22:15:00.000Z  1/0      MESSAGE_TOO_LARGE
@@ -131,27 +117,14 @@ async fn dead_letters_are_listed_and_shown() {
             $ semel --output json dlq list dead --each --letter 0/2
             {"attempts":5,"cause":"no address","died":"2023-11-14T22:15:00.000Z","error":"cannot read the order: no address","group":"mail","headers":[{"key":"source","value":"shop"}],"key":"k","letter":"0/2","offset":42,"partition":1,"put_back":false,"timestamp":1700000000000,"topic":"orders","uncertain":false,"value":"c"}
             ! not counted: 1 record without dead-letter headers
-        "#]],
-    )
+        "#]])
     .await;
 }
 
 #[tokio::test]
 async fn each_letter_is_put_back_once_whatever_is_chosen() {
     let fake = stage().await;
-    check(
-        &fake,
-        &[
-            ("dlq replay dead --dry-run", ""),
-            ("dlq replay dead --cause column --at-once 1", ""),
-            ("dlq list dead", ""),
-            ("dlq replay dead --letter 1/1 --to other", ""),
-            ("dlq replay dead", ""),
-            ("dlq replay dead", ""),
-            ("--output json dlq replay dead --uncertain", ""),
-            ("dlq list dead --each", ""),
-        ],
-        expect![[r#"
+    check(&fake, expect![[r#"
             $ semel dlq replay dead --dry-run
             TOPIC   GROUP    LETTERS  PUT BACK  LAST                      EXAMPLE  CAUSE
             orders  billing        2         0  2023-11-14T22:15:00.000Z  0/1      invalid digit at column #
@@ -193,8 +166,7 @@ async fn each_letter_is_put_back_once_whatever_is_chosen() {
             1/0     orders-1        -        2023-11-14T22:15:00.000Z  replayed  MESSAGE_TOO_LARGE
             1/1     orders-1 at 42  mail     2023-11-14T22:15:00.000Z  replayed  no address
             ! not counted: 1 record without dead-letter headers
-        "#]],
-    )
+        "#]])
     .await;
     let texts =
         |of: &[(usize, &str)]| of.iter().map(|(at, text)| (*at, (*text).to_owned())).collect::<Vec<_>>();

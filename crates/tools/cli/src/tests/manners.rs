@@ -58,7 +58,7 @@ async fn a_dry_run_says_what_would_be_done_and_changes_nothing() {
     let fake = filled().await;
     fake.move_leader("t", 0, 1);
     let before = state(&fake).await;
-    check(
+    check_with_input(
         &fake,
         &[
             ("topic delete t absent --if-exists --dry-run", ""),

@@ -19,17 +19,6 @@ async fn partitions_are_moved_one_by_one() {
     let fake = lopsided().await;
     check(
         &fake,
-        &[
-            ("topic reassignments", ""),
-            ("topic reassign t -p 0 --replicas 2,0", ""),
-            ("topic reassignments", ""),
-            ("topic reassign t -p 1 --replicas 1,9", ""),
-            ("topic reassign t -p 1 --cancel", ""),
-            ("--output json topic reassign t -p 2 --replicas 2", ""),
-            ("--output json topic reassignments", ""),
-            ("topic reassign t -p 2 --cancel", ""),
-            ("topic describe t", ""),
-        ],
         expect![[r#"
             $ semel topic reassignments
             ! no reassignment is in progress
@@ -95,12 +84,6 @@ async fn leaders_go_back_to_where_they_belong() {
     fake.move_leader("t", 0, 1);
     check(
         &fake,
-        &[
-            ("topic elect-leaders t", ""),
-            ("topic elect-leaders", ""),
-            ("--output json topic elect-leaders t", ""),
-            ("topic elect-leaders absent --unclean", ""),
-        ],
         expect![[r#"
             $ semel topic elect-leaders t
             1 partition got another leader
@@ -141,19 +124,6 @@ async fn the_cluster_is_evened_out_and_a_broker_leaves() {
     let fake = lopsided().await;
     check(
         &fake,
-        &[
-            ("cluster brokers", ""),
-            ("cluster rebalance --dry-run", ""),
-            ("cluster rebalance --at-once 1", ""),
-            ("cluster rebalance", ""),
-            ("cluster drain 1 --dry-run", ""),
-            ("--output json cluster drain 1", ""),
-            ("cluster drain 1", ""),
-            ("cluster drain 7", ""),
-            ("cluster drain 0", ""),
-            ("cluster unregister 1", ""),
-            ("cluster unregister 7", ""),
-        ],
         expect![[r#"
             $ semel cluster brokers
             ID  KAFKA           GRPC             RACK  STATE    LEADERS  REPLICAS     SIZE  VERSION
@@ -260,7 +230,6 @@ async fn the_cluster_is_evened_out_and_a_broker_leaves() {
     fake.stop(1);
     check(
         &fake,
-        &[("cluster unregister 1", ""), ("--output json cluster brokers", "")],
         expect![[r#"
             $ semel cluster unregister 1
             ! semel: broker 1 holds 3 replicas
@@ -322,17 +291,7 @@ async fn the_cluster_is_evened_out_and_a_broker_leaves() {
 #[tokio::test]
 async fn a_topic_gets_more_and_fewer_replicas() {
     let fake = lopsided().await;
-    check(
-        &fake,
-        &[
-            ("topic alter t --replication-factor 3 --validate-only", ""),
-            ("topic alter t --replication-factor 3", ""),
-            ("topic alter t --replication-factor 4", ""),
-            ("topic alter t -r 1", ""),
-            ("topic describe t", ""),
-            ("topic alter absent -r 1", ""),
-        ],
-        expect![[r#"
+    check(&fake, expect![[r#"
             $ semel topic alter t --replication-factor 3 --validate-only
             topic t could have 3 replicas of each partition: 3 partitions, 2.0 KiB copied
             $ semel topic alter t --replication-factor 3
@@ -353,26 +312,14 @@ async fn a_topic_gets_more_and_fewer_replicas() {
             ! semel: cannot describe topic absent at BROKER0 after 5 attempts: UNKNOWN_TOPIC_OR_PARTITION: topic absent does not exist
             !   list the topics: semel topic list --server BROKER0,BROKER1,BROKER2; or create it: semel topic create absent --server BROKER0,BROKER1,BROKER2
             exit 1
-        "#]],
-    )
+        "#]])
     .await;
 }
 
 #[tokio::test]
 async fn features_and_controllers_change() {
     let fake = FakeCluster::start(1).await;
-    check(
-        &fake,
-        &[
-            ("cluster features", ""),
-            ("cluster features --set transaction.version=1", ""),
-            ("cluster features --set transaction.version=1 --allow-downgrade", ""),
-            ("--output json cluster features", ""),
-            ("cluster add-controller 4 127.0.0.1:9194", ""),
-            ("cluster add-controller 1 127.0.0.1:9191", ""),
-            ("cluster remove-controller 4", ""),
-        ],
-        expect![[r#"
+    check(&fake, expect![[r#"
             $ semel cluster features
             FEATURE              VERSION  SUPPORTED
             metadata.version          29  25 to 29
@@ -406,8 +353,7 @@ async fn features_and_controllers_change() {
             exit 1
             $ semel cluster remove-controller 4
             controller 4 was removed from the quorum: it can be stopped
-        "#]],
-    )
+        "#]])
     .await;
 }
 
@@ -433,15 +379,6 @@ async fn brokers_come_and_go_by_number() {
     let fake = lopsided().await;
     check(
         &fake,
-        &[
-            ("cluster settle --brokers 3 --controllers 1 --controller-address c{id}:9191", ""),
-            ("cluster settle --brokers 3", ""),
-            ("cluster make-way --brokers 3 --controllers 1", ""),
-            ("cluster make-way --brokers 1", ""),
-            ("cluster settle --brokers 2 --patience 1", ""),
-            ("cluster settle --brokers 4 --patience 1", ""),
-            ("cluster make-way --brokers 2", ""),
-        ],
         expect![[r#"
             $ semel cluster settle --brokers 3 --controllers 1 --controller-address c{id}:9191
             PARTITION  FROM  TO   COPIED
@@ -490,7 +427,6 @@ async fn brokers_come_and_go_by_number() {
     fake.stop(2);
     check(
         &fake,
-        &[("cluster settle --brokers 2", "")],
         expect![[r#"
             $ semel cluster settle --brokers 2
             brokers unregistered: 2
@@ -507,7 +443,6 @@ async fn nobody_is_replaced_above_one_that_is_down() {
     fake.stop(2);
     check(
         &fake,
-        &[("cluster make-way --brokers 3 --controllers 1 --rolling --patience 0", "")],
         expect![[r#"
             $ semel cluster make-way --brokers 3 --controllers 1 --rolling --patience 0
             no broker or controller has to be removed
@@ -517,7 +452,6 @@ async fn nobody_is_replaced_above_one_that_is_down() {
     fake.stop(0);
     check(
         &fake,
-        &[("cluster make-way --brokers 3 --rolling --patience 1", ""), ("cluster make-way --brokers 3", "")],
         expect![[r#"
             $ semel cluster make-way --brokers 3 --rolling --patience 1
             ! waiting: broker 0 is down or behind
@@ -537,7 +471,7 @@ async fn topics_become_what_a_file_says() {
     let first =
         r#"[{"name": "orders", "partitions": 2, "config": {"retention.ms": "3600000"}}, {"name": "audit"}]"#;
     let more = r#"[{"name": "orders", "partitions": 3, "replicationFactor": 2, "config": {"retention.ms": "60000"}}]"#;
-    check(
+    check_with_input(
         &fake,
         &[
             ("topic apply -", first),

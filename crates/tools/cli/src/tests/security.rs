@@ -111,12 +111,6 @@ async fn a_rule_that_could_never_apply_is_refused() {
     let fake = FakeCluster::start(1).await;
     check(
         &fake,
-        &[
-            ("acl add alice read --topic orders*", ""),
-            ("acl grant alice --consumer --topic * --prefixed", ""),
-            ("acl add alice read,write --topic t --group g", ""),
-            ("acl replace alice --file -", ""),
-        ],
         expect![[r#"
             $ semel acl add alice read --topic orders*
             ! semel: the * in topic orders* is not a wildcard

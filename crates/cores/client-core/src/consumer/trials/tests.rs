@@ -12,11 +12,13 @@ fn these(offsets: std::ops::RangeInclusive<i64>) -> Handled {
 }
 
 /// Lines `2..5 ok`, `7 bad`, `0..9 others`, each with a `+MS` before if time passes; what follows from each.
-fn check(config: Config, script: &str, expected: Expect) {
+fn check(config: Config, expected: Expect) {
     // Waits are a fifth longer or shorter by chance, so the nearest doubling is shown.
     let mut trials = Trials::new(config, 1);
     let (mut now, mut said) = (0, String::new());
-    for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
+    for row in expected.data().trim().lines() {
+        // Two spaces separate a command from its expected answer.
+        let line = row.trim().split("  ").next().unwrap();
         let mut words: Vec<&str> = line.split(' ').collect();
         if let Some(passed) = words[0].strip_prefix('+') {
             now += passed.parse::<i64>().unwrap();
@@ -34,7 +36,7 @@ fn check(config: Config, script: &str, expected: Expect) {
             other => panic!("{other}"),
         };
         let most = trials.most(&handled.partition).map_or("any".to_owned(), |most| most.to_string());
-        said.push_str(&format!("{line:<14} {verdict}; next {most}\n"));
+        said.push_str(&format!("{line:<13}  {verdict}; next {most}\n"));
     }
     expected.assert_eq(&said);
 }
@@ -56,15 +58,6 @@ fn the_bad_one_of_many_is_found_by_halves() {
     let config = Config { attempts: Some(3), ..Config::default() };
     check(
         config,
-        "0..7 bad
-         0..3 ok
-         4..5 bad
-         4 ok
-         5 bad
-         5 bad
-         5 bad
-         5 ok
-         6..7 ok",
         expect![[r#"
             0..7 bad       again; next 4
             0..3 ok        done; next 2
@@ -84,17 +77,6 @@ fn nobody_is_given_up_for_what_others_do() {
     let config = Config { attempts: Some(2), task_timeout: Millis(1000), ..Config::default() };
     check(
         config,
-        "3 bad
-         3 others
-         +500 3 others
-         +400 3 bad
-         3 others
-         +999 3 others
-         +1 3 others
-         3 others
-         3 ok
-         +5000 4 others
-         4 others",
         expect![[r#"
             3 bad          again after about 200 ms; next 1
             3 others       again after about 50 ms; next 1
@@ -105,7 +87,7 @@ fn nobody_is_given_up_for_what_others_do() {
             +1 3 others    the end after 3 in 1000 ms; next 1
             3 others       again after about 50 ms; next 1
             3 ok           done; next any
-            +5000 4 others again after about 50 ms; next any
+            +5000 4 others  again after about 50 ms; next any
             4 others       again after about 100 ms; next any
         "#]],
     );
@@ -115,10 +97,9 @@ fn nobody_is_given_up_for_what_others_do() {
 fn without_dead_letters_the_first_failure_is_the_end() {
     check(
         Config::default(),
-        "0..7 bad",
         expect![[r#"
-        0..7 bad       the end after 1 in 0 ms; next any
-    "#]],
+            0..7 bad       the end after 1 in 0 ms; next any
+        "#]],
     );
 }
 

@@ -15,6 +15,7 @@ use crate::{
         sync::SyncGroup,
     },
     records::text,
+    testing::script_of,
 };
 
 /// A consumer of the classic protocol that rebalances cooperatively, or gives everything up first.
@@ -31,12 +32,12 @@ struct Classic {
 /// a sync a=0,1 b=2                       as the leader
 /// N heartbeats, does what it is told     … of this protocol: capital letters
 /// ```
-fn check(script: &str, expect: &Expect) {
+fn check(expect: &Expect) {
     let config = Config { initial_rebalance_delay: Millis(0), ..Config::default() };
     let mut shard = Shard::new(config);
     shard.topics(&[("t", 4)]);
     let (mut classic, mut new, mut out) = (BTreeMap::new(), BTreeMap::new(), String::new());
-    for line in script.lines().map(str::trim) {
+    for line in script_of(expect).lines() {
         let words: Vec<&str> = line.split_whitespace().collect();
         writeln!(out, "{line}").unwrap();
         match words.as_slice() {
@@ -185,187 +186,126 @@ impl Classic {
 
 #[test]
 fn a_group_changes_its_protocol_with_its_first_and_last_member_of_the_new_one() {
-    check(
-        "a join
-         wait 1
-         a sync a=0,1,2,3
-         b join
-         a beat
-         a join
-         a sync a=0,1 b=2,3
-         b sync
-         N
-         a beat
-         a join
-         a sync
-         b beat
-         b join
-         b sync
-         N
-         a join
-         a sync
-         b join
-         b sync
-         N
-         N
-         a beat
-         b beat
-         fail over
-         a beat
-         N
-         N leaves
-         a beat
-         a join
-         b join
-         a sync a=0,1 b=2,3
-         b sync",
-        &expect![[r#"
-            a join
-              waits
-            wait 1
-              a: generation 1, leads
-            a sync a=0,1,2,3
-              works on [0, 1, 2, 3]
-            b join
-              waits
-            a beat
-              REBALANCE_IN_PROGRESS
-            a join
-              generation 2, leads
-              b: generation 2
-            a sync a=0,1 b=2,3
-              works on [0, 1], is to join again
-            b sync
-              works on [2, 3]
-            N
-              Ok(3) []
-            a beat
-              REBALANCE_IN_PROGRESS
-            a join
-              generation 3
-            a sync
-              works on [0, 1]
-            b beat
-              REBALANCE_IN_PROGRESS
-            b join
-              generation 2
-            b sync
-              works on [2], is to join again
-            N
-              Ok(3) []
-            a join
-              generation 3
-            a sync
-              works on [0, 1]
-            b join
-              generation 3
-            b sync
-              works on [2]
-            N
-              Ok(3) [t-3]
-            N
-              Ok(3) [t-3]
-            a beat
-              ok
-            b beat
-              ok
-            fail over
-            a beat
-              ok
-            N
-              Ok(3) [t-3]
-            N leaves
-            a beat
-              REBALANCE_IN_PROGRESS
-            a join
-              waits
-            b join
-              generation 4
-              a: generation 4, leads
-            a sync a=0,1 b=2,3
-              works on [0, 1]
-            b sync
-              works on [2, 3]
-        "#]],
-    );
+    check(&expect![[r#"
+        a join
+          waits
+        wait 1
+          a: generation 1, leads
+        a sync a=0,1,2,3
+          works on [0, 1, 2, 3]
+        b join
+          waits
+        a beat
+          REBALANCE_IN_PROGRESS
+        a join
+          generation 2, leads
+          b: generation 2
+        a sync a=0,1 b=2,3
+          works on [0, 1], is to join again
+        b sync
+          works on [2, 3]
+        N
+          Ok(3) []
+        a beat
+          REBALANCE_IN_PROGRESS
+        a join
+          generation 3
+        a sync
+          works on [0, 1]
+        b beat
+          REBALANCE_IN_PROGRESS
+        b join
+          generation 2
+        b sync
+          works on [2], is to join again
+        N
+          Ok(3) []
+        a join
+          generation 3
+        a sync
+          works on [0, 1]
+        b join
+          generation 3
+        b sync
+          works on [2]
+        N
+          Ok(3) [t-3]
+        N
+          Ok(3) [t-3]
+        a beat
+          ok
+        b beat
+          ok
+        fail over
+        a beat
+          ok
+        N
+          Ok(3) [t-3]
+        N leaves
+        a beat
+          REBALANCE_IN_PROGRESS
+        a join
+          waits
+        b join
+          generation 4
+          a: generation 4, leads
+        a sync a=0,1 b=2,3
+          works on [0, 1]
+        b sync
+          works on [2, 3]
+    "#]]);
 }
 
 #[test]
 fn a_static_member_that_joins_again_without_its_instance_id_keeps_it() {
-    check(
-        "N
-         eager join i1
-         eager join
-         eager join i1",
-        &expect![[r#"
-            N
-              Ok(2) [t-0 t-1 t-2 t-3]
-            eager join i1
-              generation 3
-            eager join
-              generation 3
-            eager join i1
-              generation 3
-        "#]],
-    );
+    check(&expect![[r#"
+        N
+          Ok(2) [t-0 t-1 t-2 t-3]
+        eager join i1
+          generation 3
+        eager join
+          generation 3
+        eager join i1
+          generation 3
+    "#]]);
 }
 
 #[test]
 fn classic_members_join_a_group_of_the_new_protocol() {
-    check(
-        "N
-         N
-         eager join
-         eager sync
-         N
-         N
-         eager beat
-         eager join
-         eager sync
-         eager beat
-         M
-         wait 7999
-         N
-         M
-         wait 1
-         N
-         M
-         eager beat",
-        &expect![[r#"
-            N
-              Ok(2) [t-0 t-1 t-2 t-3]
-            N
-              Ok(2) [t-0 t-1 t-2 t-3]
-            eager join
-              generation 3
-            eager sync
-              works on []
-            N
-              Ok(2) [t-0 t-2]
-            N
-              Ok(3) [t-0 t-2]
-            eager beat
-              REBALANCE_IN_PROGRESS
-            eager join
-              generation 3
-            eager sync
-              works on [1, 3]
-            eager beat
-              ok
-            M
-              Ok(4) []
-            wait 7999
-            N
-              Ok(4) [t-0 t-2]
-            M
-              Ok(4) []
-            wait 1
-            N
-              Ok(5) [t-0 t-2]
-            M
-              Ok(5) [t-1 t-3]
-            eager beat
-              UNKNOWN_MEMBER_ID
-        "#]],
-    );
+    check(&expect![[r#"
+        N
+          Ok(2) [t-0 t-1 t-2 t-3]
+        N
+          Ok(2) [t-0 t-1 t-2 t-3]
+        eager join
+          generation 3
+        eager sync
+          works on []
+        N
+          Ok(2) [t-0 t-2]
+        N
+          Ok(3) [t-0 t-2]
+        eager beat
+          REBALANCE_IN_PROGRESS
+        eager join
+          generation 3
+        eager sync
+          works on [1, 3]
+        eager beat
+          ok
+        M
+          Ok(4) []
+        wait 7999
+        N
+          Ok(4) [t-0 t-2]
+        M
+          Ok(4) []
+        wait 1
+        N
+          Ok(5) [t-0 t-2]
+        M
+          Ok(5) [t-1 t-3]
+        eager beat
+          UNKNOWN_MEMBER_ID
+    "#]]);
 }

@@ -3,6 +3,7 @@ use std::fmt::Write as _;
 use expect_test::{Expect, expect};
 
 use super::*;
+use crate::testing::script_of;
 
 /// ```text
 /// topics t=3 u=2         the cluster's topics
@@ -14,14 +15,14 @@ use super::*;
 /// a commit t-0 at=3      OffsetCommit with its epoch, or another
 /// wait 1000 | fail over | describe
 /// ```
-fn check(script: &str, expect: &Expect) {
-    check_with(Config::default(), script, expect);
+fn check(expect: &Expect) {
+    check_with(Config::default(), expect);
 }
 
-fn check_with(config: Config, script: &str, expect: &Expect) {
+fn check_with(config: Config, expect: &Expect) {
     let (mut shard, mut clients, mut out) =
         (Shard::new(config), BTreeMap::<String, Client>::new(), String::new());
-    for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
+    for line in script_of(expect).lines() {
         writeln!(out, "{line}").unwrap();
         let words: Vec<&str> = line.split_whitespace().collect();
         let said = match words.as_slice() {
@@ -130,291 +131,194 @@ fn describe(shard: &mut Shard) -> String {
 
 #[test]
 fn a_newcomer_gets_its_part_when_it_is_free() {
-    check(
-        "topics t=4
-         a join t
-         a does
-         a beat
-         b join t
-         a beat
-         b beat
-         a does
-         a beat
-         b beat
-         b does
-         b beat
-         describe
-         b leave
-         a beat
-         a does
-         a beat
-         describe",
-        &expect![[r#"
-            topics t=4
-            a join t
-              epoch 2 [t-0 t-1 t-2 t-3], again in 500
-            a does
-              [t-0 t-1 t-2 t-3]
-            a beat
-              epoch 2, again in 500
-            b join t
-              epoch 3 [], again in 100
-            a beat
-              epoch 2 [t-0 t-2], again in 500
-            b beat
-              epoch 3, again in 100
-            a does
-              [t-0 t-2]
-            a beat
-              epoch 3, again in 500
-            b beat
-              epoch 3 [t-1 t-3], again in 500
-            b does
-              [t-1 t-3]
-            b beat
-              epoch 3, again in 500
-            describe
-              Stable 3 by uniform because b joined
-              a at 3: t[0, 2]; to have t[0, 2]
-              b at 3: t[1, 3]; to have t[1, 3]
-            b leave
-              epoch -1, again in 0
-            a beat
-              epoch 4 [t-0 t-1 t-2 t-3], again in 500
-            a does
-              [t-0 t-1 t-2 t-3]
-            a beat
-              epoch 4, again in 500
-            describe
-              Stable 4 by uniform because b left
-              a at 4: t[0, 1, 2, 3]; to have t[0, 1, 2, 3]
-        "#]],
-    );
+    check(&expect![[r#"
+        topics t=4
+        a join t
+          epoch 2 [t-0 t-1 t-2 t-3], again in 500
+        a does
+          [t-0 t-1 t-2 t-3]
+        a beat
+          epoch 2, again in 500
+        b join t
+          epoch 3 [], again in 100
+        a beat
+          epoch 2 [t-0 t-2], again in 500
+        b beat
+          epoch 3, again in 100
+        a does
+          [t-0 t-2]
+        a beat
+          epoch 3, again in 500
+        b beat
+          epoch 3 [t-1 t-3], again in 500
+        b does
+          [t-1 t-3]
+        b beat
+          epoch 3, again in 500
+        describe
+          Stable 3 by uniform because b joined
+          a at 3: t[0, 2]; to have t[0, 2]
+          b at 3: t[1, 3]; to have t[1, 3]
+        b leave
+          epoch -1, again in 0
+        a beat
+          epoch 4 [t-0 t-1 t-2 t-3], again in 500
+        a does
+          [t-0 t-1 t-2 t-3]
+        a beat
+          epoch 4, again in 500
+        describe
+          Stable 4 by uniform because b left
+          a at 4: t[0, 1, 2, 3]; to have t[0, 1, 2, 3]
+    "#]]);
 }
 
 #[test]
 fn answers_are_lost_and_members_fall_silent() {
-    check(
-        "topics t=2
-         a join t
-         a does
-         b join t
-         a unheard
-         a beat
-         a does
-         a unheard
-         a beat
-         b beat
-         wait 44000
-         b beat
-         wait 1000
-         b beat
-         a beat
-         a beat at=2
-         c beat at=2
-         fail over
-         b beat",
-        &expect![[r#"
-            topics t=2
-            a join t
-              epoch 2 [t-0 t-1], again in 500
-            a does
-              [t-0 t-1]
-            b join t
-              epoch 3 [], again in 100
-            a unheard
-            a beat
-              epoch 2 [t-0], again in 500
-            a does
-              [t-0]
-            a unheard
-            a beat
-              epoch 3 [t-0], again in 500
-            b beat
-              epoch 3 [t-1], again in 500
-            wait 44000
-            b beat
-              epoch 3, again in 500
-            wait 1000
-            b beat
-              epoch 4 [t-0 t-1], again in 500
-            a beat
-              UNKNOWN_MEMBER_ID
-            a beat at=2
-              UNKNOWN_MEMBER_ID
-            c beat at=2
-              UNKNOWN_MEMBER_ID
-            fail over
-            b beat
-              epoch 4, again in 500
-        "#]],
-    );
+    check(&expect![[r#"
+        topics t=2
+        a join t
+          epoch 2 [t-0 t-1], again in 500
+        a does
+          [t-0 t-1]
+        b join t
+          epoch 3 [], again in 100
+        a unheard
+        a beat
+          epoch 2 [t-0], again in 500
+        a does
+          [t-0]
+        a unheard
+        a beat
+          epoch 3 [t-0], again in 500
+        b beat
+          epoch 3 [t-1], again in 500
+        wait 44000
+        b beat
+          epoch 3, again in 500
+        wait 1000
+        b beat
+          epoch 4 [t-0 t-1], again in 500
+        a beat
+          UNKNOWN_MEMBER_ID
+        a beat at=2
+          UNKNOWN_MEMBER_ID
+        c beat at=2
+          UNKNOWN_MEMBER_ID
+        fail over
+        b beat
+          epoch 4, again in 500
+    "#]]);
 }
 
 #[test]
 fn one_that_does_not_give_up_its_partitions_is_put_out() {
-    check(
-        "topics t=2
-         a join t
-         a does
-         a beat
-         b join t
-         a beat
-         wait 9999
-         a beat
-         b beat
-         wait 1
-         b beat
-         a beat
-         a beat",
-        &expect![[r#"
-            topics t=2
-            a join t
-              epoch 2 [t-0 t-1], again in 500
-            a does
-              [t-0 t-1]
-            a beat
-              epoch 2, again in 500
-            b join t
-              epoch 3 [], again in 100
-            a beat
-              epoch 2 [t-0], again in 500
-            wait 9999
-            a beat
-              epoch 2, again in 500
-            b beat
-              epoch 3, again in 100
-            wait 1
-            b beat
-              epoch 4 [t-0 t-1], again in 500
-            a beat
-              UNKNOWN_MEMBER_ID
-            a beat
-              epoch 5 [], again in 100
-        "#]],
-    );
+    check(&expect![[r#"
+        topics t=2
+        a join t
+          epoch 2 [t-0 t-1], again in 500
+        a does
+          [t-0 t-1]
+        a beat
+          epoch 2, again in 500
+        b join t
+          epoch 3 [], again in 100
+        a beat
+          epoch 2 [t-0], again in 500
+        wait 9999
+        a beat
+          epoch 2, again in 500
+        b beat
+          epoch 3, again in 100
+        wait 1
+        b beat
+          epoch 4 [t-0 t-1], again in 500
+        a beat
+          UNKNOWN_MEMBER_ID
+        a beat
+          epoch 5 [], again in 100
+    "#]]);
 }
 
 #[test]
 fn static_members_come_back_to_what_they_had() {
-    check(
-        "topics t=4
-         a join t i=x
-         a does
-         a beat
-         b join t i=y
-         a beat
-         a does
-         a beat
-         b beat
-         c join t i=x
-         a away
-         describe
-         c join t i=x
-         a beat
-         c leave
-         b beat
-         b away
-         wait 45000
-         describe",
-        &expect![[r#"
-            topics t=4
-            a join t i=x
-              epoch 2 [t-0 t-1 t-2 t-3], again in 500
-            a does
-              [t-0 t-1 t-2 t-3]
-            a beat
-              epoch 2, again in 500
-            b join t i=y
-              epoch 3 [], again in 100
-            a beat
-              epoch 2 [t-0 t-2], again in 500
-            a does
-              [t-0 t-2]
-            a beat
-              epoch 3, again in 500
-            b beat
-              epoch 3 [t-1 t-3], again in 500
-            c join t i=x
-              UNRELEASED_INSTANCE_ID
-            a away
-              epoch -2, again in 0
-            describe
-              Reconciling 3 by uniform because b joined
-              a at -2: t[0, 2]; to have t[0, 2]
-              b at 3: t[1, 3]; to have t[1, 3]
-            c join t i=x
-              epoch 3 [t-0 t-2], again in 500
-            a beat
-              UNRELEASED_INSTANCE_ID
-            c leave
-              epoch -1, again in 0
-            b beat
-              epoch 4 [t-0 t-1 t-2 t-3], again in 500
-            b away
-              epoch -2, again in 0
-            wait 45000
-            describe
-              Empty 5 by uniform because b sent no heartbeat within its session timeout
-        "#]],
-    );
+    check(&expect![[r#"
+        topics t=4
+        a join t i=x
+          epoch 2 [t-0 t-1 t-2 t-3], again in 500
+        a does
+          [t-0 t-1 t-2 t-3]
+        a beat
+          epoch 2, again in 500
+        b join t i=y
+          epoch 3 [], again in 100
+        a beat
+          epoch 2 [t-0 t-2], again in 500
+        a does
+          [t-0 t-2]
+        a beat
+          epoch 3, again in 500
+        b beat
+          epoch 3 [t-1 t-3], again in 500
+        c join t i=x
+          UNRELEASED_INSTANCE_ID
+        a away
+          epoch -2, again in 0
+        describe
+          Reconciling 3 by uniform because b joined
+          a at -2: t[0, 2]; to have t[0, 2]
+          b at 3: t[1, 3]; to have t[1, 3]
+        c join t i=x
+          epoch 3 [t-0 t-2], again in 500
+        a beat
+          UNRELEASED_INSTANCE_ID
+        c leave
+          epoch -1, again in 0
+        b beat
+          epoch 4 [t-0 t-1 t-2 t-3], again in 500
+        b away
+          epoch -2, again in 0
+        wait 45000
+        describe
+          Empty 5 by uniform because b sent no heartbeat within its session timeout
+    "#]]);
 }
 
 #[test]
 fn topics_come_and_go() {
-    check(
-        "topics t=1
-         a join re=t.*
-         b join u
-         topics t=2 tt=1 u=1 v=1
-         a beat
-         wait 1000
-         a beat
-         b beat
-         topics u=2
-         wait 1000
-         b beat
-         a beat
-         a does
-         a beat
-         b beat
-         c join re=(
-         c join re=t)|(u
-         c join re=(?=t)",
-        &expect![[r#"
-            topics t=1
-            a join re=t.*
-              epoch 2 [t-0], again in 500
-            b join u
-              epoch 3 [], again in 500
-            topics t=2 tt=1 u=1 v=1
-            a beat
-              epoch 3, again in 500
-            wait 1000
-            a beat
-              epoch 4 [t-0 t-1 tt-0], again in 500
-            b beat
-              epoch 4 [u-0], again in 500
-            topics u=2
-            wait 1000
-            b beat
-              epoch 5 [u-0 u-1], again in 500
-            a beat
-              epoch 4 [], again in 500
-            a does
-              []
-            a beat
-              epoch 5, again in 500
-            b beat
-              epoch 5, again in 500
-            c join re=(
-              INVALID_REGULAR_EXPRESSION
-            c join re=t)|(u
-              INVALID_REGULAR_EXPRESSION
-            c join re=(?=t)
-              INVALID_REGULAR_EXPRESSION
-        "#]],
-    );
+    check(&expect![[r#"
+        topics t=1
+        a join re=t.*
+          epoch 2 [t-0], again in 500
+        b join u
+          epoch 3 [], again in 500
+        topics t=2 tt=1 u=1 v=1
+        a beat
+          epoch 3, again in 500
+        wait 1000
+        a beat
+          epoch 4 [t-0 t-1 tt-0], again in 500
+        b beat
+          epoch 4 [u-0], again in 500
+        topics u=2
+        wait 1000
+        b beat
+          epoch 5 [u-0 u-1], again in 500
+        a beat
+          epoch 4 [], again in 500
+        a does
+          []
+        a beat
+          epoch 5, again in 500
+        b beat
+          epoch 5, again in 500
+        c join re=(
+          INVALID_REGULAR_EXPRESSION
+        c join re=t)|(u
+          INVALID_REGULAR_EXPRESSION
+        c join re=(?=t)
+          INVALID_REGULAR_EXPRESSION
+    "#]]);
 }
 
 #[test]
@@ -423,17 +327,6 @@ fn bad_requests_are_refused_by_name() {
     consumer.members.max_size = 1;
     check_with(
         Config { consumer, ..Config::default() },
-        "topics t=2
-         a leave
-         a join t by=best
-         a join t by=range
-         b join t
-         b away
-         a commit t-0
-         a commit t-0 at=1
-         a commit t-0 at=3
-         b commit t-0 at=2
-         describe",
         &expect![[r#"
             topics t=2
             a leave
@@ -464,42 +357,29 @@ fn bad_requests_are_refused_by_name() {
 /// KIP-1251: the epoch rose while the commit was on its way.
 #[test]
 fn commits_of_an_earlier_epoch_count_for_what_the_member_kept() {
-    check(
-        "topics t=2
-         a join t
-         a does
-         a beat
-         b join t
-         a beat
-         a does
-         a beat
-         a commit t-0 at=2
-         a commit t-1 at=2
-         a commit t-0 at=3",
-        &expect![[r#"
-            topics t=2
-            a join t
-              epoch 2 [t-0 t-1], again in 500
-            a does
-              [t-0 t-1]
-            a beat
-              epoch 2, again in 500
-            b join t
-              epoch 3 [], again in 100
-            a beat
-              epoch 2 [t-0], again in 500
-            a does
-              [t-0]
-            a beat
-              epoch 3, again in 500
-            a commit t-0 at=2
-              ok
-            a commit t-1 at=2
-              STALE_MEMBER_EPOCH
-            a commit t-0 at=3
-              ok
-        "#]],
-    );
+    check(&expect![[r#"
+        topics t=2
+        a join t
+          epoch 2 [t-0 t-1], again in 500
+        a does
+          [t-0 t-1]
+        a beat
+          epoch 2, again in 500
+        b join t
+          epoch 3 [], again in 100
+        a beat
+          epoch 2 [t-0], again in 500
+        a does
+          [t-0]
+        a beat
+          epoch 3, again in 500
+        a commit t-0 at=2
+          ok
+        a commit t-1 at=2
+          STALE_MEMBER_EPOCH
+        a commit t-0 at=3
+          ok
+    "#]]);
 }
 
 /// A thousand members who join at once must not cost a thousand assignments.
