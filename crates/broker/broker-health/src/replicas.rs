@@ -142,7 +142,7 @@ pub(crate) fn of_kind(faults: &[Fault], kind: FaultKind) -> Option<Faults> {
 
 #[cfg(test)]
 mod tests {
-    use semel_model::PartitionEpoch;
+    use semel_metadata::testing::in_sync;
 
     use super::*;
 
@@ -151,16 +151,7 @@ mod tests {
 
     /// The fault of an idle leader with one follower, after `change` has been made at each of two inspections `seconds` apart.
     fn fault(seconds: u64, change: impl Fn(&mut ReplicaState, &mut Assignment)) -> Option<FaultKind> {
-        let mut assignment = Assignment {
-            replicas: [ME, OTHER].into(),
-            isr: [ME, OTHER].into(),
-            leader: Some(ME),
-            leader_epoch: LeaderEpoch(3),
-            partition_epoch: PartitionEpoch(3),
-            adding_replicas: [].into(),
-            removing_replicas: [].into(),
-            elr: [].into(),
-        };
+        let mut assignment = in_sync(&[ME, OTHER], 3);
         let mut state = ReplicaState {
             me: ME,
             leader: Some(ME),

@@ -198,11 +198,8 @@ fn ongoing_in(
 #[cfg(test)]
 mod tests {
     use semel_kafka_wire::messages::list_partition_reassignments::ListPartitionReassignmentsTopics;
-    use semel_metadata::{PartitionState, Record};
-    use semel_model::{
-        BrokerId, LeaderEpoch, MetadataIndex, PartitionEpoch, PartitionIndex, TopicId, TopicName,
-        TopicPartition,
-    };
+    use semel_metadata::{PartitionState, Record, testing};
+    use semel_model::{BrokerId, MetadataIndex, TopicId};
 
     use super::*;
 
@@ -212,20 +209,15 @@ mod tests {
         let state = |partition, replicas: &[i32], adding: &[i32], removing: &[i32]| {
             let brokers = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect();
             Record::PartitionState(PartitionState {
-                partition: TopicPartition { topic, partition: PartitionIndex(partition) },
                 replicas: brokers(replicas),
-                isr: brokers(&[2]),
-                leader: Some(BrokerId(2)),
-                leader_epoch: LeaderEpoch(0),
-                partition_epoch: PartitionEpoch(0),
                 adding_replicas: brokers(adding),
                 removing_replicas: brokers(removing),
-                elr: [].into(),
+                ..testing::new_partition(topic, partition, &[BrokerId(2)])
             })
         };
         let mut image = ClusterImage::new();
         for record in [
-            Record::TopicCreated { name: TopicName::new("t").unwrap(), id: topic },
+            testing::topic_created("t", topic),
             state(0, &[1, 2], &[], &[]),
             state(1, &[3, 2, 1], &[3], &[1]),
         ] {

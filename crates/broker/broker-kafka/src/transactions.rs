@@ -296,8 +296,8 @@ async fn end(
 
 #[cfg(test)]
 mod tests {
-    use semel_metadata::{PartitionState, Record};
-    use semel_model::{BrokerId, LeaderEpoch, MetadataIndex, PartitionEpoch, PartitionIndex, TopicPartition};
+    use semel_metadata::{Record, testing};
+    use semel_model::{BrokerId, MetadataIndex};
 
     use super::*;
 
@@ -305,19 +305,8 @@ mod tests {
     fn one_unknown_partition_fails_the_whole_transaction() {
         let mut image = ClusterImage::new();
         let id = semel_model::TopicId::from_bytes([1; 16]);
-        let name = semel_model::TopicName::new("known").unwrap();
-        image.apply(MetadataIndex(1), &Record::TopicCreated { id, name });
-        let partition = PartitionState {
-            partition: TopicPartition { topic: id, partition: PartitionIndex(0) },
-            replicas: [BrokerId(1)].into(),
-            isr: [BrokerId(1)].into(),
-            leader: Some(BrokerId(1)),
-            leader_epoch: LeaderEpoch(0),
-            partition_epoch: PartitionEpoch(0),
-            adding_replicas: [].into(),
-            removing_replicas: [].into(),
-            elr: [].into(),
-        };
+        image.apply(MetadataIndex(1), &testing::topic_created("known", id));
+        let partition = testing::new_partition(id, 0, &[BrokerId(1)]);
         image.apply(MetadataIndex(2), &Record::PartitionState(partition));
         let topics = |partitions: Vec<(&'static str, i32)>| -> Vec<AddPartitionsToTxnTopic> {
             let topics = partitions.into_iter().map(|(name, partition)| AddPartitionsToTxnTopic {

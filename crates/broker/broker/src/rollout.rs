@@ -110,8 +110,8 @@ pub(crate) async fn until_spared(membership: &Membership, replicas: &Partitions,
 
 #[cfg(test)]
 mod tests {
-    use semel_metadata::{IncarnationId, PartitionState, Record, RegisterBroker};
-    use semel_model::{LeaderEpoch, MetadataIndex, PartitionEpoch, PartitionIndex, TopicId, TopicName};
+    use semel_metadata::{PartitionState, Record, testing};
+    use semel_model::{MetadataIndex, PartitionIndex, TopicId};
 
     use super::*;
 
@@ -125,31 +125,17 @@ mod tests {
     /// Three replicas; brokers 1 and 2 live, 3 is not registered.
     fn image(isr: &[i32], change: impl FnOnce(&mut PartitionState)) -> ClusterImage {
         let mut state = PartitionState {
-            partition: id(),
-            replicas: [ME, OTHERS[0], OTHERS[1]].into(),
             isr: isr.iter().copied().map(BrokerId).collect(),
             leader: isr.first().copied().map(BrokerId),
-            leader_epoch: LeaderEpoch(0),
-            partition_epoch: PartitionEpoch(0),
-            adding_replicas: [].into(),
-            removing_replicas: [].into(),
-            elr: [].into(),
+            ..testing::in_sync(&[ME, OTHERS[0], OTHERS[1]], 0).to_state(id())
         };
         change(&mut state);
         let mut image = ClusterImage::new();
-        let topic = Record::TopicCreated { name: TopicName::new("t").unwrap(), id: id().topic };
+        let topic = testing::topic_created("t", id().topic);
         image.apply(MetadataIndex(1), &topic);
         image.apply(MetadataIndex(2), &Record::PartitionState(state));
         for (index, broker) in [(3, ME), (4, OTHERS[0])] {
-            let registered = RegisterBroker {
-                broker,
-                incarnation: IncarnationId([1; 16]),
-                kafka_host: "localhost".into(),
-                kafka_port: 9092,
-                grpc_address: "localhost:9190".into(),
-                rack: None,
-                directories: [].into(),
-            };
+            let registered = testing::registration(broker, "localhost", 9092, "localhost:9190");
             image.apply(MetadataIndex(index), &Record::RegisterBroker(registered));
             let epoch = image.broker(broker).unwrap().epoch;
             let unfenced = Record::BrokerFence { broker, epoch, fenced: false, shutting_down: false };

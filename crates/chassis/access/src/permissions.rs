@@ -72,26 +72,15 @@ pub(crate) fn allows(
 
 #[cfg(test)]
 mod tests {
-    use semel_acl::{Acl, Entry, Pattern, PatternType, Permission, Policy};
+    use semel_acl::Policy;
+    use semel_metadata::testing::allow_read;
 
     use super::*;
 
     #[test]
     fn what_is_remembered_is_for_no_other_question_and_no_other_rules() {
         let access = |users| Arc::new(AccessControl { policy: Policy::new(users, false), is_enforced: true });
-        let acl = Acl {
-            pattern: Pattern {
-                kind: ResourceType::Topic,
-                pattern_type: PatternType::Literal,
-                name: "t".into(),
-            },
-            entry: Entry {
-                principal: "User:a".into(),
-                host: "10.0.0.1".into(),
-                operation: Operation::Read,
-                permission: Permission::Allow,
-            },
-        };
+        let acl = allow_read("User:a", "10.0.0.1", "t");
         let (usual, mut acls) = (access(""), Acls::default());
         let a = Subject { user: "a", host: Some([10, 0, 0, 1].into()) };
         let reads = |access: &Arc<AccessControl>, acls: &Acls| {

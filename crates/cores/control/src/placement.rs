@@ -121,7 +121,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use proptest::prelude::*;
-    use semel_metadata::{IncarnationId, Record, RegisterBroker};
+    use semel_metadata::{IncarnationId, Record, RegisterBroker, testing::registration};
     use semel_model::{BrokerEpoch, MetadataIndex};
 
     use super::*;
@@ -133,18 +133,12 @@ mod tests {
         for (rack, count) in racks.iter().enumerate() {
             for _ in 0..*count {
                 let broker = BrokerId(id);
-                image.apply(
-                    MetadataIndex(1),
-                    &Record::RegisterBroker(RegisterBroker {
-                        broker,
-                        incarnation: IncarnationId([0; 16]),
-                        kafka_host: "h".into(),
-                        kafka_port: 1,
-                        grpc_address: "h:2".into(),
-                        rack: Some(format!("r{rack}").into()),
-                        directories: [].into(),
-                    }),
-                );
+                let registered = RegisterBroker {
+                    incarnation: IncarnationId([0; 16]),
+                    rack: Some(format!("r{rack}").into()),
+                    ..registration(broker, "h", 1, "h:2")
+                };
+                image.apply(MetadataIndex(1), &Record::RegisterBroker(registered));
                 let fenced = fenced.contains(&id);
                 let epoch = BrokerEpoch(1);
                 image.apply(

@@ -38,6 +38,8 @@ pub mod retention;
 pub mod session;
 mod tally;
 #[doc(hidden)]
+pub mod testing;
+#[doc(hidden)]
 pub mod tier;
 pub mod trash;
 pub mod version;

@@ -106,7 +106,7 @@ mod tests {
     use semel_model::{BrokerId, MetadataIndex};
 
     use super::*;
-    use crate::{IncarnationId, Record, RegisterBroker, config::files::cluster_wide};
+    use crate::{IncarnationId, Record, RegisterBroker, config::files::cluster_wide, testing::registration};
 
     #[test]
     fn a_setting_names_its_listener() {
@@ -132,13 +132,8 @@ mod tests {
         let mut image = ClusterImage::new();
         for (id, listeners) in [(1, Some("IN://b:1,OUT://[::1]:2")), (2, Some("IN://b:3")), (3, None)] {
             let registration = RegisterBroker {
-                broker: BrokerId(id),
                 incarnation: IncarnationId([0; 16]),
-                kafka_host: "first".into(),
-                kafka_port: 9092,
-                grpc_address: "first:9190".into(),
-                rack: None,
-                directories: [].into(),
+                ..registration(BrokerId(id), "first", 9092, "first:9190")
             };
             image.apply(MetadataIndex(1), &Record::RegisterBroker(registration));
             let file = listeners.map(|list| (ADVERTISED_LISTENERS.name().to_owned(), list.to_owned()));

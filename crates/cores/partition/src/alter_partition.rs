@@ -102,8 +102,11 @@ fn eligible_epoch(image: &ClusterImage, broker: BrokerId) -> Option<BrokerEpoch>
 
 #[cfg(test)]
 mod tests {
-    use semel_metadata::{PartitionState, Record};
-    use semel_model::{LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId, TopicName};
+    use semel_metadata::{
+        PartitionState, Record,
+        testing::{in_sync, topic_created},
+    };
+    use semel_model::{PartitionIndex, TopicId};
 
     use super::*;
     use crate::testing::{ME, image, register};
@@ -145,18 +148,9 @@ mod tests {
         assert_eq!(fence(false, false), (false, true));
         assert_eq!(fence(false, true), (false, false));
         assert_eq!(fence(false, false), (false, true));
-        let topic = Record::TopicCreated { name: TopicName::new("t").unwrap(), id: id.topic };
-        let state = Record::PartitionState(PartitionState {
-            partition: id,
-            replicas: [broker].into(),
-            isr: [broker].into(),
-            leader: None,
-            leader_epoch: LeaderEpoch(0),
-            partition_epoch: PartitionEpoch(0),
-            adding_replicas: [].into(),
-            removing_replicas: [].into(),
-            elr: [].into(),
-        });
+        let topic = topic_created("t", id.topic);
+        let leaderless = PartitionState { leader: None, ..in_sync(&[broker], 0).to_state(id) };
+        let state = Record::PartitionState(leaderless);
         [topic, state].iter().for_each(|record| image.apply(MetadataIndex(6), record));
         image.apply(MetadataIndex(7), &Record::ReplicaOffline { partition: id, broker, offline: true });
         assert!(!may(&image, 5), "it can't serve this one");

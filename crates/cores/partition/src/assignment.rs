@@ -81,8 +81,11 @@ pub fn steps<I: Iterator<Item = TopicPartition>>(
 
 #[cfg(test)]
 mod tests {
-    use semel_metadata::{PartitionState, Record, changes_between};
-    use semel_model::{LeaderEpoch, MetadataIndex, PartitionEpoch, TopicName};
+    use semel_metadata::{
+        Record, changes_between,
+        testing::{in_sync, topic_created},
+    };
+    use semel_model::MetadataIndex;
 
     use super::*;
 
@@ -102,24 +105,14 @@ mod tests {
     }
 
     fn place(partition: i32, replicas: &[BrokerId], epoch: i32) -> Record {
-        Record::PartitionState(PartitionState {
-            partition: id(partition),
-            replicas: replicas.into(),
-            isr: replicas.into(),
-            leader: replicas.first().copied(),
-            leader_epoch: LeaderEpoch(epoch),
-            partition_epoch: PartitionEpoch(epoch),
-            adding_replicas: [].into(),
-            removing_replicas: [].into(),
-            elr: [].into(),
-        })
+        Record::PartitionState(in_sync(replicas, epoch).to_state(id(partition)))
     }
 
     #[test]
     fn a_broker_hosts_what_it_is_a_replica_of_and_nothing_else() {
         let old = ClusterImage::new();
         let mut new = old.clone();
-        let topic = Record::TopicCreated { name: TopicName::new("t").unwrap(), id: id(0).topic };
+        let topic = topic_created("t", id(0).topic);
         for record in [topic, place(0, &[ME], 0), place(1, &[BrokerId(2)], 0)] {
             new.apply(MetadataIndex(1), &record);
         }

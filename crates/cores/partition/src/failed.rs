@@ -139,8 +139,11 @@ impl FailedLogs {
 
 #[cfg(test)]
 mod tests {
-    use semel_metadata::{PartitionState, Record};
-    use semel_model::{LeaderEpoch, MetadataIndex, PartitionEpoch, PartitionIndex, TopicId, TopicName};
+    use semel_metadata::{
+        PartitionState, Record,
+        testing::{in_sync, topic_created},
+    };
+    use semel_model::{MetadataIndex, PartitionIndex, TopicId};
 
     use super::*;
     use crate::testing::{ID, ME, image, register};
@@ -233,21 +236,12 @@ mod tests {
     fn a_failed_log_waits_for_the_controllers_whatever_the_epoch() {
         let id = TopicPartition { topic: TopicId::from_bytes([7; 16]), partition: PartitionIndex(0) };
         let mut image = ClusterImage::new();
-        image.apply(
-            MetadataIndex(1),
-            &Record::TopicCreated { name: TopicName::new("t").unwrap(), id: id.topic },
-        );
+        image.apply(MetadataIndex(1), &topic_created("t", id.topic));
         let mut at = |leader: Option<BrokerId>, epoch: i32| {
             let state = PartitionState {
-                partition: id,
-                replicas: [ME, BrokerId(2)].into(),
                 isr: [ME].into(),
                 leader,
-                leader_epoch: LeaderEpoch(epoch),
-                partition_epoch: PartitionEpoch(epoch),
-                adding_replicas: [].into(),
-                removing_replicas: [].into(),
-                elr: [].into(),
+                ..in_sync(&[ME, BrokerId(2)], epoch).to_state(id)
             };
             image.apply(MetadataIndex(2), &Record::PartitionState(state));
             image.clone()

@@ -1,10 +1,10 @@
 //! Fixtures of the table tests: one partition, whose replica on broker 1 is the one under test.
 
-use semel_metadata::{ClusterImage, IncarnationId, PartitionState, Record, RegisterBroker};
-use semel_model::{
-    BrokerId, LeaderEpoch, MetadataIndex, Offset, PartitionEpoch, PartitionIndex, Timestamp, TopicId,
-    TopicName, TopicPartition,
+use semel_metadata::{
+    ClusterImage, PartitionState, Record,
+    testing::{in_sync, registration, topic_created},
 };
+use semel_model::{BrokerId, MetadataIndex, Offset, PartitionIndex, Timestamp, TopicId, TopicPartition};
 
 use crate::{Config, RecoveredLog, Replica};
 
@@ -27,31 +27,17 @@ pub(crate) fn replica(min_insync_replicas: usize) -> Replica {
 pub(crate) fn image(leader: Option<i32>, isr: &[i32], epoch: i32) -> ClusterImage {
     let mut image = ClusterImage::new();
     let state = PartitionState {
-        partition: ID,
-        replicas: [ME, BrokerId(2)].into(),
         isr: isr.iter().copied().map(BrokerId).collect(),
         leader: leader.map(BrokerId),
-        leader_epoch: LeaderEpoch(epoch),
-        partition_epoch: PartitionEpoch(epoch),
-        adding_replicas: [].into(),
-        removing_replicas: [].into(),
-        elr: [].into(),
+        ..in_sync(&[ME, BrokerId(2)], epoch).to_state(ID)
     };
-    image.apply(MetadataIndex(1), &Record::TopicCreated { name: TopicName::new("t").unwrap(), id: ID.topic });
+    image.apply(MetadataIndex(1), &topic_created("t", ID.topic));
     image.apply(MetadataIndex(2), &Record::PartitionState(state));
     image
 }
 
 /// Registers a broker with broker epoch 5. It is fenced.
 pub(crate) fn register(image: &mut ClusterImage, broker: BrokerId) {
-    let registered = RegisterBroker {
-        broker,
-        incarnation: IncarnationId([1; 16]),
-        kafka_host: "localhost".into(),
-        kafka_port: 9092,
-        grpc_address: "localhost:9190".into(),
-        rack: None,
-        directories: [].into(),
-    };
+    let registered = registration(broker, "localhost", 9092, "localhost:9190");
     image.apply(MetadataIndex(5), &Record::RegisterBroker(registered));
 }

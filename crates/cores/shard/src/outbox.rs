@@ -271,21 +271,15 @@ impl Parcel {
 
 #[cfg(test)]
 mod tests {
-    use semel_metadata::{CoordinatorKind, Shard};
-    use semel_model::{CoordinatorEpoch, PartitionIndex};
+    use semel_metadata::{CoordinatorKind, testing::shard_lease};
     use semel_record::BatchHeaders;
 
     use super::*;
 
     fn lease() -> ShardLease {
         ShardLease {
-            shard: Shard { kind: CoordinatorKind::Group, index: PartitionIndex(0) },
-            owner: None,
-            lease_epoch: CoordinatorEpoch(3),
-            producer_id: ProducerId(7),
             producer_epoch: ProducerEpoch(2),
-            retired_producer_id: None,
-            successor: None,
+            ..shard_lease(CoordinatorKind::Group, 3, ProducerId(7))
         }
     }
 

@@ -8,10 +8,11 @@ use semel_kafka_wire::ErrorCode;
 use semel_metadata::{
     ClusterImage, CoordinatorId, CoordinatorKind, PartitionState, Record as Metadata, Shard as ShardId,
     ShardLease,
+    testing::{new_partition, shard_lease},
 };
 use semel_model::{
-    BrokerId, ControllerEpoch, CoordinatorEpoch, LeaderEpoch, MetadataIndex, Millis, Offset, PartitionEpoch,
-    PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicName, TopicPartition,
+    BrokerId, ControllerEpoch, CoordinatorEpoch, LeaderEpoch, MetadataIndex, Millis, Offset, PartitionIndex,
+    ProducerEpoch, ProducerId, Timestamp, TopicId, TopicName,
 };
 use semel_record::{BatchHeader, Batches};
 use semel_rsm::Stored as _;
@@ -236,25 +237,12 @@ impl Rig {
 fn cluster(owner: CoordinatorId, epoch: i32, successor: Option<CoordinatorId>) -> ClusterImage {
     let mut image = ClusterImage::new();
     let (name, id) = (TopicName::new(SHARD.kind.topic()).unwrap(), TopicId::from_bytes([1; 16]));
-    let partition = PartitionState {
-        partition: TopicPartition { topic: id, partition: PartitionIndex(0) },
-        replicas: [BrokerId(0)].into(),
-        isr: [BrokerId(0)].into(),
-        leader: Some(BrokerId(0)),
-        leader_epoch: LeaderEpoch(0),
-        partition_epoch: PartitionEpoch(0),
-        adding_replicas: [].into(),
-        removing_replicas: [].into(),
-        elr: [].into(),
-    };
+    let partition = new_partition(id, 0, &[BrokerId(0)]);
     let lease = ShardLease {
-        shard: SHARD,
         owner: Some(owner),
-        lease_epoch: CoordinatorEpoch(epoch),
-        producer_id: ProducerId(5),
         producer_epoch: ProducerEpoch(i16::try_from(epoch).unwrap()),
-        retired_producer_id: None,
         successor,
+        ..shard_lease(SHARD.kind, epoch, ProducerId(5))
     };
     let records = [
         Metadata::TopicCreated { name, id },

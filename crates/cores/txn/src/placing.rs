@@ -93,10 +93,9 @@ pub const fn is_settled(code: ErrorCode) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
 
-    use semel_metadata::{PartitionState, Record};
-    use semel_model::{MetadataIndex, PartitionEpoch, TopicId, TopicName};
+    use semel_metadata::{PartitionState, Record, testing::new_partition};
+    use semel_model::{MetadataIndex, TopicId, TopicName};
 
     use super::*;
 
@@ -108,18 +107,8 @@ mod tests {
             let id = TopicId::from_bytes([number; 16]);
             image.apply(MetadataIndex(1), &Record::TopicCreated { id, name: TopicName::new(name).unwrap() });
             for (index, leader) in (0..).zip(leaders) {
-                let brokers: Arc<[BrokerId]> = [BrokerId(1), BrokerId(2)].into();
-                let state = PartitionState {
-                    partition: TopicPartition { topic: id, partition: PartitionIndex(index) },
-                    replicas: brokers.clone(),
-                    isr: brokers,
-                    leader: leader.map(BrokerId),
-                    leader_epoch: LeaderEpoch(0),
-                    partition_epoch: PartitionEpoch(0),
-                    adding_replicas: [].into(),
-                    removing_replicas: [].into(),
-                    elr: [].into(),
-                };
+                let first = new_partition(id, index, &[BrokerId(1), BrokerId(2)]);
+                let state = PartitionState { leader: leader.map(BrokerId), ..first };
                 image.apply(MetadataIndex(2), &Record::PartitionState(state));
             }
         }

@@ -99,42 +99,24 @@ impl Metrics {
 
 #[cfg(test)]
 mod tests {
-    use semel_metadata::{IncarnationId, PartitionState, Record, RegisterBroker};
-    use semel_model::{
-        BrokerId, LeaderEpoch, MetadataIndex, PartitionEpoch, PartitionIndex, TopicId, TopicName,
-        TopicPartition,
-    };
+    use semel_metadata::{PartitionState, Record, testing};
+    use semel_model::{BrokerId, MetadataIndex, TopicId};
 
     use super::*;
 
     #[test]
     fn what_is_missing_is_counted_by_the_leader() {
         let topic = TopicId::from_bytes([7; 16]);
-        let registered = RegisterBroker {
-            broker: BrokerId(1),
-            incarnation: IncarnationId([1; 16]),
-            kafka_host: "localhost".into(),
-            kafka_port: 9092,
-            grpc_address: "localhost:9190".into(),
-            rack: None,
-            directories: [].into(),
-        };
+        let registered = testing::registration(BrokerId(1), "localhost", 9092, "localhost:9190");
         let partition = |index, leader| {
             Record::PartitionState(PartitionState {
-                partition: TopicPartition { topic, partition: PartitionIndex(index) },
-                replicas: [BrokerId(1)].into(),
-                isr: [BrokerId(1)].into(),
                 leader,
-                leader_epoch: LeaderEpoch(0),
-                partition_epoch: PartitionEpoch(0),
-                adding_replicas: [].into(),
-                removing_replicas: [].into(),
-                elr: [].into(),
+                ..testing::new_partition(topic, index, &[BrokerId(1)])
             })
         };
         let records = [
             Record::RegisterBroker(registered),
-            Record::TopicCreated { name: TopicName::new("t").unwrap(), id: topic },
+            testing::topic_created("t", topic),
             partition(0, Some(BrokerId(1))),
             partition(1, None),
         ];

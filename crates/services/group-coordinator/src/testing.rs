@@ -6,12 +6,9 @@ use parking_lot::Mutex;
 use semel_coordinator_runtime::{CallError, Unavailable};
 use semel_group::{Config, Error, Group, Reply, Request, Timer, Wait};
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::{ClusterImage, CoordinatorKind, PartitionState, Record as MetadataRecord};
+use semel_metadata::{ClusterImage, CoordinatorKind, testing::grow_topic};
 use semel_metrics::Registry;
-use semel_model::{
-    BrokerId, LeaderEpoch, Millis, PartitionEpoch, PartitionIndex, Timestamp, TopicId, TopicName,
-    TopicPartition,
-};
+use semel_model::{Millis, PartitionIndex, Timestamp, TopicId, TopicPartition};
 use semel_rsm::{Answer, Ctx, Outcome, StateMachine, Stored as _, TimerOp};
 use tokio::sync::oneshot;
 
@@ -152,23 +149,7 @@ impl Shards for Memory {
 fn image() -> ClusterImage {
     let mut image = ClusterImage::new();
     for (name, count) in [("t", 4), (CoordinatorKind::Group.topic(), 1)] {
-        let id = TopicId::from_bytes([name.len() as u8; 16]);
-        let created = MetadataRecord::TopicCreated { id, name: TopicName::new(name).unwrap() };
-        image.apply(image.index().next(), &created);
-        for index in 0..count {
-            let state = PartitionState {
-                partition: TopicPartition { topic: id, partition: PartitionIndex(index) },
-                replicas: Arc::from([BrokerId(1)]),
-                isr: Arc::from([BrokerId(1)]),
-                leader: Some(BrokerId(1)),
-                leader_epoch: LeaderEpoch(0),
-                partition_epoch: PartitionEpoch(0),
-                adding_replicas: [].into(),
-                removing_replicas: [].into(),
-                elr: [].into(),
-            };
-            image.apply(image.index().next(), &MetadataRecord::PartitionState(state));
-        }
+        grow_topic(&mut image, name, TopicId::from_bytes([name.len() as u8; 16]), count);
     }
     image
 }

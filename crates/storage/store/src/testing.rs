@@ -2,8 +2,8 @@
 
 use semel_env::{Disk as _, sim::SimDisk};
 use semel_log::{Known, PartitionLog};
-use semel_metadata::Partition;
-use semel_model::{BrokerId, LeaderEpoch, Offset, PartitionEpoch, Timestamp};
+use semel_metadata::{Partition, testing::in_sync};
+use semel_model::{BrokerId, LeaderEpoch, Offset, Timestamp};
 use semel_partition::{Config, Isolation, Verifications};
 use semel_record::{Batch, BatchBuilder};
 
@@ -13,16 +13,7 @@ pub(crate) const NOW: Timestamp = Timestamp(1000);
 pub(crate) const EPOCH: LeaderEpoch = LeaderEpoch(3);
 
 pub(crate) fn state(leader: i32, leader_epoch: LeaderEpoch) -> Partition {
-    Partition {
-        replicas: [BrokerId(1), BrokerId(2)].into(),
-        isr: [BrokerId(leader)].into(),
-        leader: Some(BrokerId(leader)),
-        leader_epoch,
-        partition_epoch: PartitionEpoch(leader_epoch.0),
-        adding_replicas: [].into(),
-        removing_replicas: [].into(),
-        elr: [].into(),
-    }
+    Partition { replicas: [BrokerId(1), BrokerId(2)].into(), ..in_sync(&[BrokerId(leader)], leader_epoch.0) }
 }
 
 pub(crate) fn batch() -> Batch {

@@ -4,13 +4,10 @@ use std::sync::Arc;
 
 use semel_env::sim::SimDisk;
 use semel_log::{DirectoryId, Identity, LogDir, PartitionName};
-use semel_metadata::{
-    ClusterImage, Configs, Partition, Record,
-    mirror::{Mirror, MirrorSpec, MirroredTopic, Phase},
-};
+use semel_metadata::{ClusterImage, Partition, Record, mirror::Phase, testing};
 use semel_model::{
-    BrokerEpoch, BrokerId, LeaderEpoch, MetadataIndex, Offset, PartitionEpoch, PartitionIndex, ProducerEpoch,
-    ProducerId, Sequence, Timestamp, TopicId, TopicName, TopicPartition,
+    BrokerEpoch, BrokerId, LeaderEpoch, MetadataIndex, Offset, PartitionIndex, ProducerEpoch, ProducerId,
+    Sequence, Timestamp, TopicId, TopicName, TopicPartition,
 };
 use semel_partition::{Acks, AppendContext, Config, Error, Verdict, Verifications};
 use semel_record::{Batch, BatchBuilder};
@@ -31,42 +28,13 @@ fn batch(offset: i64) -> Batch {
 }
 
 fn image(phase: Phase, leader: BrokerId, epoch: i32) -> ClusterImage {
-    let mirror = Mirror {
-        spec: MirrorSpec::default(),
-        source_cluster_id: "source".to_owned(),
-        phase,
-        revision: MetadataIndex(1),
-        is_forced: false,
-        trouble: None,
-        alarm: None,
-        acls: Vec::new(),
-        evidence: Vec::new(),
-    };
-    let topic = MirroredTopic {
-        mirror: Some("m".into()),
-        source_id: TopicId::ZERO,
-        configs: Configs::new(),
-        is_compacted: false,
-        stopped: None,
-        needs_recheck: false,
-        progress: Vec::new(),
-        cut_offsets: if phase.precedes_cutover() { Vec::new() } else { vec![CUT] },
-        cut_epoch: LeaderEpoch(1),
-    };
-    let partition = Partition {
-        replicas: [ME, OTHER].into(),
-        isr: [leader].into(),
-        leader: Some(leader),
-        leader_epoch: LeaderEpoch(epoch),
-        partition_epoch: PartitionEpoch(epoch),
-        adding_replicas: [].into(),
-        removing_replicas: [].into(),
-        elr: [].into(),
-    };
+    let mirror = testing::mirror_of("source", phase);
+    let topic = testing::mirrored_topic("m", phase, &[CUT]);
+    let partition = Partition { replicas: [ME, OTHER].into(), ..testing::in_sync(&[leader], epoch) };
     let mut image = ClusterImage::new();
     for record in [
         Record::Mirror("m".into(), Some(Arc::new(mirror))),
-        Record::TopicCreated { name: TopicName::new("t").unwrap(), id: ID.topic },
+        testing::topic_created("t", ID.topic),
         Record::PartitionState(partition.to_state(ID)),
         Record::MirroredTopic(ID.topic, Arc::new(topic)),
     ] {

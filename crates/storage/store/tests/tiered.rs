@@ -3,10 +3,12 @@
 use semel_env::{Disk as _, sim::SimDisk};
 use semel_kafka_wire::ErrorCode;
 use semel_log::{Known, PartitionLog, decode_snapshot, encode_snapshot};
-use semel_metadata::{ClusterImage, Partition, Record, recovery::PartitionRecovery, tier::TierPointer};
+use semel_metadata::{
+    ClusterImage, Partition, Record, recovery::PartitionRecovery, testing, tier::TierPointer,
+};
 use semel_model::{
-    BrokerId, CoordinatorEpoch, LeaderEpoch, MetadataIndex, Millis, Offset, PartitionEpoch, PartitionIndex,
-    ProducerEpoch, ProducerId, Sequence, Timestamp, TopicId, TopicName, TopicPartition,
+    BrokerId, CoordinatorEpoch, LeaderEpoch, MetadataIndex, Millis, Offset, PartitionIndex, ProducerEpoch,
+    ProducerId, Sequence, Timestamp, TopicId, TopicPartition,
 };
 use semel_partition::{Acks, AppendContext, Config, Isolation, ServedBy, Verifications, tiered::TierMode};
 use semel_record::{Batch, BatchBuilder, EndTransactionMarker, Outcome, control::end_txn_marker};
@@ -25,16 +27,7 @@ const NOW: Timestamp = Timestamp(1000);
 const LATER: Timestamp = Timestamp(2000);
 
 fn state(leader: BrokerId, epoch: i32) -> Partition {
-    Partition {
-        replicas: [ME, OTHER].into(),
-        isr: [leader].into(),
-        leader: Some(leader),
-        leader_epoch: LeaderEpoch(epoch),
-        partition_epoch: PartitionEpoch(epoch),
-        adding_replicas: [].into(),
-        removing_replicas: [].into(),
-        elr: [].into(),
-    }
+    Partition { replicas: [ME, OTHER].into(), ..testing::in_sync(&[leader], epoch) }
 }
 
 fn take_role(store: &mut Store<SimDisk>, leader: BrokerId, epoch: i32) {
@@ -189,7 +182,7 @@ fn a_leader_without_the_uploaded_records_goes_on_behind_them() {
             ..PartitionRecovery::default()
         };
         for record in [
-            Record::TopicCreated { name: TopicName::new("t").unwrap(), id: ID.topic },
+            testing::topic_created("t", ID.topic),
             Record::PartitionState(state(elected, 3).to_state(ID)),
             Record::PartitionRecovery { partition: ID, recovery },
             Record::Tier(ID, Some(TierPointer { last_epoch: LeaderEpoch(last_epoch), ..pointer(0, end) })),

@@ -1,13 +1,10 @@
 use semel_metadata::{
-    IncarnationId, PartitionState, Record, RegisterBroker,
-    mirror::{Mirror, MirrorSpec, MirroredTopic, Phase},
+    PartitionState, Record,
+    mirror::{Mirror, MirroredTopic, Phase},
     recovery::{LogReport, Objection, PartitionRecovery, ReplicaLog},
-    version,
+    testing, version,
 };
-use semel_model::{
-    Completeness, EpochEnd, LeaderEpoch, MetadataIndex, Offset, PartitionEpoch, PartitionIndex, TopicId,
-    TopicName, TopicPartition,
-};
+use semel_model::{Completeness, EpochEnd, LeaderEpoch, MetadataIndex, Offset, TopicId};
 use semel_proto::internal::v1::{
     describe_quorum_response::Voter, probe_broker_response::OpenTransaction,
     probe_process_response::Certificate,
@@ -21,22 +18,14 @@ const ME: BrokerId = BrokerId(1);
 /// Three controllers, broker 1, and `t-0`, which it leads.
 fn healthy() -> Facts {
     let mut image = ClusterImage::new();
-    let registered = RegisterBroker {
-        broker: ME,
-        incarnation: IncarnationId([1; 16]),
-        kafka_host: "localhost".into(),
-        kafka_port: 9092,
-        grpc_address: "b1".into(),
-        rack: None,
-        directories: [].into(),
-    };
+    let registered = testing::registration(ME, "localhost", 9092, "b1");
     image.apply(MetadataIndex(1), &Record::RegisterBroker(registered));
     let epoch = image.broker(ME).unwrap().epoch;
     image.apply(
         MetadataIndex(2),
         &Record::BrokerFence { broker: ME, epoch, fenced: false, shutting_down: false },
     );
-    image.apply(MetadataIndex(3), &Record::TopicCreated { name: TopicName::new("t").unwrap(), id: topic() });
+    image.apply(MetadataIndex(3), &testing::topic_created("t", topic()));
     image.apply(MetadataIndex(4), &Record::PartitionState(partition()));
     let voter = |id| Voter { id, grpc_address: format!("c{id}"), ..Default::default() };
     let controller = |id| {
@@ -69,17 +58,7 @@ fn topic() -> TopicId {
 }
 
 fn partition() -> PartitionState {
-    PartitionState {
-        partition: TopicPartition { topic: topic(), partition: PartitionIndex(0) },
-        replicas: [ME].into(),
-        isr: [ME].into(),
-        leader: Some(ME),
-        leader_epoch: LeaderEpoch(0),
-        partition_epoch: PartitionEpoch(0),
-        adding_replicas: [].into(),
-        removing_replicas: [].into(),
-        elr: [].into(),
-    }
+    testing::new_partition(topic(), 0, &[ME])
 }
 
 /// The kinds that a change of a healthy cluster brings, with the default thresholds.
@@ -289,28 +268,8 @@ fn an_open_listener_counts_only_in_a_new_cluster_with_logins() {
 
 /// Makes `t` a topic of mirror `old`.
 fn mirror(facts: &mut Facts, phase: Phase, change: impl FnOnce(&mut Mirror, &mut MirroredTopic)) {
-    let mut mirror = Mirror {
-        spec: MirrorSpec::default(),
-        source_cluster_id: "source".into(),
-        phase,
-        revision: MetadataIndex(5),
-        is_forced: false,
-        trouble: None,
-        alarm: None,
-        acls: Vec::new(),
-        evidence: Vec::new(),
-    };
-    let mut copy = MirroredTopic {
-        mirror: Some("old".into()),
-        source_id: TopicId::ZERO,
-        configs: Default::default(),
-        is_compacted: false,
-        stopped: None,
-        needs_recheck: false,
-        progress: Vec::new(),
-        cut_offsets: Vec::from_iter((!phase.precedes_cutover()).then_some(Offset(1))),
-        cut_epoch: LeaderEpoch(1),
-    };
+    let mut mirror = Mirror { revision: MetadataIndex(5), ..testing::mirror_of("source", phase) };
+    let mut copy = testing::mirrored_topic("old", phase, &[Offset(1)]);
     change(&mut mirror, &mut copy);
     let image = Arc::make_mut(&mut facts.image);
     image.apply(MetadataIndex(5), &Record::Mirror("old".into(), Some(Arc::new(mirror))));

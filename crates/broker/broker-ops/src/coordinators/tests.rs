@@ -6,12 +6,9 @@ use semel_kafka_wire::{
     KString,
     messages::{HeartbeatRequest, HeartbeatResponse, OffsetCommitRequest, OffsetCommitResponse},
 };
-use semel_metadata::{ClusterImage, CoordinatorId, PartitionState, Record, ShardLease};
+use semel_metadata::{ClusterImage, CoordinatorId, Record, ShardLease, testing};
 use semel_metrics::Registry;
-use semel_model::{
-    BrokerId, ControllerEpoch, CoordinatorEpoch, LeaderEpoch, MetadataIndex, PartitionEpoch, ProducerEpoch,
-    ProducerId, TopicId, TopicName, TopicPartition,
-};
+use semel_model::{BrokerId, ControllerEpoch, MetadataIndex, ProducerId, TopicId};
 use semel_proto::internal::v1::{
     CallsRequest, CallsResponse, CoordinatorCallResponse, WriteMarkersResponse,
     group_coordinator_service_server::{GroupCoordinatorService, GroupCoordinatorServiceServer},
@@ -107,18 +104,8 @@ fn image(addresses: &[&str], owner: Option<u8>, lease: i32) -> ClusterImage {
     let id = TopicId::from_bytes([1; 16]);
     let kind = CoordinatorKind::Group;
     let mut records = vec![
-        Record::TopicCreated { name: TopicName::new(kind.topic()).unwrap(), id },
-        Record::PartitionState(PartitionState {
-            partition: TopicPartition { topic: id, partition: PartitionIndex(0) },
-            replicas: [BrokerId(0)].into(),
-            isr: [BrokerId(0)].into(),
-            leader: Some(BrokerId(0)),
-            leader_epoch: LeaderEpoch(0),
-            partition_epoch: PartitionEpoch(0),
-            adding_replicas: [].into(),
-            removing_replicas: [].into(),
-            elr: [].into(),
-        }),
+        testing::topic_created(kind.topic(), id),
+        Record::PartitionState(testing::new_partition(id, 0, &[BrokerId(0)])),
     ];
     records.extend((0_u8..).zip(addresses).map(|(number, address)| Record::CoordinatorJoined {
         id: CoordinatorId([number; 16]),
@@ -126,15 +113,9 @@ fn image(addresses: &[&str], owner: Option<u8>, lease: i32) -> ClusterImage {
         grpc_address: (*address).into(),
         stopping: false,
     }));
-    records.push(Record::ShardLease(ShardLease {
-        shard: Shard { kind, index: PartitionIndex(0) },
-        owner: owner.map(|number| CoordinatorId([number; 16])),
-        lease_epoch: CoordinatorEpoch(lease),
-        producer_id: ProducerId(900),
-        producer_epoch: ProducerEpoch(0),
-        retired_producer_id: None,
-        successor: None,
-    }));
+    let owner = owner.map(|number| CoordinatorId([number; 16]));
+    records
+        .push(Record::ShardLease(ShardLease { owner, ..testing::shard_lease(kind, lease, ProducerId(900)) }));
     let index = MetadataIndex(u64::try_from(lease).unwrap() + 1);
     ClusterImage::from_records(index, ControllerEpoch(1), records.into_iter().map(|record| (index, record)))
 }

@@ -14,15 +14,9 @@ use std::{
     },
 };
 
-use semel_metadata::{
-    ClusterImage, CoordinatorId, CoordinatorKind, IncarnationId, PartitionState, Record, RegisterBroker,
-    Shard, ShardLease,
-};
+use semel_metadata::{ClusterImage, CoordinatorId, CoordinatorKind, Record, ShardLease, testing};
 use semel_metrics::Registry;
-use semel_model::{
-    BrokerEpoch, BrokerId, ControllerEpoch, CoordinatorEpoch, LeaderEpoch, MetadataIndex, PartitionEpoch,
-    PartitionIndex, ProducerEpoch, ProducerId, TopicId, TopicName, TopicPartition,
-};
+use semel_model::{BrokerEpoch, BrokerId, ControllerEpoch, MetadataIndex, ProducerId, TopicId};
 use semel_proto::{
     internal::v1::{self as pb, controller_service_server::ControllerService},
     metadata::image_message,
@@ -92,21 +86,8 @@ impl Fake {
 /// A topic of one partition, on the one broker.
 fn topic(name: &str, id: [u8; 16]) -> [Record; 2] {
     let (broker, topic) = (BrokerId(BROKER), TopicId::from_bytes(id));
-    let partition = PartitionState {
-        partition: TopicPartition { topic, partition: PartitionIndex(0) },
-        replicas: [broker].into(),
-        isr: [broker].into(),
-        leader: Some(broker),
-        leader_epoch: LeaderEpoch(0),
-        partition_epoch: PartitionEpoch(0),
-        adding_replicas: [].into(),
-        removing_replicas: [].into(),
-        elr: [].into(),
-    };
-    [
-        Record::TopicCreated { name: TopicName::new(name).unwrap(), id: topic },
-        Record::PartitionState(partition),
-    ]
+    let partition = testing::new_partition(topic, 0, &[broker]);
+    [testing::topic_created(name, topic), Record::PartitionState(partition)]
 }
 
 /// The internal topics, and who holds their shards.
@@ -116,15 +97,8 @@ fn coordinated(address: &str) -> Vec<Record> {
         let id = CoordinatorId([number as u8; 16]);
         records.extend(topic(kind.topic(), [20 + number as u8; 16]));
         records.push(Record::CoordinatorJoined { id, kind, grpc_address: address.into(), stopping: false });
-        records.push(Record::ShardLease(ShardLease {
-            shard: Shard { kind, index: PartitionIndex(0) },
-            owner: Some(id),
-            lease_epoch: CoordinatorEpoch(1),
-            producer_id: ProducerId(900),
-            producer_epoch: ProducerEpoch(0),
-            retired_producer_id: None,
-            successor: None,
-        }));
+        let lease = ShardLease { owner: Some(id), ..testing::shard_lease(kind, 1, ProducerId(900)) };
+        records.push(Record::ShardLease(lease));
     }
     records
 }
@@ -138,18 +112,7 @@ fn image(last: u64, coordinator: Option<&String>) -> ClusterImage {
         (1, Record::ClusterCreated { cluster_id: "test".into() }),
         (2, created),
         (3, partition),
-        (
-            EPOCH,
-            Record::RegisterBroker(RegisterBroker {
-                broker,
-                incarnation: IncarnationId([1; 16]),
-                kafka_host: "localhost".into(),
-                kafka_port: 1,
-                grpc_address: "localhost:1".into(),
-                rack: None,
-                directories: [].into(),
-            }),
-        ),
+        (EPOCH, Record::RegisterBroker(testing::registration(broker, "localhost", 1, "localhost:1"))),
         (LAST, Record::BrokerFence { broker, epoch, fenced: false, shutting_down: false }),
     ];
     let records = records

@@ -1,27 +1,15 @@
 //! ACLs change all at once or not at all, and only where every node can read them.
 
-use semel_acl::{Acl, Entry, Filter, Operation, Pattern, PatternType, Permission, ResourceType};
+use semel_acl::{Acl, Filter};
 use semel_control::{Reply, Request, machine, ops::alter_acls::AlterAcls};
-use semel_metadata::{Record, feature::METADATA_VERSION, version};
+use semel_metadata::{Record, feature::METADATA_VERSION, testing::allow_read, version};
 use semel_model::{ControllerEpoch, MetadataIndex};
 use semel_rsm::StateMachine as _;
 
 use super::bench::{Bench, say};
 
 pub(crate) fn reads(principal: &str, topic: &str) -> Acl {
-    Acl {
-        pattern: Pattern {
-            kind: ResourceType::Topic,
-            pattern_type: PatternType::Literal,
-            name: topic.into(),
-        },
-        entry: Entry {
-            principal: principal.into(),
-            host: "*".into(),
-            operation: Operation::Read,
-            permission: Permission::Allow,
-        },
-    }
+    allow_read(principal, "*", topic)
 }
 
 pub(crate) fn replacing(principal: &str, topics: &[&str]) -> AlterAcls {

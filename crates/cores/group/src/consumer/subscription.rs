@@ -150,10 +150,10 @@ fn hash(topics: &BTreeMap<Arc<str>, SeenTopic>) -> i64 {
 
 #[cfg(test)]
 mod tests {
-    use semel_acl::{Acl, Entry, Operation, Pattern, PatternType, Permission, ResourceType};
     use semel_metadata::{
         Configs, Record,
         config::{FileOwner, broker::STANDARD_AUTHORIZER},
+        testing::{allow_read, topic_created},
     };
     use semel_model::{MetadataIndex, TopicId, TopicName};
 
@@ -195,24 +195,9 @@ mod tests {
 
     #[test]
     fn an_expression_matches_only_what_its_member_may_describe() {
-        let topic = |name, id| Record::TopicCreated {
-            name: TopicName::new(name).unwrap(),
-            id: TopicId::from_bytes([id; 16]),
-        };
+        let topic = |name, id| topic_created(name, TopicId::from_bytes([id; 16]));
         let settings = Configs::unit("authorizer.class.name".into(), STANDARD_AUTHORIZER.into());
-        let acl = Acl {
-            pattern: Pattern {
-                kind: ResourceType::Topic,
-                pattern_type: PatternType::Literal,
-                name: "own".into(),
-            },
-            entry: Entry {
-                principal: "User:alice".into(),
-                host: "*".into(),
-                operation: Operation::Read,
-                permission: Permission::Allow,
-            },
-        };
+        let acl = allow_read("User:alice", "*", "own");
         let mut image = ClusterImage::new();
         for record in [
             topic("own", 1),

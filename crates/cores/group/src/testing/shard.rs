@@ -2,11 +2,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use semel_metadata::{ClusterImage, PartitionState, Record as MetadataRecord};
-use semel_model::{
-    BrokerId, LeaderEpoch, Millis, PartitionEpoch, PartitionIndex, Timestamp, TopicId, TopicName,
-    TopicPartition,
-};
+use semel_metadata::{ClusterImage, Record as MetadataRecord, testing::grow_topic};
+use semel_model::{Millis, Timestamp, TopicId};
 use semel_rsm::{Ctx, Driver, Ended, Entry, Limits, StateMachine, Step, Stored, TimerOp};
 
 use crate::{Config, Error, Group, Reply, Request, Timer};
@@ -122,37 +119,17 @@ impl Shard {
     /// The cluster's topics are these from now on; one that was there keeps its id.
     pub(crate) fn topics(&mut self, topics: &[(&str, i32)]) {
         let mut image = self.image.clone();
-        let mut apply = |record: &MetadataRecord| image.apply(image.index().next(), record);
         for topic in self.image.topics().filter(|topic| {
             !topic.name.is_internal() && !topics.iter().any(|(name, _)| *name == topic.name.as_str())
         }) {
-            apply(&MetadataRecord::TopicRemoved { id: topic.id });
+            image.apply(image.index().next(), &MetadataRecord::TopicRemoved { id: topic.id });
         }
         for (name, count) in topics {
-            let known = self.image.topic_by_name(name);
-            let id = known.map_or_else(
-                || {
-                    self.calls += 1;
-                    TopicId::from_bytes(u128::from(1_000 + self.calls).to_be_bytes())
-                },
-                |topic| topic.id,
-            );
-            if known.is_none() {
-                apply(&MetadataRecord::TopicCreated { id, name: TopicName::new(name).unwrap() });
+            if self.image.topic_by_name(name).is_none() {
+                self.calls += 1;
             }
-            for index in known.map_or(0, |topic| topic.partition_count())..*count {
-                apply(&MetadataRecord::PartitionState(PartitionState {
-                    partition: TopicPartition { topic: id, partition: PartitionIndex(index) },
-                    replicas: Arc::from([BrokerId(1)]),
-                    isr: Arc::from([BrokerId(1)]),
-                    leader: Some(BrokerId(1)),
-                    leader_epoch: LeaderEpoch(0),
-                    partition_epoch: PartitionEpoch(0),
-                    adding_replicas: [].into(),
-                    removing_replicas: [].into(),
-                    elr: [].into(),
-                }));
-            }
+            let new_id = TopicId::from_bytes(u128::from(1_000 + self.calls).to_be_bytes());
+            grow_topic(&mut image, name, new_id, *count);
         }
         self.image = image.clone();
         self.ask(Request::Metadata(image.into())).unwrap();

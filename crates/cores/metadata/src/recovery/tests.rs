@@ -1,7 +1,7 @@
-use semel_model::{MetadataIndex, PartitionEpoch, PartitionIndex, TopicName};
+use semel_model::{MetadataIndex, PartitionIndex};
 
 use super::{Completeness::*, Verdict::*, *};
-use crate::{IncarnationId, PartitionState, Record, RegisterBroker};
+use crate::{PartitionState, Record, testing};
 
 const ID: TopicPartition =
     TopicPartition { topic: TopicId::from_bytes([7; 16]), partition: PartitionIndex(0) };
@@ -26,29 +26,12 @@ fn image(
     let (mut image, mut recovery) = (ClusterImage::new(), PartitionRecovery::default());
     let (replicas, leader_epoch, epoch) = ([1, 2, 3].map(BrokerId), LeaderEpoch(9), BrokerEpoch(1));
     let mut apply = |record| image.apply(MetadataIndex(1), &record);
-    apply(Record::TopicCreated { name: TopicName::new("t").unwrap(), id: ID.topic });
-    apply(Record::PartitionState(PartitionState {
-        partition: ID,
-        replicas: replicas.into(),
-        isr: replicas[..had_all].into(),
-        leader: None,
-        leader_epoch,
-        partition_epoch: PartitionEpoch(9),
-        adding_replicas: [].into(),
-        removing_replicas: [].into(),
-        elr: [].into(),
-    }));
+    apply(testing::topic_created("t", ID.topic));
+    let state = testing::in_sync(&replicas, leader_epoch.0).to_state(ID);
+    apply(Record::PartitionState(PartitionState { isr: replicas[..had_all].into(), leader: None, ..state }));
     for (broker, log) in replicas.into_iter().zip(logs) {
         let Some(log) = log else { continue };
-        apply(Record::RegisterBroker(RegisterBroker {
-            broker,
-            incarnation: IncarnationId([1; 16]),
-            kafka_host: "h".into(),
-            kafka_port: 1,
-            grpc_address: "h:2".into(),
-            rack: None,
-            directories: [].into(),
-        }));
+        apply(Record::RegisterBroker(testing::registration(broker, "h", 1, "h:2")));
         apply(Record::BrokerFence { broker, epoch, fenced: false, shutting_down: false });
         recovery
             .reports

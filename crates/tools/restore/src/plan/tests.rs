@@ -1,6 +1,6 @@
 use clap::Parser;
 use semel_backup::{CutManifest, PartitionCopy};
-use semel_metadata::{Configs, config::FileOwner, mirror::MirrorSpec};
+use semel_metadata::{Configs, config::FileOwner, testing};
 use semel_model::{LeaderEpoch, Offset, PartitionIndex};
 
 use super::*;
@@ -22,20 +22,11 @@ fn set(resource: ConfigResource, name: &str, value: &str) -> Record {
 fn cut(number: u64, records: &[Record]) -> LoadedCut {
     let (mut image, mut partitions) = (ClusterImage::new(), BTreeMap::new());
     let mut apply = |record: &Record| image.apply(MetadataIndex(9), record);
-    apply(&Record::TopicCreated { name: TopicName::new("t").unwrap(), id: TOPIC });
+    apply(&testing::topic_created("t", TOPIC));
     for partition in (0..12).map(|index| TopicPartition { topic: TOPIC, partition: PartitionIndex(index) }) {
         let (replicas, leader_epoch, at) = ([1, 2, 3].map(BrokerId), LeaderEpoch(4), Offset::ZERO);
-        apply(&Record::PartitionState(PartitionState {
-            partition,
-            replicas: replicas.into(),
-            isr: replicas.into(),
-            leader: Some(BrokerId(1)),
-            leader_epoch,
-            partition_epoch: PartitionEpoch::FIRST,
-            adding_replicas: [].into(),
-            removing_replicas: [].into(),
-            elr: [].into(),
-        }));
+        let state = PartitionState { leader_epoch, ..testing::in_sync(&replicas, 0).to_state(partition) };
+        apply(&Record::PartitionState(state));
         let copy = PartitionCopy {
             start: at,
             local_start: at,
@@ -190,27 +181,11 @@ fn no_mirror_resumes() {
         (Phase::CopyingBack, None),
         (Phase::RollingBack, None),
     ] {
-        let mirror = Mirror {
-            spec: MirrorSpec::default(),
-            source_cluster_id: "kafka".into(),
-            phase,
-            revision: MetadataIndex(1),
-            is_forced: false,
-            trouble: None,
-            alarm: None,
-            acls: Vec::new(),
-            evidence: Vec::new(),
-        };
+        let mirror = testing::mirror_of("kafka", phase);
         let topic = MirroredTopic {
-            mirror: Some("m".into()),
             source_id: TOPIC,
-            configs: Configs::new(),
-            is_compacted: false,
-            stopped: None,
-            needs_recheck: false,
-            progress: Vec::new(),
-            cut_offsets: vec![Offset::ZERO; if phase.precedes_cutover() { 0 } else { 12 }],
             cut_epoch: LeaderEpoch(2),
+            ..testing::mirrored_topic("m", phase, &[Offset::ZERO; 12])
         };
         let image = plan(
             "",

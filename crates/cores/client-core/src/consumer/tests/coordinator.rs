@@ -22,8 +22,8 @@ use semel_kafka_wire::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, KString,
     messages::consumer_protocol::TopicPartitions,
 };
-use semel_metadata::{ClusterImage, CoordinatorKind, PartitionState, Record as MetadataRecord};
-use semel_model::{BrokerId, LeaderEpoch, Offset, PartitionEpoch, PartitionIndex, TopicId, TopicName};
+use semel_metadata::{ClusterImage, CoordinatorKind, testing::grow_topic};
+use semel_model::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 use semel_rsm::{Answer, Ctx, Entry, Outcome, StateMachine, Stored, TimerOp};
 
 use super::*;
@@ -107,30 +107,8 @@ impl Coordinator {
 
     /// Creates a topic, or gives it more partitions.
     fn grow(&mut self, topic: &str, count: i32) {
-        let known = self.image.topic_by_name(topic).map(|known| (known.id, known.partition_count()));
-        let id = known.map_or_else(
-            || {
-                let id = TopicId::from_bytes([self.image.topics().count() as u8 + 1; 16]);
-                let created = MetadataRecord::TopicCreated { id, name: TopicName::new(topic).unwrap() };
-                self.image.apply(self.image.index().next(), &created);
-                id
-            },
-            |(id, _)| id,
-        );
-        for index in known.map_or(0, |(_, count)| count)..count {
-            let state = PartitionState {
-                partition: semel_model::TopicPartition { topic: id, partition: PartitionIndex(index) },
-                replicas: Arc::from([BrokerId(1)]),
-                isr: Arc::from([BrokerId(1)]),
-                leader: Some(BrokerId(1)),
-                leader_epoch: LeaderEpoch(0),
-                partition_epoch: PartitionEpoch(0),
-                adding_replicas: [].into(),
-                removing_replicas: [].into(),
-                elr: [].into(),
-            };
-            self.image.apply(self.image.index().next(), &MetadataRecord::PartitionState(state));
-        }
+        let new_id = TopicId::from_bytes([self.image.topics().count() as u8 + 1; 16]);
+        grow_topic(&mut self.image, topic, new_id, count);
     }
 
     pub(super) fn topics(&self) -> BTreeMap<Arc<str>, i32> {
