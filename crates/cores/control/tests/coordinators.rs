@@ -16,19 +16,19 @@ use semel_control::{
         create_partitions::{CreatePartitions, WiderTopic},
         create_topics::{CreateTopics, NewTopic},
         delete_topics::{DeleteTopics, TopicRef},
-        heartbeat::Heartbeat,
         producer_ids::{AllocateProducerIds, ProducerIds},
-        register_broker::RegisterBroker,
     },
 };
 use semel_metadata::{
-    ClusterImage, CoordinatorId, CoordinatorKind, IncarnationId, Record, Shard, ShardLease, changes_between,
+    ClusterImage, CoordinatorId, CoordinatorKind, Record, Shard, ShardLease, changes_between,
 };
 use semel_model::{
-    BrokerEpoch, BrokerId, ControllerEpoch, CoordinatorEpoch, MetadataIndex, PartitionIndex, ProducerEpoch,
-    ProducerId, Timestamp,
+    BrokerId, ControllerEpoch, CoordinatorEpoch, MetadataIndex, PartitionIndex, ProducerEpoch, ProducerId,
+    Timestamp,
 };
 use semel_rsm::{Answer, Ctx, StateMachine};
+
+use crate::requests;
 
 const KIND: CoordinatorKind = CoordinatorKind::Transaction;
 
@@ -62,30 +62,9 @@ impl Bench {
         let mut bench = Self { control, index: 0, leased: BTreeMap::new(), producers: BTreeSet::new() };
         bench.apply(None);
         bench.ask(Request::CreateCluster(CreateCluster { cluster_id: None })).unwrap();
-        let broker = semel_metadata::RegisterBroker {
-            broker: BrokerId(1),
-            incarnation: IncarnationId([1; 16]),
-            kafka_host: "b".into(),
-            kafka_port: 9092,
-            grpc_address: "b:9190".into(),
-            rack: None,
-            directories: [].into(),
-        };
-        let register = RegisterBroker {
-            broker,
-            cluster_id: None,
-            previous_epoch: BrokerEpoch::NONE,
-            default_durability: None,
-            earlier_life_is_gone: false,
-        };
-        bench.ask(Request::RegisterBroker(register)).unwrap();
-        let heartbeat = Heartbeat {
-            broker: BrokerId(1),
-            epoch: bench.image().broker(BrokerId(1)).unwrap().epoch,
-            metadata_index: MetadataIndex(bench.index),
-            want_fence: false,
-            want_shutdown: false,
-        };
+        bench.ask(Request::RegisterBroker(requests::register(1, 1, "b", 9092, "b:9190"))).unwrap();
+        let epoch = bench.image().broker(BrokerId(1)).unwrap().epoch;
+        let heartbeat = requests::heartbeat(1, epoch, MetadataIndex(bench.index));
         bench.ask(Request::Heartbeat(heartbeat)).unwrap();
         bench
     }

@@ -3,3 +3,4 @@
 mod cluster;
 mod coordinators;
 mod ops;
+mod requests;

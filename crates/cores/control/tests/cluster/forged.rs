@@ -12,9 +12,7 @@ use super::harness::{Cluster, bring_up_broker, keep, topic};
 
 #[test]
 fn a_deposed_leader_refuses_requests_of_the_same_turn() {
-    let mut cluster = Cluster::new(3, 29);
-    let (leader, _) = cluster.elect();
-    bring_up_broker(&mut cluster, leader);
+    let (mut cluster, leader) = Cluster::with_broker(3, 29);
     let next = (leader + 1) % 3;
     let term = cluster.nodes[leader].as_ref().unwrap().status().leadership.controller_epoch.0 as u64;
     let message = pb::Message {

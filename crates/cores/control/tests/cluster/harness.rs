@@ -16,12 +16,13 @@ use semel_control::{
     node::Moment,
     ops::{
         create_topics::{CreateTopics, NewTopic},
-        heartbeat::Heartbeat,
-        register_broker::{RegisterBroker, Registered},
+        register_broker::Registered,
     },
 };
-use semel_metadata::{ClusterImage, Delta, IncarnationId, Message, Record, Session};
-use semel_model::{BrokerEpoch, BrokerId, ControllerId, MetadataIndex, Timestamp};
+use semel_metadata::{ClusterImage, Delta, Message, Record, Session};
+use semel_model::{ControllerId, MetadataIndex, Timestamp};
+
+use crate::requests;
 
 /// Bytes are numbers of what lies in the arena: formats are the shell's matter.
 #[derive(Clone, Default)]
@@ -143,6 +144,24 @@ impl Cluster {
         (0..count).for_each(|_| cluster.add_place());
         (0..count).for_each(|at| cluster.start(at));
         cluster
+    }
+
+    /// A cluster in which broker 1 is alive, and its leader.
+    pub(crate) fn with_broker(count: usize, seed: u64) -> (Self, usize) {
+        let mut cluster = Self::new(count, seed);
+        let (leader, _) = cluster.elect();
+        bring_up_broker(&mut cluster, leader);
+        (cluster, leader)
+    }
+
+    /// Runs rounds without random message loss.
+    pub(crate) fn rounds(&mut self, count: usize) {
+        (0..count).for_each(|_| self.round(0));
+    }
+
+    /// Cuts a node off from all others, in both directions.
+    pub(crate) fn isolate(&mut self, at: usize) {
+        self.cut.extend((0..self.nodes.len()).flat_map(|other| [(at, other), (other, at)]));
     }
 
     fn add_place(&mut self) {
@@ -349,22 +368,7 @@ impl Cluster {
     }
 
     pub(crate) fn register(&mut self, at: usize, id: i32, incarnation: u8, token: u32) {
-        let broker = semel_metadata::RegisterBroker {
-            broker: BrokerId(id),
-            incarnation: IncarnationId([incarnation; 16]),
-            kafka_host: "h".into(),
-            kafka_port: 1,
-            grpc_address: "h:2".into(),
-            rack: None,
-            directories: [].into(),
-        };
-        let request = RegisterBroker {
-            broker,
-            cluster_id: None,
-            previous_epoch: BrokerEpoch::NONE,
-            default_durability: None,
-            earlier_life_is_gone: false,
-        };
+        let request = requests::register(id, incarnation, "h", 1, "h:2");
         self.request(at, Request::RegisterBroker(request), token);
     }
 }
@@ -395,13 +399,7 @@ pub(crate) fn bring_up_broker(cluster: &mut Cluster, leader: usize) {
     let Ok(Reply::Registered(Registered { broker_epoch, .. })) = cluster.answers[&900_000].clone() else {
         panic!("{:?}", cluster.answers[&900_000])
     };
-    let heartbeat = Heartbeat {
-        broker: BrokerId(1),
-        epoch: broker_epoch,
-        metadata_index: MetadataIndex(u64::MAX >> 1),
-        want_fence: false,
-        want_shutdown: false,
-    };
+    let heartbeat = requests::heartbeat(1, broker_epoch, MetadataIndex(u64::MAX >> 1));
     cluster.request(leader, Request::Heartbeat(heartbeat), 900_001);
     while !cluster.answers.contains_key(&900_001) {
         cluster.round(0);

@@ -2,7 +2,7 @@
 
 use semel_model::MetadataIndex;
 
-use super::harness::{Cluster, bring_up_broker, catch_up, create, id, topic};
+use super::harness::{Cluster, catch_up, create, id, topic};
 
 /// How the follower's disk is lost: what the leader notices of it, and whether it has more to send.
 #[derive(Clone, Copy, Debug)]
@@ -20,9 +20,7 @@ fn a_follower_that_lost_its_disk_is_filled_again() {
     for at in 0..8 {
         let loss =
             Loss { topics: if at & 1 == 0 { 2 } else { 40 }, is_noticed: at & 2 == 0, is_busy: at & 4 == 0 };
-        let mut cluster = Cluster::new(3, 19);
-        let (leader, _) = cluster.elect();
-        bring_up_broker(&mut cluster, leader);
+        let (mut cluster, leader) = Cluster::with_broker(3, 19);
         let (lost, other) = ((leader + 1) % 3, (leader + 2) % 3);
         let mut token = 0;
         for _ in 0..loss.topics {
@@ -69,9 +67,7 @@ fn a_follower_that_lost_its_disk_is_filled_again() {
 
 #[test]
 fn a_leader_that_lost_its_disk_follows_and_is_filled_again() {
-    let mut cluster = Cluster::new(3, 23);
-    let (leader, _) = cluster.elect();
-    bring_up_broker(&mut cluster, leader);
+    let (mut cluster, leader) = Cluster::with_broker(3, 23);
     for token in 0..30 {
         create(&mut cluster, leader, token);
     }
@@ -99,9 +95,7 @@ fn run_without_a_leader(cluster: &mut Cluster) {
 #[test]
 fn a_controller_that_lost_its_disk_elects_nobody() {
     for joins in [false, true] {
-        let mut cluster = Cluster::new(3, 29);
-        let (leader, _) = cluster.elect();
-        bring_up_broker(&mut cluster, leader);
+        let (mut cluster, leader) = Cluster::with_broker(3, 29);
         let (wiped, behind) = ((leader + 1) % 3, (leader + 2) % 3);
         cluster.crash(behind);
         create(&mut cluster, leader, 0);
@@ -140,9 +134,7 @@ fn controllers_that_have_set_their_logs_aside_found_no_second_cluster() {
 #[test]
 fn a_controller_that_lost_its_disk_helps_no_deposed_leader() {
     for joins in [false, true] {
-        let mut cluster = Cluster::new(3, 31);
-        let (old, _) = cluster.elect();
-        bring_up_broker(&mut cluster, old);
+        let (mut cluster, old) = Cluster::with_broker(3, 31);
         // It stands still, and so does not notice that nobody answers.
         let paused = cluster.nodes[old].take();
         let new = loop {
@@ -163,7 +155,7 @@ fn a_controller_that_lost_its_disk_helps_no_deposed_leader() {
         cluster.nodes[old] = paused;
         cluster.start_as(wiped, joins);
         cluster.request(old, topic("of-the-old".to_owned()), 1);
-        (0..300).for_each(|_| cluster.round(0));
+        cluster.rounds(300);
         assert!(!matches!(cluster.answers.get(&1), Some(Ok(_))), "{:?}", cluster.answers.get(&1));
 
         cluster.start(new);

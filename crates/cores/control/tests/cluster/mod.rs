@@ -19,6 +19,8 @@ use semel_control::{
 use semel_metadata::{CoordinatorId, CoordinatorKind, history::Seen};
 use semel_model::{BrokerEpoch, BrokerId, MetadataIndex};
 
+use crate::requests;
+
 #[test]
 fn a_single_voter_leads_at_once() {
     let mut cluster = Cluster::new(1, 1);
@@ -57,9 +59,7 @@ fn a_recovered_voter_raises_its_epoch_while_it_has_entries_to_store() {
 
 #[test]
 fn another_leads_soon_after_the_leader_dies() {
-    let mut cluster = Cluster::new(3, 7);
-    let (first, _) = cluster.elect();
-    bring_up_broker(&mut cluster, first);
+    let (mut cluster, first) = Cluster::with_broker(3, 7);
     cluster.crash(first);
     let (second, rounds) = cluster.elect();
     assert_ne!(first, second);
@@ -71,39 +71,27 @@ fn another_leads_soon_after_the_leader_dies() {
 
 #[test]
 fn a_broker_is_fenced_after_silence_and_a_new_leader_waits_a_full_session() {
-    let mut cluster = Cluster::new(3, 3);
-    let (leader, _) = cluster.elect();
-    bring_up_broker(&mut cluster, leader);
+    let (mut cluster, leader) = Cluster::with_broker(3, 3);
     let is_alive = |cluster: &Cluster| {
         let leader = cluster.leader().unwrap();
         cluster.nodes[leader].as_ref().unwrap().image().is_alive(BrokerId(1))
     };
-    for _ in 0..100 {
-        cluster.round(0);
-    }
+    cluster.rounds(100);
     assert!(is_alive(&cluster));
     cluster.crash(leader);
     cluster.elect();
-    for _ in 0..170 {
-        cluster.round(0);
-    }
+    cluster.rounds(170);
     assert!(is_alive(&cluster), "8.5 s after the new leader began");
-    for _ in 0..30 {
-        cluster.round(0);
-    }
+    cluster.rounds(30);
     assert!(!is_alive(&cluster));
 }
 
 #[test]
 fn a_node_that_was_cut_off_disturbs_nobody() {
-    let mut cluster = Cluster::new(3, 5);
-    let (leader, _) = cluster.elect();
-    bring_up_broker(&mut cluster, leader);
+    let (mut cluster, leader) = Cluster::with_broker(3, 5);
     let epoch = cluster.nodes[leader].as_ref().unwrap().status().leadership.controller_epoch;
     let follower = (leader + 1) % 3;
-    for other in 0..3 {
-        cluster.cut.extend([(follower, other), (other, follower)]);
-    }
+    cluster.isolate(follower);
     for round in 0..120 {
         cluster.request(leader, topic(format!("t{round}")), round);
         cluster.round(0);
@@ -121,12 +109,8 @@ fn a_node_that_was_cut_off_disturbs_nobody() {
 
 #[test]
 fn a_leader_that_was_cut_off_stops_and_its_changes_are_of_unknown_fate() {
-    let mut cluster = Cluster::new(3, 11);
-    let (leader, _) = cluster.elect();
-    bring_up_broker(&mut cluster, leader);
-    for other in 0..3 {
-        cluster.cut.extend([(leader, other), (other, leader)]);
-    }
+    let (mut cluster, leader) = Cluster::with_broker(3, 11);
+    cluster.isolate(leader);
     cluster.request(leader, topic("lost".to_owned()), 1);
     let start = cluster.tick;
     while cluster.nodes[leader].as_ref().unwrap().status().leadership.is_active {
@@ -155,24 +139,16 @@ fn refused_with(answer: &Result<Reply, Error>) -> Option<&Error> {
 
 #[test]
 fn a_leader_that_was_cut_off_tells_nothing_old() {
-    let mut cluster = Cluster::new(3, 13);
-    let (leader, _) = cluster.elect();
-    bring_up_broker(&mut cluster, leader);
+    let (mut cluster, leader) = Cluster::with_broker(3, 13);
     cluster.request(leader, topic("t".to_owned()), 1);
-    for _ in 0..5 {
-        cluster.round(0);
-    }
+    cluster.rounds(5);
     assert!(created(&cluster.answers[&1]));
     // With a majority, it says what it knows after one round to the others and back.
     cluster.request(leader, topic("t".to_owned()), 2);
     assert!(!cluster.answers.contains_key(&2), "nobody has confirmed it yet");
-    for _ in 0..3 {
-        cluster.round(0);
-    }
+    cluster.rounds(3);
     assert_eq!(refused_with(&cluster.answers[&2]), Some(&Error::TopicAlreadyExists("t".to_owned())));
-    for other in 0..3 {
-        cluster.cut.extend([(leader, other), (other, leader)]);
-    }
+    cluster.isolate(leader);
     // Both only read: one the state, one a change that is under way and will never commit.
     cluster.request(leader, topic("t".to_owned()), 3);
     cluster.request(leader, topic("new".to_owned()), 4);
@@ -192,18 +168,10 @@ fn a_leader_that_was_cut_off_tells_nothing_old() {
 
 #[test]
 fn a_lost_question_is_asked_again() {
-    let mut cluster = Cluster::new(3, 17);
-    let (leader, _) = cluster.elect();
-    bring_up_broker(&mut cluster, leader);
+    let (mut cluster, leader) = Cluster::with_broker(3, 17);
     for token in 0..20 {
         // Unknown brokers: nothing is written.
-        let heartbeat = Heartbeat {
-            broker: BrokerId(9),
-            epoch: BrokerEpoch(9),
-            metadata_index: MetadataIndex(0),
-            want_fence: false,
-            want_shutdown: false,
-        };
+        let heartbeat = requests::heartbeat(9, BrokerEpoch(9), MetadataIndex(0));
         cluster.request(leader, Request::Heartbeat(heartbeat), token);
         cluster.wire.clear();
         let start = cluster.tick;
@@ -235,13 +203,8 @@ fn a_broker_that_said_it_would_stop_is_fenced_when_its_stream_ends() {
     streams(&mut cluster, false);
     assert!(is_alive(&cluster), "it has a grace to come back");
     streams(&mut cluster, true);
-    let stopping = Heartbeat {
-        broker: BrokerId(1),
-        epoch,
-        metadata_index: MetadataIndex(u64::MAX >> 1),
-        want_fence: false,
-        want_shutdown: true,
-    };
+    let stopping =
+        Heartbeat { want_shutdown: true, ..requests::heartbeat(1, epoch, MetadataIndex(u64::MAX >> 1)) };
     cluster.request(0, Request::Heartbeat(stopping), 1);
     let Ok(Reply::Heartbeat(answer)) = &cluster.answers[&1] else { panic!("{:?}", cluster.answers[&1]) };
     assert!(answer.may_shutdown && is_alive(&cluster), "it serves what nobody else can until it is gone");
@@ -297,9 +260,9 @@ fn a_coordinators_shards_move_when_its_stream_has_ended() {
     assert_eq!(owners(&cluster), [1, 1]);
     // It has a grace to come back: ten ticks of 50 ms.
     stream(&mut cluster, 1, false);
-    (0..9).for_each(|_| cluster.round(0));
+    cluster.rounds(9);
     assert_eq!(owners(&cluster), [1, 1]);
-    (0..2).for_each(|_| cluster.round(0));
+    cluster.rounds(2);
     assert_eq!(owners(&cluster), [2, 2]);
     // Unless the next life is there already.
     stream(&mut cluster, 2, false);
@@ -324,15 +287,15 @@ fn a_coordinators_shards_move_when_its_stream_has_ended() {
     cluster.start(0);
     stream(&mut cluster, 4, true);
     beat(&mut cluster, 4, "d", false);
-    (0..39).for_each(|_| cluster.round(0));
+    cluster.rounds(39);
     assert_eq!(owners(&cluster), [5, 5]);
-    (0..2).for_each(|_| cluster.round(0));
+    cluster.rounds(2);
     assert_eq!(owners(&cluster), [4, 4]);
     // Silence takes as long as a broker's.
     beat(&mut cluster, 4, "d", false);
-    (0..179).for_each(|_| cluster.round(0));
+    cluster.rounds(179);
     assert_eq!(owners(&cluster), [4, 4]);
-    (0..2).for_each(|_| cluster.round(0));
+    cluster.rounds(2);
     assert_eq!(owners(&cluster), [0, 0]);
 }
 
@@ -389,9 +352,7 @@ proptest! {
         seed in any::<u64>(),
         actions in prop::collection::vec(action(), 1..60),
     ) {
-        let mut cluster = Cluster::new(3, seed);
-        let (leader, _) = cluster.elect();
-        bring_up_broker(&mut cluster, leader);
+        let (mut cluster, leader) = Cluster::with_broker(3, seed);
         let mut loss = 0;
         let mut token = 0;
         let mut asked = BTreeMap::new();

@@ -90,7 +90,7 @@ fn a_controller_joins_as_an_observer_and_is_given_a_vote() {
     bring_up_broker(&mut cluster, 0);
     (0..30).for_each(|token| create(&mut cluster, 0, token));
     let new = cluster.start_another();
-    (0..100).for_each(|_| cluster.round(0));
+    cluster.rounds(100);
     assert_eq!(cluster.leader(), Some(0), "one that joins begins no cluster");
     assert_eq!(cluster.image(new).cluster_id(), None);
     assert_eq!(cluster.answer(0, observe(new)), Ok(Reply::Done));
@@ -113,7 +113,7 @@ fn a_controller_joins_as_an_observer_and_is_given_a_vote() {
     // Now it does.
     cluster.crash(new);
     cluster.request(0, topic("alone".to_owned()), 31);
-    (0..5).for_each(|_| cluster.round(0));
+    cluster.rounds(5);
     assert!(!cluster.answers.contains_key(&31));
 }
 
@@ -127,7 +127,7 @@ fn changes_that_must_not_be_are_refused_by_name() {
     let (dead, other) = ((leader + 1) % 3, (leader + 2) % 3);
     assert!(matches!(cluster.answer(other, remove(dead)), Err(Error::NotController(_))));
     cluster.crash(dead);
-    (0..40).for_each(|_| cluster.round(0));
+    cluster.rounds(40);
     let refused = cluster.answer(leader, remove(other)).unwrap_err();
     let text = format!("without controller {} only 1 of 2 voters could be reached", id(other));
     assert_eq!(refused, Error::InvalidRequest(text));
@@ -152,7 +152,7 @@ fn only_one_change_is_under_way() {
     let (leader, _) = cluster.elect();
     cluster.ask(leader, add(7), 1);
     cluster.ask(leader, remove((leader + 1) % 3), 2);
-    (0..5).for_each(|_| cluster.round(0));
+    cluster.rounds(5);
     assert!(matches!(cluster.answers[&2], Err(Error::VoterChangeTimedOut(_))), "{:?}", cluster.answers);
     assert!(!cluster.answers.contains_key(&1));
 }
@@ -160,9 +160,7 @@ fn only_one_change_is_under_way() {
 #[test]
 fn a_leader_that_is_to_go_hands_over_and_may_be_switched_off_with_the_answer() {
     for count in 2..=5 {
-        let mut cluster = Cluster::new(count, 7);
-        let (leader, _) = cluster.elect();
-        bring_up_broker(&mut cluster, leader);
+        let (mut cluster, leader) = Cluster::with_broker(count, 7);
         assert!(matches!(cluster.answer(leader, remove(leader)), Err(Error::NotController(_))));
         let (next, rounds) = cluster.elect();
         assert!(next != leader && rounds <= 5, "no election timeout: {rounds} rounds");
@@ -192,9 +190,7 @@ fn a_removal_outlives_the_leader_that_told_of_it() {
 
 #[test]
 fn whoever_is_elected_with_its_own_removal_in_its_log_stops_at_once() {
-    let mut cluster = Cluster::new(3, 21);
-    let (leader, _) = cluster.elect();
-    bring_up_broker(&mut cluster, leader);
+    let (mut cluster, leader) = Cluster::with_broker(3, 21);
     let (removed, other) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.cut.insert((leader, other));
     cluster.ask(leader, remove(removed), 1);
@@ -221,9 +217,7 @@ fn whoever_is_elected_with_its_own_removal_in_its_log_stops_at_once() {
 
 #[test]
 fn all_voters_are_replaced_one_by_one() {
-    let mut cluster = Cluster::new(3, 9);
-    let (leader, _) = cluster.elect();
-    bring_up_broker(&mut cluster, leader);
+    let (mut cluster, leader) = Cluster::with_broker(3, 9);
     let mut token = 0;
     for old in 0..3 {
         for _ in 0..9 {
@@ -252,9 +246,7 @@ fn all_voters_are_replaced_one_by_one() {
 fn a_removed_controller_that_comes_back_disturbs_nobody() {
     // Whether it hears of its removal.
     for is_away in [false, true] {
-        let mut cluster = Cluster::new(4, 11);
-        let (leader, _) = cluster.elect();
-        bring_up_broker(&mut cluster, leader);
+        let (mut cluster, leader) = Cluster::with_broker(4, 11);
         let removed = (leader + 1) % 4;
         if is_away {
             cluster.crash(removed);
@@ -267,7 +259,7 @@ fn a_removed_controller_that_comes_back_disturbs_nobody() {
         for token in 0..20 {
             create(&mut cluster, leader, token);
         }
-        (0..200).for_each(|_| cluster.round(0));
+        cluster.rounds(200);
         assert_eq!(cluster.nodes[leader].as_ref().unwrap().status().leadership, before);
         assert_eq!(cluster.voters(removed).contains(&removed), is_away);
         // Whoever waits for it to be ready must not believe that it has a leader.
@@ -290,13 +282,9 @@ fn a_removed_controller_that_comes_back_disturbs_nobody() {
 #[test]
 fn a_change_that_died_with_its_leader_has_not_happened() {
     for change in [observe(3), remove(1)] {
-        let mut cluster = Cluster::new(3, 13);
-        let (leader, _) = cluster.elect();
-        bring_up_broker(&mut cluster, leader);
+        let (mut cluster, leader) = Cluster::with_broker(3, 13);
         let change = if leader == 1 { remove(0) } else { change };
-        for other in 0..3 {
-            cluster.cut.extend([(leader, other), (other, leader)]);
-        }
+        cluster.isolate(leader);
         cluster.ask(leader, change.clone(), 1);
         assert_eq!(cluster.voters(leader).len(), 3, "nobody else has it");
         let start = cluster.tick;

@@ -1,9 +1,8 @@
 //! ACLs change all at once or not at all, and only where every node can read them.
 
 use semel_acl::{Acl, Filter};
-use semel_control::{Reply, Request, machine, ops::alter_acls::AlterAcls};
-use semel_metadata::{Record, feature::METADATA_VERSION, testing::allow_read, version};
-use semel_model::{ControllerEpoch, MetadataIndex};
+use semel_control::{Reply, Request, ops::alter_acls::AlterAcls};
+use semel_metadata::{testing::allow_read, version};
 use semel_rsm::StateMachine as _;
 
 use super::bench::{Bench, say};
@@ -52,11 +51,7 @@ fn a_principals_rules_are_replaced_in_one_step_and_those_that_stay_never_leave()
 #[test]
 fn none_is_written_before_the_cluster_is_at_their_level() {
     let mut bench = Bench::with_brokers(1);
-    bench.control.apply(&machine::Entry {
-        index: MetadataIndex(bench.index),
-        controller_epoch: ControllerEpoch(1),
-        record: Some(Record::FeatureLevel { name: METADATA_VERSION.into(), level: version::ACLS - 1 }),
-    });
+    bench.force_metadata_version(version::ACLS - 1);
     let refusal = alter(&mut bench, replacing("User:alice", &["a"])).unwrap_err();
     assert!(refusal.contains("finish its upgrade") && bench.image().acls().is_empty(), "{refusal}");
 }

@@ -17,7 +17,7 @@ use semel_control::{
     },
 };
 use semel_metadata::{
-    ClusterImage, IncarnationId, Partition, Record,
+    ClusterImage, Partition, Record,
     recovery::{LogReport, ReplicaLog},
     version,
 };
@@ -25,6 +25,8 @@ use semel_model::{
     BrokerEpoch, BrokerId, ControllerEpoch, MetadataIndex, PartitionIndex, Timestamp, TopicPartition,
 };
 use semel_rsm::{Answer, Ctx, StateMachine};
+
+use crate::requests;
 
 /// A controller whose every decision is committed at once.
 pub(crate) struct Bench {
@@ -40,11 +42,7 @@ impl Bench {
 
     pub(crate) fn with_config(config: Config) -> Self {
         let mut bench = Self { control: Control::new(Arc::new(config)), index: 0, now: Timestamp(0) };
-        bench.control.apply(&Entry {
-            index: MetadataIndex(0),
-            controller_epoch: ControllerEpoch(1),
-            record: None,
-        });
+        bench.apply(None);
         let cluster_id = Some("semel-test-cluster-id1".to_owned());
         bench.ask(Request::CreateCluster(CreateCluster { cluster_id })).unwrap();
         bench
@@ -62,36 +60,46 @@ impl Bench {
     /// As [`with_brokers`](Self::with_brokers), in a cluster that has not been upgraded to elections by reports.
     pub(crate) fn without_reports(count: i32) -> Self {
         let mut bench = Self::with_brokers(count);
-        let record = Record::FeatureLevel { name: "metadata.version".into(), level: version::RECOVERY - 1 };
-        let (index, controller_epoch) = (MetadataIndex(bench.index), ControllerEpoch(1));
-        bench.control.apply(&Entry { index, controller_epoch, record: Some(record) });
+        bench.force_metadata_version(version::RECOVERY - 1);
         bench
+    }
+
+    /// Sets `metadata.version`, even to a level that the controller would refuse.
+    pub(crate) fn force_metadata_version(&mut self, level: i16) {
+        self.apply(Some(Record::FeatureLevel { name: "metadata.version".into(), level }));
+    }
+
+    fn apply(&mut self, record: Option<Record>) {
+        let (index, controller_epoch) = (MetadataIndex(self.index), ControllerEpoch(1));
+        self.control.apply(&Entry { index, controller_epoch, record });
+    }
+
+    /// A report of a broker in its current epoch, with nothing in it.
+    pub(crate) fn empty_report(&self, broker: i32) -> ReportLogs {
+        ReportLogs {
+            broker: BrokerId(broker),
+            epoch: self.epoch(broker),
+            logs: Vec::new(),
+            objections: Vec::new(),
+            damage: Vec::new(),
+            scrubbed: Vec::new(),
+        }
     }
 
     /// A broker reports its log of a partition without a leader.
     pub(crate) fn report(&mut self, id: TopicPartition, broker: i32, log: ReplicaLog, has_timed_out: bool) {
         let (epoch, leader_epoch) = (self.epoch(broker), self.image().partition(id).unwrap().leader_epoch);
         let logs = vec![(id, LogReport { broker_epoch: epoch, leader_epoch, log, has_timed_out })];
-        let request = ReportLogs {
-            broker: BrokerId(broker),
-            epoch,
-            logs,
-            objections: Vec::new(),
-            damage: Vec::new(),
-            scrubbed: Vec::new(),
-        };
+        let request = ReportLogs { logs, ..self.empty_report(broker) };
         self.ask(Request::ReportLogs(request)).unwrap();
     }
 
     /// A broker reports what a scrub of its log has found.
     pub(crate) fn scrub(&mut self, id: TopicPartition, broker: i32, is_intact: bool) {
         let request = ReportLogs {
-            broker: BrokerId(broker),
-            epoch: self.epoch(broker),
-            logs: Vec::new(),
-            objections: Vec::new(),
             damage: vec![(id, !is_intact)],
             scrubbed: is_intact.then_some(id).into_iter().collect(),
+            ..self.empty_report(broker)
         };
         self.ask(Request::ReportLogs(request)).unwrap();
     }
@@ -123,21 +131,7 @@ impl Bench {
     }
 
     pub(crate) fn registration(id: i32, incarnation: u8) -> RegisterBroker {
-        RegisterBroker {
-            broker: semel_metadata::RegisterBroker {
-                broker: BrokerId(id),
-                incarnation: IncarnationId([incarnation; 16]),
-                kafka_host: format!("b{id}").into(),
-                kafka_port: 9092,
-                grpc_address: format!("b{id}:9190").into(),
-                rack: None,
-                directories: [].into(),
-            },
-            cluster_id: None,
-            previous_epoch: BrokerEpoch::NONE,
-            default_durability: None,
-            earlier_life_is_gone: false,
-        }
+        requests::register(id, incarnation, &format!("b{id}"), 9092, &format!("b{id}:9190"))
     }
 
     pub(crate) fn epoch(&self, id: i32) -> BrokerEpoch {
@@ -145,13 +139,7 @@ impl Bench {
     }
 
     pub(crate) fn heartbeat(&mut self, id: i32, change: impl FnOnce(&mut Heartbeat)) -> Result<Reply, Error> {
-        let mut heartbeat = Heartbeat {
-            broker: BrokerId(id),
-            epoch: self.epoch(id),
-            metadata_index: MetadataIndex(self.index),
-            want_fence: false,
-            want_shutdown: false,
-        };
+        let mut heartbeat = requests::heartbeat(id, self.epoch(id), MetadataIndex(self.index));
         change(&mut heartbeat);
         self.ask(Request::Heartbeat(heartbeat))
     }
@@ -181,13 +169,7 @@ impl Bench {
 
     /// A topic with one partition on these brokers.
     pub(crate) fn topic_on(&mut self, name: &str, brokers: &[i32]) {
-        let topic = NewTopic {
-            assignments: vec![Assignment {
-                partition: 0,
-                brokers: brokers.iter().copied().map(BrokerId).collect(),
-            }],
-            ..named(name)
-        };
+        let topic = assigned(name, &[brokers]);
         assert_eq!(self.create(vec![topic]), format!("{name}: ok\n"));
     }
 
@@ -304,6 +286,16 @@ fn check_step(before: Option<&Partition>, after: &Partition) {
 
 pub(crate) fn named(name: &str) -> NewTopic {
     NewTopic { name: name.to_owned(), ..NewTopic::default() }
+}
+
+/// A topic with these replicas for its partitions 0, 1, ….
+pub(crate) fn assigned(name: &str, replicas: &[&[i32]]) -> NewTopic {
+    let assignments = (0..).zip(replicas).map(|(partition, brokers)| assignment(partition, brokers));
+    NewTopic { assignments: assignments.collect(), ..named(name) }
+}
+
+pub(crate) fn assignment(partition: i32, brokers: &[i32]) -> Assignment {
+    Assignment { partition, brokers: brokers.iter().copied().map(BrokerId).collect() }
 }
 
 /// The error's name and text.

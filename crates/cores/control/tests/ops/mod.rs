@@ -20,7 +20,7 @@ use semel_control::{
         alter_configs::{ConfigOperation, ResourceRef},
         alter_partition::{AlterPartition, IsrChange},
         create_partitions::{CreatePartitions, WiderTopic},
-        create_topics::{Assignment, CreateTopics, NewTopic},
+        create_topics::{CreateTopics, NewTopic},
         delete_topics::{DeleteTopics, TopicRef},
         producer_ids::AllocateProducerIds,
     },
@@ -28,7 +28,7 @@ use semel_control::{
 use semel_metadata::DirectoryId;
 use semel_model::{BrokerEpoch, BrokerId, LeaderEpoch, MetadataIndex, PartitionEpoch, TopicId};
 
-use bench::{Bench, check, named, say};
+use bench::{Bench, assigned, assignment, check, named, say};
 
 #[test]
 fn a_broker_registers_catches_up_and_is_unfenced() {
@@ -119,22 +119,15 @@ fn directories_are_checked() {
 
 #[test]
 fn there_are_no_more_replicas_than_brokers() {
-    let mut bench = Bench::new();
-    for id in 1..=3 {
-        bench.start(id);
-    }
+    let mut bench = Bench::with_brokers(3);
     let factor = |name: &str, n| NewTopic { replication_factor: Some(n), ..named(name) };
-    let assigned = |name: &str, list: &[i32]| NewTopic {
-        assignments: vec![Assignment { partition: 0, brokers: list.iter().copied().map(BrokerId).collect() }],
-        ..named(name)
-    };
     let told = bench.create(vec![
         named("default"),
         factor("one", 1),
         factor("three", 3),
         factor("four", 4),
-        assigned("on2", &[2]),
-        assigned("on12", &[1, 2]),
+        assigned("on2", &[&[2]]),
+        assigned("on12", &[&[1, 2]]),
     ]);
     check(
         &told,
@@ -221,16 +214,6 @@ fn topics_are_checked_as_kafka_checks_them() {
     let factor = |name: &str, n| NewTopic { replication_factor: Some(n), ..named(name) };
     let config = |name: &str, key: &str, value: &str| NewTopic {
         configs: vec![(key.to_owned(), value.to_owned())],
-        ..named(name)
-    };
-    let assigned = |name: &str, lists: &[&[i32]]| NewTopic {
-        assignments: (0..)
-            .zip(lists)
-            .map(|(partition, list)| Assignment {
-                partition,
-                brokers: list.iter().copied().map(BrokerId).collect(),
-            })
-            .collect(),
         ..named(name)
     };
     let told = bench.create(vec![
@@ -364,13 +347,7 @@ fn topics_grow_and_never_shrink() {
     let mut bench = Bench::with_brokers(2);
     bench.create(vec![NewTopic { partitions: Some(2), ..named("t") }]);
     let mut ask = |name: &str, count: i32, lists: &[(i32, &[i32])]| {
-        let assignments = lists
-            .iter()
-            .map(|(partition, list)| Assignment {
-                partition: *partition,
-                brokers: list.iter().copied().map(BrokerId).collect(),
-            })
-            .collect();
+        let assignments = lists.iter().map(|(partition, list)| assignment(*partition, list)).collect();
         let topics = vec![WiderTopic { name: name.to_owned(), count, assignments }];
         let request = CreatePartitions { topics, validate_only: false };
         match bench.ask(Request::CreatePartitions(request)) {

@@ -5,7 +5,7 @@ use semel_control::{
     ops::{elect_leaders::ElectLeaders, report_logs::ReportLogs},
 };
 use semel_metadata::recovery::{Objection, ReplicaLog};
-use semel_model::{BrokerId, Completeness, EpochEnd, LeaderEpoch, Offset};
+use semel_model::{Completeness, EpochEnd, LeaderEpoch, Offset};
 
 use super::bench::Bench;
 
@@ -72,14 +72,7 @@ fn an_objection_is_settled_by_an_election_or_by_an_operator() {
             Objection { truncate_to: Offset(10), high_watermark: Offset(20), log_end_offset: Offset(20) };
         let object = |bench: &mut Bench, leader_epoch| {
             let objections = vec![(id, LeaderEpoch(leader_epoch), objection)];
-            let request = ReportLogs {
-                broker: BrokerId(2),
-                epoch: bench.epoch(2),
-                logs: Vec::new(),
-                objections,
-                damage: Vec::new(),
-                scrubbed: Vec::new(),
-            };
+            let request = ReportLogs { objections, ..bench.empty_report(2) };
             bench.ask(Request::ReportLogs(request)).unwrap();
         };
         object(&mut bench, 2);
@@ -104,14 +97,7 @@ fn a_leader_whose_uncommitted_end_is_damaged_gives_way_to_an_eligible_replica() 
     bench.set("t", "min.insync.replicas", "2");
     bench.isr("t", &[1]);
     let id = bench.first("t");
-    let request = ReportLogs {
-        broker: BrokerId(1),
-        epoch: bench.epoch(1),
-        logs: Vec::new(),
-        objections: Vec::new(),
-        damage: vec![(id, true)],
-        scrubbed: Vec::new(),
-    };
+    let request = ReportLogs { damage: vec![(id, true)], ..bench.empty_report(1) };
     bench.ask(Request::ReportLogs(request)).unwrap();
     let damaged =
         ReplicaLog { is_damaged: true, high_watermark: Offset(6), ..log(Completeness::Complete, &[(0, 8)]) };

@@ -2,7 +2,6 @@
 
 use semel_control::{
     Reply, Request,
-    machine::Entry,
     ops::{
         alter_configs::{ConfigOperation, ResourceRef},
         create_topics::NewTopic,
@@ -11,11 +10,11 @@ use semel_control::{
     },
 };
 use semel_metadata::{
-    NodeId, NodeVersion, Record,
+    NodeId, NodeVersion,
     feature::{METADATA_VERSION, SHARE_VERSION},
     version::{FIRST, IDEMPOTENCY_KEYS, LATEST, SCHEMA_VALIDATION},
 };
-use semel_model::{BrokerId, ControllerEpoch, MetadataIndex};
+use semel_model::BrokerId;
 use semel_rsm::StateMachine as _;
 
 use super::{
@@ -45,12 +44,7 @@ fn upgrade(bench: &mut Bench, broker: i32) {
 #[test]
 fn the_level_waits_for_every_node_and_never_falls() {
     let mut bench = Bench::with_brokers(2);
-    let record = Some(Record::FeatureLevel { name: METADATA_VERSION.into(), level: FIRST });
-    bench.control.apply(&Entry {
-        index: MetadataIndex(bench.index),
-        controller_epoch: ControllerEpoch(1),
-        record,
-    });
+    bench.force_metadata_version(FIRST);
     bench.topic_on("t", &[1]);
     delete(&mut bench, "t");
     assert_eq!(bench.image().trash().count(), 0);
@@ -79,11 +73,7 @@ fn schema_validation_waits_for_its_level() {
     let mut bench = Bench::with_brokers(1);
     bench.topic_on("t", &[1]);
     for (level, expected) in [(SCHEMA_VALIDATION - 1, "finish its upgrade"), (SCHEMA_VALIDATION, "ok")] {
-        bench.control.apply(&Entry {
-            index: MetadataIndex(bench.index),
-            controller_epoch: ControllerEpoch(1),
-            record: Some(Record::FeatureLevel { name: METADATA_VERSION.into(), level }),
-        });
+        bench.force_metadata_version(level);
         bench.set("t", VALIDATION, "none");
         let on = [(VALIDATION, ConfigOperation::Set("ID".to_owned()))];
         let answer = bench.alter(ResourceRef::Topic("t".to_owned()), false, &on);
@@ -97,11 +87,7 @@ fn idempotency_keys_wait_for_their_level() {
     let mut bench = Bench::with_brokers(1);
     bench.topic_on("t", &[1]);
     for (level, expected) in [(IDEMPOTENCY_KEYS - 1, "finish its upgrade"), (IDEMPOTENCY_KEYS, "ok")] {
-        bench.control.apply(&Entry {
-            index: MetadataIndex(bench.index),
-            controller_epoch: ControllerEpoch(1),
-            record: Some(Record::FeatureLevel { name: METADATA_VERSION.into(), level }),
-        });
+        bench.force_metadata_version(level);
         bench.set("t", KEYS, "false");
         let on = [(KEYS, ConfigOperation::Set("TRUE".to_owned()))];
         let keyed = NewTopic { configs: vec![(KEYS.to_owned(), "true".to_owned())], ..named("keyed") };
@@ -121,11 +107,7 @@ fn dead_letters_wait_for_their_feature_and_that_for_its_level() {
     assert_eq!(set_feature(&mut bench, SHARE_VERSION, 1), "ok");
     for (level, raised, named) in [(FIRST, "raise that first", "needs share.version 2"), (LATEST, "ok", "ok")]
     {
-        bench.control.apply(&Entry {
-            index: MetadataIndex(bench.index),
-            controller_epoch: ControllerEpoch(1),
-            record: Some(Record::FeatureLevel { name: METADATA_VERSION.into(), level }),
-        });
+        bench.force_metadata_version(level);
         let topic = [("errors.deadletterqueue.topic.name", ConfigOperation::Set("dlq.t".to_owned()))];
         let answers = [
             set_feature(&mut bench, SHARE_VERSION, 2),
