@@ -1,51 +1,22 @@
 //! A broker's start and stop, against a controller that does only what the test tells it.
 
-use std::{path::Path, time::Duration};
+use std::time::Duration;
 
-use semel_broker::{Broker, Config, FrontDoor, Limits, ListenerConfig, StartError, Surroundings};
+use semel_broker::{Broker, Config, FrontDoor, Limits, StartError, Surroundings};
 use semel_metrics::Registry;
-use semel_model::BrokerId;
 use semel_proto::v1::{
     self, ErrorCode, admin_service_client::AdminServiceClient, log_service_client::LogServiceClient,
     produce_request::Payload,
 };
 use semel_runtime::health::Health;
-use semel_transport::grpc::{ChannelConfig, Server, ServerConfig, channel};
-use tokio::net::TcpListener;
+use semel_transport::grpc::{ChannelConfig, channel};
 use tokio_util::sync::CancellationToken;
 
-use crate::fake::{self, Fake, TOPIC};
+use crate::fake::{Fake, TOPIC, config, serve_door};
 
 /// Far above what anything here takes.
 const LIMIT: Duration = Duration::from_secs(60);
 const CLEAN_MARK: &str = ".kafka_cleanshutdown";
-
-fn config(log_dir: &Path, controller: &str) -> Config {
-    Config {
-        id: BrokerId(fake::BROKER),
-        log_dirs: vec![log_dir.to_owned()],
-        kafka: ListenerConfig {
-            name: "PLAINTEXT".to_owned(),
-            bind: "127.0.0.1:0".to_owned(),
-            advertised: None,
-        },
-        grpc_advertised: None,
-        controllers: vec![controller.to_owned()],
-        rack: None,
-        stop_patience: std::time::Duration::ZERO,
-        settings: [("semel.durability".to_owned(), "fsync".to_owned())].into(),
-    }
-}
-
-/// A served front door, and its address.
-async fn serve(door: &FrontDoor, health: &Health) -> (std::net::SocketAddr, CancellationToken) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    let stop = CancellationToken::new();
-    let server = door.add_to(Server::new(ServerConfig::default(), &Registry::new(), health));
-    tokio::spawn(server.serve(listener, stop.clone()));
-    (address, stop)
-}
 
 fn code(status: &tonic::Status) -> ErrorCode {
     v1::Error::from_status(status).error_code()
@@ -67,7 +38,7 @@ async fn a_silent_metadata_stream_is_left_and_a_stop_closes_the_grpc_door() {
     let (fake, controller) = Fake::start().await;
     let health = Health::new();
     let door = FrontDoor::with_limits(Limits { message_bytes_max: 1 << 20, produce_bytes_max: 1 << 20 });
-    let (grpc, stop_server) = serve(&door, &health).await;
+    let (grpc, stop_server) = serve_door(&door, &health).await;
     let mut client = LogServiceClient::new(channel(&grpc.to_string(), &ChannelConfig::default()).unwrap())
         .max_encoding_message_size(usize::MAX);
     let early = client.produce(record(b"early")).await.unwrap_err();
@@ -137,7 +108,7 @@ async fn without_one_of_its_directories_a_broker_serves_what_is_not_in_it() {
     let good = temporary.path().join("good");
     let (_fake, controller) = Fake::start().await;
     let (health, door) = (Health::new(), FrontDoor::new());
-    let (grpc, stop_server) = serve(&door, &health).await;
+    let (grpc, stop_server) = serve_door(&door, &health).await;
     let surroundings =
         Surroundings { registry: Registry::new(), health, grpc, stop: CancellationToken::new() };
     let config = Config { log_dirs: vec![good.clone(), bad.clone()], ..config(&good, &controller) };

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, path::Path, time::Duration};
 
 use bytes::Bytes;
-use semel_broker::{Broker, Config, FrontDoor, ListenerConfig, Surroundings};
+use semel_broker::{Broker, FrontDoor, Surroundings};
 use semel_env::{Clock as _, RealClock};
 use semel_kafka_wire::{
     ErrorCode as E, KString, Reader, Records, ResponseHeader, encode_request,
@@ -17,7 +17,7 @@ use semel_kafka_wire::{
 };
 use semel_metadata::CoordinatorKind;
 use semel_metrics::Registry;
-use semel_model::{BrokerId, CoordinatorEpoch, ProducerEpoch, ProducerId, Sequence};
+use semel_model::{CoordinatorEpoch, ProducerEpoch, ProducerId, Sequence};
 use semel_proto::{
     internal::v1::{
         self as pb,
@@ -28,10 +28,10 @@ use semel_proto::{
 };
 use semel_record::{BatchBuilder, Batches, EndTransactionMarker, Outcome, control::end_txn_marker};
 use semel_runtime::health::Health;
-use semel_transport::grpc::{Channel, ChannelConfig, Server, ServerConfig, channel};
+use semel_transport::grpc::{Channel, ChannelConfig, channel};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::{TcpListener, TcpStream},
+    net::TcpStream,
     sync::mpsc,
 };
 use tokio_util::sync::CancellationToken;
@@ -58,24 +58,8 @@ async fn start(log_dir: &Path) -> Node {
     let (coordinator, questions) = fake::coordinator::start().await;
     fake.coordinate_at(&coordinator);
     let (door, health) = (FrontDoor::new(), Health::new());
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let grpc = listener.local_addr().unwrap();
-    let server = door.add_to(Server::new(ServerConfig::default(), &Registry::new(), &health));
-    tokio::spawn(server.serve(listener, CancellationToken::new()));
-    let config = Config {
-        id: BrokerId(fake::BROKER),
-        log_dirs: vec![log_dir.to_owned()],
-        kafka: ListenerConfig {
-            name: "PLAINTEXT".to_owned(),
-            bind: "127.0.0.1:0".to_owned(),
-            advertised: None,
-        },
-        grpc_advertised: None,
-        controllers: vec![controller],
-        rack: None,
-        stop_patience: std::time::Duration::ZERO,
-        settings: [("semel.durability".to_owned(), "fsync".to_owned())].into(),
-    };
+    let (grpc, _) = fake::serve_door(&door, &health).await;
+    let config = fake::config(log_dir, &controller);
     let registry = Registry::new();
     let surroundings =
         Surroundings { registry: registry.clone(), health, grpc, stop: CancellationToken::new() };

@@ -1,5 +1,6 @@
 //! Coordinators of counters against a real controller and a real broker, over gRPC on loopback.
 
+mod node;
 #[path = "../../../cores/shard/src/testing.rs"]
 #[allow(dead_code)] // the scripts beside the code use more of it
 mod testing;
@@ -14,21 +15,18 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use semel_broker::{Broker, FrontDoor, ListenerConfig};
-use semel_controller::{Controller, Environment};
 use semel_controller_client::Repeat;
 use semel_coordinator_runtime::{
     CallError, Config, Host, Limits, Perform, Surroundings, Tenure, Unavailable,
 };
 use semel_metadata::CoordinatorKind;
 use semel_metrics::Registry;
-use semel_model::{BrokerId, ControllerId, PartitionIndex};
+use semel_model::PartitionIndex;
 use semel_proto::{internal::v1::CreateTopicsRequest, v1::NewTopic};
 use semel_runtime::health::Health;
-use semel_transport::{grpc, net};
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
+use node::Node;
 use testing::{Ask, Counting};
 
 const LONG: Duration = Duration::from_secs(60);
@@ -47,47 +45,7 @@ fn many(variable: &str, usually: i32) -> i32 {
     std::env::var(variable).ok().and_then(|many| many.parse().ok()).unwrap_or(usually)
 }
 
-/// A controller and a broker in this process.
-struct Node {
-    folder: tempfile::TempDir,
-    address: String,
-    controller: Controller,
-    broker: Broker,
-    stop: CancellationToken,
-    server: tokio::task::JoinHandle<Result<(), grpc::GrpcError>>,
-}
-
 impl Node {
-    async fn start() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let (registry, health) = (Registry::new(), Health::new());
-        let listener = net::bind("127.0.0.1:0").await.unwrap();
-        let grpc_address = listener.local_addr().unwrap();
-        let address = grpc_address.to_string();
-        let voters = BTreeMap::from([(ControllerId(1), address.clone())]);
-        let config = semel_controller::Config::new(ControllerId(1), folder.path().join("controller"), voters);
-        let controller =
-            Controller::start(config, Environment::real(registry.clone(), health.clone())).unwrap();
-        let door = FrontDoor::new();
-        let server = grpc::Server::new(grpc::ServerConfig::default(), &registry, &health);
-        let stop = CancellationToken::new();
-        let server = tokio::spawn(door.add_to(controller.serve_on(server)).serve(listener, stop.clone()));
-        let config = semel_broker::Config {
-            id: BrokerId(0),
-            log_dirs: vec![folder.path().join("log")],
-            kafka: ListenerConfig { name: "PLAINTEXT".into(), bind: "127.0.0.1:0".into(), advertised: None },
-            grpc_advertised: None,
-            controllers: vec![address.clone()],
-            rack: None,
-            stop_patience: std::time::Duration::ZERO,
-            settings: BTreeMap::new(),
-        };
-        let surroundings =
-            semel_broker::Surroundings { registry, health, grpc: grpc_address, stop: stop.clone() };
-        let broker = Broker::start(config, surroundings, &door).await.unwrap();
-        Self { folder, address, controller, broker, stop, server }
-    }
-
     /// A coordinator of counters. Nobody calls its address: each life has another.
     fn coordinator(&self, port: u16) -> (Host<Counting>, Health) {
         let health = Health::new();
@@ -98,13 +56,6 @@ impl Node {
         };
         let surroundings = Surroundings::real(Registry::new(), health.clone());
         (Host::start(Counting, Settling, config, &surroundings).unwrap(), health)
-    }
-
-    async fn stop(self) {
-        self.broker.stop().await;
-        self.stop.cancel();
-        self.server.await.unwrap().unwrap();
-        self.controller.shutdown().await;
     }
 }
 

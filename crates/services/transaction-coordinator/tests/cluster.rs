@@ -1,12 +1,13 @@
 //! A transaction coordinator against a real controller and a real broker, over gRPC on loopback.
 
-use std::{collections::BTreeMap, time::Duration};
+#[path = "../../coordinator-runtime/tests/node/mod.rs"]
+#[allow(dead_code)] // only the runtime's tests read its folder
+mod node;
 
-use semel_broker::{Broker, FrontDoor, ListenerConfig};
-use semel_controller::{Controller, Environment};
+use std::time::Duration;
+
 use semel_coordinator_runtime::{Config, Coordinator as _, Surroundings};
 use semel_metrics::Registry;
-use semel_model::{BrokerId, ControllerId};
 use semel_proto::v1::{
     self, ErrorCode, TransactionState, admin_service_client::AdminServiceClient,
     cluster_service_client::ClusterServiceClient, transaction_service_client::TransactionServiceClient,
@@ -51,35 +52,8 @@ async fn state_of(client: &TransactionServiceClient<Channel>) -> TransactionStat
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transactions_are_decided_marked_and_survive_their_coordinator() {
-    let folder = tempfile::tempdir().unwrap();
-    let (registry, health) = (Registry::new(), Health::new());
-    let listener = net::bind("127.0.0.1:0").await.unwrap();
-    let grpc_address = listener.local_addr().unwrap();
-    let address = grpc_address.to_string();
-    let voters = BTreeMap::from([(ControllerId(1), address.clone())]);
-    let config = semel_controller::Config::new(ControllerId(1), folder.path().join("controller"), voters);
-    let controller = Controller::start(config, Environment::real(registry.clone(), health.clone())).unwrap();
-    let door = FrontDoor::new();
-    let server = grpc::Server::new(grpc::ServerConfig::default(), &registry, &health);
-    let stop = CancellationToken::new();
-    let server = tokio::spawn(door.add_to(controller.serve_on(server)).serve(listener, stop.clone()));
-    let config = semel_broker::Config {
-        id: BrokerId(0),
-        log_dirs: vec![folder.path().join("log")],
-        kafka: ListenerConfig { name: "PLAINTEXT".into(), bind: "127.0.0.1:0".into(), advertised: None },
-        grpc_advertised: None,
-        controllers: vec![address.clone()],
-        rack: None,
-        stop_patience: std::time::Duration::ZERO,
-        settings: BTreeMap::new(),
-    };
-    let surroundings = semel_broker::Surroundings {
-        registry: registry.clone(),
-        health: health.clone(),
-        grpc: grpc_address,
-        stop: stop.clone(),
-    };
-    let broker = Broker::start(config, surroundings, &door).await.unwrap();
+    let node = node::Node::start().await;
+    let address = node.address.clone();
     let channel = Channel::from_shared(format!("http://{address}")).unwrap().connect().await.unwrap();
     let topic = v1::NewTopic { name: "orders".to_owned(), partitions: 2, ..Default::default() };
     let create = v1::CreateTopicsRequest { topics: vec![topic], ..Default::default() };
@@ -147,10 +121,7 @@ async fn transactions_are_decided_marked_and_survive_their_coordinator() {
         server.await.unwrap().unwrap();
     }
 
-    broker.stop().await;
-    stop.cancel();
-    server.await.unwrap().unwrap();
-    controller.shutdown().await;
+    node.stop().await;
 }
 
 /// Waits for the last transaction's markers.

@@ -1,26 +1,19 @@
 //! The way to a coordinator over real connections.
 
-use futures::{StreamExt as _, stream::BoxStream};
 use semel_controller_client::ControllerClient;
 use semel_kafka_wire::{
     KString,
     messages::{HeartbeatRequest, HeartbeatResponse, OffsetCommitRequest, OffsetCommitResponse},
 };
 use semel_metadata::{ClusterImage, CoordinatorId, Record, ShardLease, testing};
-use semel_metrics::Registry;
 use semel_model::{BrokerId, ControllerEpoch, MetadataIndex, ProducerId, TopicId};
 use semel_proto::internal::v1::{
-    CallsRequest, CallsResponse, CoordinatorCallResponse, WriteMarkersResponse,
-    group_coordinator_service_server::{GroupCoordinatorService, GroupCoordinatorServiceServer},
+    CoordinatorCallResponse, group_coordinator_service_server::GroupCoordinatorServiceServer,
 };
-use semel_runtime::health::Health;
-use semel_transport::grpc::{Server, ServerConfig, answer_calls};
-use tokio::{
-    net::TcpListener,
-    sync::{mpsc, oneshot},
-};
+use semel_transport::grpc::testing::{FakeGroupCoordinator, serve};
+use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::Status;
 
 use super::*;
 
@@ -30,7 +23,6 @@ struct Asked {
     answer: oneshot::Sender<Result<(), v1::ErrorCode>>,
 }
 
-#[derive(Clone)]
 struct Scripted(mpsc::Sender<Asked>);
 
 impl Scripted {
@@ -51,51 +43,12 @@ impl Scripted {
     }
 }
 
-#[tonic::async_trait]
-impl GroupCoordinatorService for Scripted {
-    type CallsStream = BoxStream<'static, Result<CallsResponse, Status>>;
-    type MarkersStream = Self::CallsStream;
-
-    async fn call(
-        &self,
-        request: Request<CoordinatorCallRequest>,
-    ) -> Result<Response<CoordinatorCallResponse>, Status> {
-        self.clone().answer(request.into_inner()).await.map(Response::new)
-    }
-
-    async fn calls(
-        &self,
-        calls: Request<Streaming<CallsRequest>>,
-    ) -> Result<Response<Self::CallsStream>, Status> {
-        let scripted = self.clone();
-        let answers = answer_calls(calls.into_inner(), CancellationToken::new(), move |request| {
-            scripted.clone().answer(request)
-        });
-        Ok(Response::new(answers.boxed()))
-    }
-
-    async fn markers(
-        &self,
-        _: Request<Streaming<CallsRequest>>,
-    ) -> Result<Response<Self::MarkersStream>, Status> {
-        Err(Status::unimplemented("not in this test"))
-    }
-
-    async fn write_markers(
-        &self,
-        _: Request<WriteMarkersRequest>,
-    ) -> Result<Response<WriteMarkersResponse>, Status> {
-        Err(Status::unimplemented("not in this test"))
-    }
-}
-
 async fn coordinator() -> (String, mpsc::Receiver<Asked>) {
     let (sender, asked) = mpsc::channel(16);
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    let server = Server::new(ServerConfig::default(), &Registry::new(), &Health::new());
-    let server = server.add_service(GroupCoordinatorServiceServer::new(Scripted(sender)));
-    tokio::spawn(server.serve(listener, CancellationToken::new()));
+    let answer = move |call| Scripted(sender.clone()).answer(call);
+    let service =
+        GroupCoordinatorServiceServer::new(FakeGroupCoordinator { answer, stop: CancellationToken::new() });
+    let address = serve(|server| server.add_service(service)).await;
     (address, asked)
 }
 

@@ -8,19 +8,17 @@ use semel_kafka_wire::{
         AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult, AddPartitionsToTxnTransaction,
     },
 };
-use semel_metrics::Registry;
 use semel_proto::internal::v1::{
     CallsRequest, CallsResponse, CoordinatorCallRequest, CoordinatorCallResponse,
     transaction_coordinator_service_server::{
         TransactionCoordinatorService, TransactionCoordinatorServiceServer,
     },
 };
-use semel_runtime::health::Health;
-use semel_transport::grpc::{Server, ServerConfig, answer_calls};
-use tokio::{
-    net::TcpListener,
-    sync::{mpsc, oneshot},
+use semel_transport::grpc::{
+    answer_calls,
+    testing::{Reply, serve},
 };
+use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -45,11 +43,8 @@ struct Coordinator {
 /// Serves until the test ends: where, and what it is asked.
 pub(crate) async fn start() -> (String, mpsc::Receiver<Question>) {
     let (questions, asked) = mpsc::channel(16);
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
     let service = TransactionCoordinatorServiceServer::new(Coordinator { questions });
-    let server = Server::new(ServerConfig::default(), &Registry::new(), &Health::new()).add_service(service);
-    tokio::spawn(server.serve(listener, CancellationToken::new()));
+    let address = serve(|server| server.add_service(service)).await;
     (address, asked)
 }
 
@@ -57,17 +52,11 @@ pub(crate) async fn start() -> (String, mpsc::Receiver<Question>) {
 impl TransactionCoordinatorService for Coordinator {
     type CallsStream = BoxStream<'static, Result<CallsResponse, Status>>;
 
-    async fn call(
-        &self,
-        request: Request<CoordinatorCallRequest>,
-    ) -> Result<Response<CoordinatorCallResponse>, Status> {
+    async fn call(&self, request: Request<CoordinatorCallRequest>) -> Reply<CoordinatorCallResponse> {
         self.clone().ask(request.into_inner()).await.map(Response::new)
     }
 
-    async fn calls(
-        &self,
-        calls: Request<Streaming<CallsRequest>>,
-    ) -> Result<Response<Self::CallsStream>, Status> {
+    async fn calls(&self, calls: Request<Streaming<CallsRequest>>) -> Reply<Self::CallsStream> {
         let coordinator = self.clone();
         let ask = move |call| coordinator.clone().ask(call);
         Ok(Response::new(answer_calls(calls.into_inner(), CancellationToken::new(), ask).boxed()))

@@ -7,6 +7,7 @@
 pub(crate) mod coordinator;
 
 use std::{
+    path::Path,
     pin::Pin,
     sync::{
         Arc, OnceLock,
@@ -14,6 +15,7 @@ use std::{
     },
 };
 
+use semel_broker::{Config, FrontDoor, ListenerConfig};
 use semel_metadata::{ClusterImage, CoordinatorId, CoordinatorKind, Record, ShardLease, testing};
 use semel_metrics::Registry;
 use semel_model::{BrokerEpoch, BrokerId, ControllerEpoch, MetadataIndex, ProducerId, TopicId};
@@ -22,7 +24,10 @@ use semel_proto::{
     metadata::image_message,
 };
 use semel_runtime::health::Health;
-use semel_transport::grpc::{Server, ServerConfig};
+use semel_transport::grpc::{
+    Server, ServerConfig,
+    testing::{Reply, serve, unused},
+};
 use tokio::{net::TcpListener, sync::Notify};
 use tokio_stream::{Stream, StreamExt as _};
 use tokio_util::sync::CancellationToken;
@@ -52,12 +57,8 @@ impl Fake {
     /// Serves on an address of its own until the test ends.
     pub(crate) async fn start() -> (Self, String) {
         let fake = Self::default();
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
         let service = pb::controller_service_server::ControllerServiceServer::new(fake.clone());
-        let server =
-            Server::new(ServerConfig::default(), &Registry::new(), &Health::new()).add_service(service);
-        tokio::spawn(server.serve(listener, CancellationToken::new()));
+        let address = serve(|server| server.add_service(service)).await;
         (fake, address)
     }
 
@@ -81,6 +82,37 @@ impl Fake {
     fn unfences(&self) -> bool {
         !self.0.never_unfence.load(Ordering::SeqCst) && self.watches() >= 2
     }
+}
+
+/// The configuration of the one broker.
+pub(crate) fn config(log_dir: &Path, controller: &str) -> Config {
+    Config {
+        id: BrokerId(BROKER),
+        log_dirs: vec![log_dir.to_owned()],
+        kafka: ListenerConfig {
+            name: "PLAINTEXT".to_owned(),
+            bind: "127.0.0.1:0".to_owned(),
+            advertised: None,
+        },
+        grpc_advertised: None,
+        controllers: vec![controller.to_owned()],
+        rack: None,
+        stop_patience: std::time::Duration::ZERO,
+        settings: [("semel.durability".to_owned(), "fsync".to_owned())].into(),
+    }
+}
+
+/// A served front door, and its address.
+pub(crate) async fn serve_door(
+    door: &FrontDoor,
+    health: &Health,
+) -> (std::net::SocketAddr, CancellationToken) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let stop = CancellationToken::new();
+    let server = door.add_to(Server::new(ServerConfig::default(), &Registry::new(), health));
+    tokio::spawn(server.serve(listener, stop.clone()));
+    (address, stop)
 }
 
 /// A topic of one partition, on the one broker.
@@ -125,10 +157,6 @@ fn image(last: u64, coordinator: Option<&String>) -> ClusterImage {
 
 type Messages<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-fn unused<T>() -> Result<Response<T>, Status> {
-    Err(Status::unimplemented("not in this test"))
-}
-
 #[tonic::async_trait]
 impl ControllerService for Fake {
     type HeartbeatStream = Messages<pb::HeartbeatResponse>;
@@ -138,28 +166,22 @@ impl ControllerService for Fake {
     async fn coordinator_session(
         &self,
         _: Request<Streaming<pb::CoordinatorSessionRequest>>,
-    ) -> Result<Response<Self::CoordinatorSessionStream>, Status> {
+    ) -> Reply<Self::CoordinatorSessionStream> {
         unused()
     }
 
-    async fn restore_topic(
-        &self,
-        _: Request<pb::RestoreTopicRequest>,
-    ) -> Result<Response<pb::RestoreTopicResponse>, Status> {
+    async fn restore_topic(&self, _: Request<pb::RestoreTopicRequest>) -> Reply<pb::RestoreTopicResponse> {
         unused()
     }
 
-    async fn purge_topic(
-        &self,
-        _: Request<pb::PurgeTopicRequest>,
-    ) -> Result<Response<pb::PurgeTopicResponse>, Status> {
+    async fn purge_topic(&self, _: Request<pb::PurgeTopicRequest>) -> Reply<pb::PurgeTopicResponse> {
         unused()
     }
 
     async fn register_broker(
         &self,
         _: Request<pb::RegisterBrokerRequest>,
-    ) -> Result<Response<pb::RegisterBrokerResponse>, Status> {
+    ) -> Reply<pb::RegisterBrokerResponse> {
         Ok(Response::new(pb::RegisterBrokerResponse {
             broker_epoch: i64::try_from(EPOCH).unwrap(),
             cluster_id: "test".to_owned(),
@@ -170,7 +192,7 @@ impl ControllerService for Fake {
     async fn heartbeat(
         &self,
         request: Request<Streaming<pb::HeartbeatRequest>>,
-    ) -> Result<Response<Self::HeartbeatStream>, Status> {
+    ) -> Reply<Self::HeartbeatStream> {
         let fake = self.clone();
         let answers = request.into_inner().map(move |beat| {
             let beat = beat?;
@@ -187,10 +209,7 @@ impl ControllerService for Fake {
         Ok(Response::new(Box::pin(answers)))
     }
 
-    async fn watch_metadata(
-        &self,
-        _: Request<pb::WatchMetadataRequest>,
-    ) -> Result<Response<Self::WatchMetadataStream>, Status> {
+    async fn watch_metadata(&self, _: Request<pb::WatchMetadataRequest>) -> Reply<Self::WatchMetadataStream> {
         self.0.watches.fetch_add(1, Ordering::SeqCst);
         let last = if self.unfences() { LAST } else { EPOCH };
         let message = image_message(&image(last, self.0.coordinator.get()));
@@ -200,7 +219,7 @@ impl ControllerService for Fake {
     async fn describe_quorum(
         &self,
         _: Request<pb::DescribeQuorumRequest>,
-    ) -> Result<Response<pb::DescribeQuorumResponse>, Status> {
+    ) -> Reply<pb::DescribeQuorumResponse> {
         let committed = LAST;
         Ok(Response::new(pb::DescribeQuorumResponse {
             leader_id: 1,
@@ -212,115 +231,88 @@ impl ControllerService for Fake {
         }))
     }
 
-    async fn elect_leaders(
-        &self,
-        _: Request<pb::ElectLeadersRequest>,
-    ) -> Result<Response<pb::ElectLeadersResponse>, Status> {
+    async fn elect_leaders(&self, _: Request<pb::ElectLeadersRequest>) -> Reply<pb::ElectLeadersResponse> {
         unused()
     }
 
     async fn alter_partition_reassignments(
         &self,
         _: Request<pb::AlterPartitionReassignmentsRequest>,
-    ) -> Result<Response<pb::AlterPartitionReassignmentsResponse>, Status> {
+    ) -> Reply<pb::AlterPartitionReassignmentsResponse> {
         unused()
     }
 
     async fn give_up_replicas(
         &self,
         _: Request<pb::GiveUpReplicasRequest>,
-    ) -> Result<Response<pb::GiveUpReplicasResponse>, Status> {
+    ) -> Reply<pb::GiveUpReplicasResponse> {
         unused()
     }
 
-    async fn report_logs(
-        &self,
-        _: Request<pb::ReportLogsRequest>,
-    ) -> Result<Response<pb::ReportLogsResponse>, Status> {
+    async fn report_logs(&self, _: Request<pb::ReportLogsRequest>) -> Reply<pb::ReportLogsResponse> {
         unused()
     }
 
     async fn unregister_broker(
         &self,
         _: Request<pb::UnregisterBrokerRequest>,
-    ) -> Result<Response<pb::UnregisterBrokerResponse>, Status> {
+    ) -> Reply<pb::UnregisterBrokerResponse> {
         unused()
     }
 
     async fn update_features(
         &self,
         _: Request<pb::UpdateFeaturesRequest>,
-    ) -> Result<Response<pb::UpdateFeaturesResponse>, Status> {
+    ) -> Reply<pb::UpdateFeaturesResponse> {
         unused()
     }
 
-    async fn change_voters(
-        &self,
-        _: Request<pb::ChangeVotersRequest>,
-    ) -> Result<Response<pb::ChangeVotersResponse>, Status> {
+    async fn change_voters(&self, _: Request<pb::ChangeVotersRequest>) -> Reply<pb::ChangeVotersResponse> {
         unused()
     }
 
-    async fn create_topics(
-        &self,
-        _: Request<pb::CreateTopicsRequest>,
-    ) -> Result<Response<pb::CreateTopicsResponse>, Status> {
+    async fn create_topics(&self, _: Request<pb::CreateTopicsRequest>) -> Reply<pb::CreateTopicsResponse> {
         unused()
     }
 
-    async fn delete_topics(
-        &self,
-        _: Request<pb::DeleteTopicsRequest>,
-    ) -> Result<Response<pb::DeleteTopicsResponse>, Status> {
+    async fn delete_topics(&self, _: Request<pb::DeleteTopicsRequest>) -> Reply<pb::DeleteTopicsResponse> {
         unused()
     }
 
     async fn create_partitions(
         &self,
         _: Request<pb::CreatePartitionsRequest>,
-    ) -> Result<Response<pb::CreatePartitionsResponse>, Status> {
+    ) -> Reply<pb::CreatePartitionsResponse> {
         unused()
     }
 
-    async fn alter_configs(
-        &self,
-        _: Request<pb::AlterConfigsRequest>,
-    ) -> Result<Response<pb::AlterConfigsResponse>, Status> {
+    async fn alter_configs(&self, _: Request<pb::AlterConfigsRequest>) -> Reply<pb::AlterConfigsResponse> {
         unused()
     }
 
-    async fn alter_acls(
-        &self,
-        _: Request<pb::AlterAclsRequest>,
-    ) -> Result<Response<pb::AlterAclsResponse>, Status> {
+    async fn alter_acls(&self, _: Request<pb::AlterAclsRequest>) -> Reply<pb::AlterAclsResponse> {
         unused()
     }
 
-    async fn change_tiers(
-        &self,
-        _: Request<pb::ChangeTiersRequest>,
-    ) -> Result<Response<pb::ChangeTiersResponse>, Status> {
+    async fn change_tiers(&self, _: Request<pb::ChangeTiersRequest>) -> Reply<pb::ChangeTiersResponse> {
         unused()
     }
 
-    async fn change_mirror(
-        &self,
-        _: Request<pb::ChangeMirrorRequest>,
-    ) -> Result<Response<pb::ChangeMirrorResponse>, Status> {
+    async fn change_mirror(&self, _: Request<pb::ChangeMirrorRequest>) -> Reply<pb::ChangeMirrorResponse> {
         unused()
     }
 
     async fn allocate_producer_ids(
         &self,
         _: Request<pb::AllocateProducerIdsRequest>,
-    ) -> Result<Response<pb::AllocateProducerIdsResponse>, Status> {
+    ) -> Reply<pb::AllocateProducerIdsResponse> {
         unused()
     }
 
     async fn alter_partition(
         &self,
         _: Request<pb::AlterPartitionRequest>,
-    ) -> Result<Response<pb::AlterPartitionResponse>, Status> {
+    ) -> Reply<pb::AlterPartitionResponse> {
         unused()
     }
 }

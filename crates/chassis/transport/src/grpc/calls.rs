@@ -321,17 +321,16 @@ impl<B: Fn(Call) -> BoxFuture<'static, Answer> + Unpin> Stream for Answering<B> 
 #[cfg(test)]
 mod tests {
     use semel_proto::internal::v1::{
-        CoordinatorCallRequest, CoordinatorCallResponse, WriteMarkersRequest, WriteMarkersResponse,
+        CoordinatorCallRequest, CoordinatorCallResponse,
         group_coordinator_service_client::GroupCoordinatorServiceClient,
-        group_coordinator_service_server::{GroupCoordinatorService, GroupCoordinatorServiceServer},
+        group_coordinator_service_server::GroupCoordinatorServiceServer,
     };
-    use tokio::net::TcpListener;
-    use tonic::Request;
 
     use super::*;
-    use crate::grpc::{ChannelConfig, Server, ServerConfig, channel};
-    use semel_metrics::Registry;
-    use semel_runtime::health::Health;
+    use crate::grpc::{
+        ChannelConfig, channel,
+        testing::{FakeGroupCoordinator, serve},
+    };
 
     /// Notes which shards were asked, in the order in which the calls were begun, and answers odd ones before even ones.
     #[derive(Clone, Default)]
@@ -357,43 +356,6 @@ mod tests {
         }
     }
 
-    #[tonic::async_trait]
-    impl GroupCoordinatorService for Toy {
-        type CallsStream = futures::stream::BoxStream<'static, Result<CallsResponse, Status>>;
-        type MarkersStream = Self::CallsStream;
-
-        async fn call(
-            &self,
-            _: Request<CoordinatorCallRequest>,
-        ) -> Result<Response<CoordinatorCallResponse>, Status> {
-            Err(Status::unimplemented("not in this test"))
-        }
-
-        async fn calls(
-            &self,
-            calls: Request<Streaming<CallsRequest>>,
-        ) -> Result<Response<Self::CallsStream>, Status> {
-            let toy = self.clone();
-            let answers =
-                answer_calls(calls.into_inner(), self.stop.clone(), move |call| toy.clone().answer(call));
-            Ok(Response::new(answers.boxed()))
-        }
-
-        async fn markers(
-            &self,
-            _: Request<Streaming<CallsRequest>>,
-        ) -> Result<Response<Self::MarkersStream>, Status> {
-            Err(Status::unimplemented("not in this test"))
-        }
-
-        async fn write_markers(
-            &self,
-            _: Request<WriteMarkersRequest>,
-        ) -> Result<Response<WriteMarkersResponse>, Status> {
-            Err(Status::unimplemented("not in this test"))
-        }
-    }
-
     type Stream = Calls<CoordinatorCallRequest, CoordinatorCallResponse>;
 
     fn connect(address: &str) -> Stream {
@@ -404,11 +366,10 @@ mod tests {
 
     async fn start() -> (Toy, Stream) {
         let toy = Toy::default();
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        let server = Server::new(ServerConfig::default(), &Registry::new(), &Health::new());
-        let server = server.add_service(GroupCoordinatorServiceServer::new(toy.clone()));
-        tokio::spawn(server.serve(listener, CancellationToken::new()));
+        let (served, stop) = (toy.clone(), toy.stop.clone());
+        let answer = move |call| served.clone().answer(call);
+        let service = GroupCoordinatorServiceServer::new(FakeGroupCoordinator { answer, stop });
+        let address = serve(|server| server.add_service(service)).await;
         (toy, connect(&address))
     }
 

@@ -14,6 +14,8 @@ mod pool;
 mod probe;
 mod reflection;
 mod server;
+#[doc(hidden)]
+pub mod testing;
 mod timeout;
 
 #[doc(hidden)]
