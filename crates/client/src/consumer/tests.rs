@@ -13,20 +13,8 @@ use super::*;
 use crate::{
     Config, ProducerRecord, TransactionError,
     fake::{self, FakeCluster},
+    tests::{connect, quick},
 };
-
-fn quick() -> Config {
-    Config {
-        connect_timeout: Duration::from_secs(10),
-        backoff_first: Duration::from_millis(2),
-        backoff_max: Duration::from_millis(20),
-        ..Config::default()
-    }
-}
-
-async fn connect(fake: &FakeCluster) -> Cluster {
-    Cluster::connect(&fake.addresses()[..1], quick()).await.unwrap()
-}
 
 fn put(fake: &FakeCluster, topic: &str, partition: usize, values: std::ops::Range<i64>) {
     let record = |value: i64| v1::Record {

@@ -27,6 +27,12 @@ async fn send(producer: &Producer, partition: i32, values: std::ops::Range<usize
     receipts
 }
 
+async fn assert_delivered(receipts: impl IntoIterator<Item = Receipt>) {
+    for receipt in receipts {
+        receipt.await.unwrap();
+    }
+}
+
 fn values(fake: &FakeCluster, partition: usize) -> Vec<String> {
     let text = |record: v1::Record| String::from_utf8(record.value.unwrap().to_vec()).unwrap();
     fake.records("t", partition).into_iter().map(text).collect()
@@ -88,9 +94,7 @@ async fn faults_from_the_first_batch_on_do_no_harm_either() {
     let mut receipts = send(&producer, 0, 0..30).await;
     receipts.extend(send(&producer, 1, 0..30).await);
     producer.flush().await.unwrap();
-    for receipt in receipts {
-        receipt.await.unwrap();
-    }
+    assert_delivered(receipts).await;
     assert_eq!(values(&fake, 0), numbers(0..30));
     assert_eq!(values(&fake, 1), numbers(0..30));
 }
@@ -100,9 +104,7 @@ async fn a_refused_batch_fails_alone_and_the_rest_goes_on_in_order() {
     let fake = FakeCluster::start(1).await;
     fake.create_topic("t", 1);
     let producer = connect(&fake).await.producer(small()).await.unwrap();
-    for receipt in send(&producer, 0, 0..2).await {
-        receipt.await.unwrap();
-    }
+    assert_delivered(send(&producer, 0, 0..2).await).await;
     fake.fault("t", 0, Fault::Refuse(ErrorCode::InvalidRecord));
     let mut failed = 0;
     for receipt in send(&producer, 0, 2..40).await {
@@ -128,9 +130,7 @@ async fn a_batch_that_is_too_large_is_split_and_a_record_that_is_fails() {
     let refused = producer.send(ProducerRecord::to("t").value(&large)).await.unwrap();
     receipts.extend(send(&producer, 0, 60..90).await);
     assert_eq!(refused.await.unwrap_err().code(), Some(ErrorCode::MessageTooLarge));
-    for receipt in receipts {
-        receipt.await.unwrap();
-    }
+    assert_delivered(receipts).await;
     assert_eq!(values(&fake, 0), numbers(0..90));
 }
 
@@ -155,9 +155,7 @@ async fn a_fresh_identity_follows_a_batch_that_was_given_up() {
     let fake = FakeCluster::start(1).await;
     fake.create_topic("t", 1);
     let producer = connect(&fake).await.producer(impatient()).await.unwrap();
-    for receipt in send(&producer, 0, 0..1).await {
-        receipt.await.unwrap();
-    }
+    assert_delivered(send(&producer, 0, 0..1).await).await;
     for _ in 0..100_000 {
         fake.fault("t", 0, Fault::Refuse(ErrorCode::NotEnoughReplicas));
     }
@@ -166,9 +164,7 @@ async fn a_fresh_identity_follows_a_batch_that_was_given_up() {
         assert_eq!((error.code(), error.is_uncertain()), (Some(ErrorCode::NotEnoughReplicas), false));
     }
     fake.heal("t", 0);
-    for receipt in send(&producer, 0, 2..5).await {
-        receipt.await.unwrap();
-    }
+    assert_delivered(send(&producer, 0, 2..5).await).await;
     assert_eq!(values(&fake, 0), ["0", "2", "3", "4"]);
 }
 
@@ -338,9 +334,7 @@ async fn closing_delivers_what_there_is_or_says_that_it_could_not() {
     let producer = cluster.producer(config).await.unwrap();
     let (other, receipts) = (producer.clone(), send(&producer, 0, 0..10).await);
     producer.close(Duration::from_secs(60)).await.unwrap();
-    for receipt in receipts {
-        receipt.await.unwrap();
-    }
+    assert_delivered(receipts).await;
     let error = other.send(ProducerRecord::to("t").value("v")).await.unwrap_err();
     assert_eq!(error.to_string(), "the producer is closed: create a new one");
 
@@ -357,9 +351,7 @@ async fn records_of_a_dropped_producer_are_delivered_all_the_same() {
     let fake = FakeCluster::start(1).await;
     fake.create_topic("t", 1);
     let receipts = send(&connect(&fake).await.producer(small()).await.unwrap(), 0, 0..50).await;
-    for receipt in receipts {
-        receipt.await.unwrap();
-    }
+    assert_delivered(receipts).await;
     assert_eq!(values(&fake, 0), numbers(0..50));
 }
 
@@ -571,9 +563,7 @@ async fn a_panic_in_the_callers_code_harms_no_record() {
     let record = || ProducerRecord::to("t").value("0").partition(PartitionIndex(0));
     producer.send_then(record(), |_| panic!("a callback panics, as this test wants it to")).await.unwrap();
     producer.flush().await.unwrap();
-    for receipt in send(&producer, 0, 1..9).await {
-        receipt.await.unwrap();
-    }
+    assert_delivered(send(&producer, 0, 1..9).await).await;
     assert_eq!(values(&fake, 0), numbers(0..9));
 }
 
@@ -590,9 +580,7 @@ async fn a_message_that_no_broker_reads_fails_alone() {
     receipts.extend(send(&producer, 1, 0..40).await);
     let error = refused.unwrap().await.unwrap_err();
     assert_eq!((error.code(), undelivered(&error).attempts), (Some(ErrorCode::MessageTooLarge), 1));
-    for receipt in receipts {
-        receipt.await.unwrap();
-    }
+    assert_delivered(receipts).await;
     assert_eq!((values(&fake, 0), values(&fake, 1)), (numbers(0..40), numbers(0..40)));
 
     let config = ProducerConfig { request_bytes_max: 400, ..small() };
@@ -610,9 +598,7 @@ async fn a_leader_that_is_cut_off_does_not_hold_its_producers() {
     send(&producer, 0, 0..1).await.remove(0).await.unwrap();
     fake.cut_off(0);
     fake.move_leader("t", 0, 1);
-    for receipt in send(&producer, 0, 1..20).await {
-        receipt.await.unwrap();
-    }
+    assert_delivered(send(&producer, 0, 1..20).await).await;
     assert_eq!(values(&fake, 0), numbers(0..20));
 }
 
@@ -696,7 +682,5 @@ async fn sending_and_a_receipt_cost_no_allocation_per_record() {
     });
     println!("{} allocations for {count} records", counted.count_total);
     assert!(counted.count_total < count as u64 / 100);
-    for receipt in receipts {
-        receipt.await.unwrap();
-    }
+    assert_delivered(receipts).await;
 }

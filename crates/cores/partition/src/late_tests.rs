@@ -1,18 +1,15 @@
 //! One producer, its coordinator and a partition, with messages that come late, twice and in any order: a transaction that is
 //! open in the partition is always one that the coordinator will end.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use proptest::prelude::*;
-use semel_model::{
-    BrokerId, CoordinatorEpoch, LeaderEpoch, Offset, PartitionEpoch, ProducerEpoch, ProducerId, Sequence,
-    Timestamp,
-};
+use semel_model::{BrokerId, CoordinatorEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use semel_record::{BatchBuilder, BatchHeader, EndTransactionMarker, Outcome, control::end_txn_marker};
 
 use crate::{
-    Acks, AppendContext, Config, Error, Held, LeaderState, MarkerContext, MarkerVerdict, Question,
-    RecoveredLog, Replica, Settled, TransactionVerification, TransactionVersion, Verdict, Verifications,
+    Acks, AppendContext, Config, Error, Held, MarkerContext, MarkerVerdict, Question, Replica, Settled,
+    TransactionVerification, TransactionVersion, Verdict, Verifications, testing::leader_of,
 };
 
 const NOW: Timestamp = Timestamp(1000);
@@ -60,23 +57,8 @@ struct World {
 
 impl World {
     fn new(v2: bool) -> Self {
-        let log = RecoveredLog {
-            log_start_offset: Offset(0),
-            log_end_offset: Offset(0),
-            high_watermark: Offset(0),
-            flushed_end: Offset(0),
-        };
-        let mut replica = Replica::recovered(BrokerId(1), Config::default(), log, &[], NOW);
-        let alone = BTreeSet::from([BrokerId(1)]);
-        let state = LeaderState {
-            leader_epoch: LeaderEpoch(0),
-            partition_epoch: PartitionEpoch(0),
-            isr: alone.clone(),
-            replicas: alone,
-        };
-        replica.become_leader(state, NOW).unwrap();
         Self {
-            replica,
+            replica: leader_of(&[BrokerId(1)], Config::default(), Offset(0), 0, NOW),
             verifications: Verifications::default(),
             v2,
             transaction: 0,

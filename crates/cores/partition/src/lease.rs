@@ -124,11 +124,11 @@ mod tests {
     use std::collections::BTreeSet;
 
     use proptest::prelude::*;
-    use semel_model::{BrokerId, CoordinatorEpoch, LeaderEpoch, PartitionEpoch, Sequence};
+    use semel_model::{BrokerId, CoordinatorEpoch, LeaderEpoch, Sequence};
     use semel_record::{BatchBuilder, Outcome, control::end_txn_marker};
 
     use super::*;
-    use crate::{Config, LeaderState, RecoveredLog};
+    use crate::{Config, testing::leader_of};
 
     const NOW: Timestamp = Timestamp(1000);
 
@@ -176,22 +176,7 @@ mod tests {
     }
 
     fn leader(end: Offset, term: i32) -> Replica {
-        let log = RecoveredLog {
-            log_start_offset: Offset(0),
-            log_end_offset: end,
-            high_watermark: end,
-            flushed_end: end,
-        };
-        let mut replica = Replica::recovered(BrokerId(1), Config::default(), log, &[], NOW);
-        let alone = BTreeSet::from([BrokerId(1)]);
-        let state = LeaderState {
-            leader_epoch: LeaderEpoch(term),
-            partition_epoch: PartitionEpoch(term),
-            isr: alone.clone(),
-            replicas: alone,
-        };
-        replica.become_leader(state, NOW).unwrap();
-        replica
+        leader_of(&[BrokerId(1)], Config::default(), end, term, NOW)
     }
 
     impl Run {

@@ -1,19 +1,20 @@
 //! Random runs of a leader, with a model of what its log may hold.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 use semel_model::{
-    BrokerEpoch, BrokerId, CoordinatorEpoch, LeaderEpoch, Offset, PartitionEpoch, ProducerEpoch, ProducerId,
-    Sequence, Timestamp,
+    BrokerEpoch, BrokerId, CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence,
+    Timestamp,
 };
 use semel_record::{
     BatchBuilder, BatchHeader, EndTransactionMarker, Outcome, ProducerSnapshotEntry, control::end_txn_marker,
 };
 
 use crate::{
-    Acks, AppendContext, Config, Durability, Error, FollowerPosition, LeaderState, MarkerContext,
-    MarkerVerdict, RecoveredLog, Replica, TransactionVerification, TransactionVersion, Verdict,
+    Acks, AppendContext, Config, Durability, Error, FollowerPosition, MarkerContext, MarkerVerdict,
+    RecoveredLog, Replica, TransactionVerification, TransactionVersion, Verdict,
+    testing::{leader_of, log_of},
 };
 
 const NOW: Timestamp = Timestamp(1_000_000);
@@ -102,15 +103,7 @@ const FOLLOWER: BrokerId = BrokerId(2);
 impl Run {
     fn new(durability: Durability, first: Sequence) -> Self {
         let config = Config { durability, ..Config::default() };
-        let mut replica = Replica::recovered(BrokerId(1), config, log_of(Offset(0), Offset(0)), &[], NOW);
-        let isr = BTreeSet::from([BrokerId(1), FOLLOWER]);
-        let state = LeaderState {
-            leader_epoch: LeaderEpoch(0),
-            partition_epoch: PartitionEpoch(0),
-            isr: isr.clone(),
-            replicas: isr,
-        };
-        replica.become_leader(state, NOW).unwrap();
+        let replica = leader_of(&[BrokerId(1), FOLLOWER], config, Offset(0), 0, NOW);
         let client = Client { epoch: ProducerEpoch(0), next: first, sent: Vec::new(), in_transaction: false };
         Self {
             replica,
@@ -311,10 +304,6 @@ impl Run {
         let first_open = open.values().copied().fold(undecided, Offset::min);
         assert_eq!(self.replica.last_stable_offset(), first_open.max(self.replica.log_start_offset()));
     }
-}
-
-fn log_of(end: Offset, high_watermark: Offset) -> RecoveredLog {
-    RecoveredLog { log_start_offset: Offset(0), log_end_offset: end, high_watermark, flushed_end: end }
 }
 
 fn share(of: Offset, part: u8) -> Offset {

@@ -4,22 +4,44 @@ use semel_metadata::{
     ClusterImage, PartitionState, Record,
     testing::{in_sync, registration, topic_created},
 };
-use semel_model::{BrokerId, MetadataIndex, Offset, PartitionIndex, Timestamp, TopicId, TopicPartition};
+use semel_model::{
+    BrokerId, LeaderEpoch, MetadataIndex, Offset, PartitionEpoch, PartitionIndex, Timestamp, TopicId,
+    TopicPartition,
+};
 
-use crate::{Config, RecoveredLog, Replica};
+use crate::{Config, LeaderState, RecoveredLog, Replica};
 
 pub(crate) const ME: BrokerId = BrokerId(1);
 pub(crate) const ID: TopicPartition =
     TopicPartition { topic: TopicId::from_bytes([7; 16]), partition: PartitionIndex(0) };
 
+/// A log from offset 0 to `end`, all flushed.
+pub(crate) fn log_of(end: Offset, high_watermark: Offset) -> RecoveredLog {
+    RecoveredLog { log_start_offset: Offset(0), log_end_offset: end, high_watermark, flushed_end: end }
+}
+
+/// The leader of `isr`, with a log that is committed up to `end`; `epoch` is its leader epoch and its partition epoch.
+pub(crate) fn leader_of(
+    isr: &[BrokerId],
+    config: Config,
+    end: Offset,
+    epoch: i32,
+    now: Timestamp,
+) -> Replica {
+    let mut replica = Replica::recovered(ME, config, log_of(end, end), &[], now);
+    let state = LeaderState {
+        leader_epoch: LeaderEpoch(epoch),
+        partition_epoch: PartitionEpoch(epoch),
+        isr: isr.iter().copied().collect(),
+        replicas: isr.iter().copied().collect(),
+    };
+    replica.become_leader(state, now).unwrap();
+    replica
+}
+
 /// An unassigned replica with the offsets 0 to 10, all flushed, and a high watermark of 5.
 pub(crate) fn replica(min_insync_replicas: usize) -> Replica {
-    let log = RecoveredLog {
-        log_start_offset: Offset(0),
-        log_end_offset: Offset(10),
-        high_watermark: Offset(5),
-        flushed_end: Offset(10),
-    };
+    let log = log_of(Offset(10), Offset(5));
     Replica::recovered(ME, Config { min_insync_replicas, ..Config::default() }, log, &[], Timestamp(0))
 }
 

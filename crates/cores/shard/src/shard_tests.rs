@@ -255,6 +255,14 @@ fn cluster(owner: CoordinatorId, epoch: i32, successor: Option<CoordinatorId>) -
     image
 }
 
+/// A new log, and coordinator `A` once it has loaded that log under lease 1.
+fn first_owner() -> (Log, Rig) {
+    let (mut log, mut rig) = (Log::new(), Rig::new(A));
+    rig.cluster(&cluster(A, 1, None));
+    rig.settle(&mut log);
+    (log, rig)
+}
+
 fn name(text: &str) -> String {
     text.to_owned()
 }
@@ -337,9 +345,7 @@ fn a_damaged_offset_does_not_end_the_load_and_the_shard_is_loaded_again_by_itsel
 #[test]
 fn a_successor_forgets_what_it_read_before_the_partition_changed_its_leader() {
     let logs = [1, 7].map(|amount| {
-        let (mut log, mut owner) = (Log::new(), Rig::new(A));
-        owner.cluster(&cluster(A, 1, None));
-        owner.settle(&mut log);
+        let (mut log, mut owner) = first_owner();
         owner.ask(0, Ask::Add(name("x"), amount));
         owner.settle(&mut log);
         log
@@ -463,9 +469,7 @@ fn a_planned_move_loses_nothing_and_the_next_owner_is_ready() {
 
 #[test]
 fn an_append_that_came_before_the_next_lease_is_answered_by_its_owner() {
-    let (mut log, mut old) = (Log::new(), Rig::new(A));
-    old.cluster(&cluster(A, 1, None));
-    old.settle(&mut log);
+    let (mut log, mut old) = first_owner();
     old.ask(1, Ask::Add(name("x"), 1));
     old.cluster(&cluster(B, 2, None));
     old.settle(&mut log);
@@ -486,9 +490,7 @@ fn the_last_append_is_waited_for_in_whatever_order_its_owner_hears_of_the_end() 
     let moved: fn(&mut Rig) = |old| old.cluster(&cluster(B, 2, None));
     let left: fn(&mut Rig) = |old| old.shard.leave(old.at);
     for order in [[moved, left], [left, moved], [left, left], [moved, moved]] {
-        let (mut log, mut old) = (Log::new(), Rig::new(A));
-        old.cluster(&cluster(A, 1, None));
-        old.settle(&mut log);
+        let (mut log, mut old) = first_owner();
         old.ask(1, Ask::Add(name("x"), 1));
         for hear in order {
             hear(&mut old);
@@ -501,9 +503,7 @@ fn the_last_append_is_waited_for_in_whatever_order_its_owner_hears_of_the_end() 
 
 #[test]
 fn what_another_owner_may_have_changed_is_told_only_with_proof() {
-    let (mut log, mut rig) = (Log::new(), Rig::new(A));
-    rig.cluster(&cluster(A, 1, None));
-    rig.settle(&mut log);
+    let (mut log, mut rig) = first_owner();
     rig.ask(1, Ask::Surely(name("x")));
     rig.ask(2, Ask::Surely(name("x")));
     rig.ask(3, Ask::Get(name("x")));
@@ -525,9 +525,7 @@ fn what_another_owner_may_have_changed_is_told_only_with_proof() {
 
 #[test]
 fn a_replaced_owner_proves_nothing_while_it_waits_for_its_last_append() {
-    let (mut log, mut rig) = (Log::new(), Rig::new(A));
-    rig.cluster(&cluster(A, 1, None));
-    rig.settle(&mut log);
+    let (_, mut rig) = first_owner();
     rig.ask(1, Ask::Surely(name("x")));
     rig.ask(2, Ask::Add(name("y"), 1));
     rig.cluster(&cluster(B, 2, None));
@@ -576,9 +574,7 @@ fn an_owner_that_was_replaced_is_stopped_by_the_log() {
 
 #[test]
 fn what_is_too_large_or_too_much_is_named() {
-    let (mut log, mut rig) = (Log::new(), Rig::new(A));
-    rig.cluster(&cluster(A, 1, None));
-    rig.settle(&mut log);
+    let (mut log, mut rig) = first_owner();
     rig.ask(0, Ask::Large(2 << 20));
     assert_eq!(rig.answers[&0], Err(Unavailable::TooLarge));
     for caller in 1..=3 {
@@ -606,9 +602,7 @@ fn what_is_too_large_or_too_much_is_named() {
 #[test]
 fn one_callers_backlog_makes_the_next_wait_and_refuses_nobody() {
     for (is_large, taken) in [(false, 10_000), (true, 6)] {
-        let (mut log, mut rig) = (Log::new(), Rig::new(A));
-        rig.cluster(&cluster(A, 1, None));
-        rig.settle(&mut log);
+        let (mut log, mut rig) = first_owner();
         rig.ask(0, Ask::Add(name("x"), 1));
         for caller in 1..taken {
             assert!(rig.shard.has_room());
@@ -625,9 +619,7 @@ fn one_callers_backlog_makes_the_next_wait_and_refuses_nobody() {
 
 #[test]
 fn timers_fire_and_effects_are_settled_once() {
-    let (mut log, mut rig) = (Log::new(), Rig::new(A));
-    rig.cluster(&cluster(A, 1, None));
-    rig.settle(&mut log);
+    let (mut log, mut rig) = first_owner();
     rig.ask(0, Ask::Later(name("x"), Millis(50)));
     assert_eq!(rig.shard.wake_at(), Some(Duration::from_millis(50)));
     rig.pass(Duration::from_millis(49));
@@ -656,9 +648,7 @@ fn timers_fire_and_effects_are_settled_once() {
 
 #[test]
 fn an_owner_that_is_wrong_about_the_log_reads_it_again() {
-    let (mut log, mut rig) = (Log::new(), Rig::new(A));
-    rig.cluster(&cluster(A, 1, None));
-    rig.settle(&mut log);
+    let (mut log, mut rig) = first_owner();
     for caller in 0..3 {
         rig.ask(caller, Ask::Add(name("x"), 1));
         rig.settle(&mut log);
@@ -675,9 +665,7 @@ fn an_owner_that_is_wrong_about_the_log_reads_it_again() {
 
 #[test]
 fn a_checkpoint_and_the_rest_of_the_log_are_the_state() {
-    let (mut log, mut rig) = (Log::new(), Rig::new(A));
-    rig.cluster(&cluster(A, 1, None));
-    rig.settle(&mut log);
+    let (mut log, mut rig) = first_owner();
     for caller in 0..50 {
         let producer = ProducerId(i64::from(caller) / 20);
         rig.ask(caller, Ask::AddFor(producer, name(&format!("c{}", caller % 7)), i64::from(caller)));

@@ -251,14 +251,8 @@ fn a_commit_from_before_an_unclean_election_of_the_log_is_repeated_only_if_its_e
     {
         let mut state = Shard::open().driver.committed_state().clone();
         state.shard = Some(PartitionIndex(shard));
-        let end = EndTransaction {
-            id: "t".into(),
-            producer: PRODUCER,
-            commit: true,
-            version,
-            new_producer_id: None,
-            sent: None,
-        };
+        let Request::End(end) = commit() else { unreachable!() };
+        let end = EndTransaction { version, ..end };
         for (now, request) in [(1, Request::End(end)), (9, Request::Configured(config.clone()))] {
             let outcome =
                 state.handle(&Ctx { now: Timestamp(now), position: 0, entropy: 0 }, request).unwrap();

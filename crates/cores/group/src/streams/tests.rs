@@ -13,8 +13,8 @@ use crate::{
     Config, Error,
     consumer::AWAY,
     groups::{delete::DeleteGroup, list::ListGroups},
-    offsets::commit::{Committer, NewOffset, OffsetCommit},
-    testing::{GROUP, shard::Shard},
+    offsets::commit::{Committer, NewOffset},
+    testing::{GROUP, offset_commit, shard::Shard},
 };
 
 fn topic(name: &'static str, partitions: i32) -> TopicInfo {
@@ -113,14 +113,8 @@ impl Client {
             leader_epoch: LeaderEpoch::NONE,
             metadata: "".into(),
         };
-        let commit = OffsetCommit {
-            group_id: GROUP.into(),
-            committer: Committer { member_id: self.name.as_str().into(), instance_id: None, epoch },
-            knows_epochs: true,
-            forward_only: false,
-            retention: None,
-            offsets: vec![offset],
-        };
+        let committer = Committer { member_id: self.name.as_str().into(), instance_id: None, epoch };
+        let commit = offset_commit(GROUP, committer, vec![offset]);
         shard.ask(crate::Request::Commit(commit)).map(drop)
     }
 }

@@ -114,7 +114,7 @@ impl World {
     /// Invariant: a new owner finds what this one has committed, whether it reads the log or a snapshot.
     pub(crate) fn check_log(&self) {
         let committed = self.driver.committed_state().snapshot();
-        let replayed = self.replayed();
+        let replayed = replay(&self.config, &self.log);
         assert_eq!(replayed.snapshot(), committed, "the log gives another state");
         let mut restored = Group::new(self.config.clone());
         for record in &committed {
@@ -122,16 +122,6 @@ impl World {
             semel_rsm::StateMachine::apply(&mut restored, &record);
         }
         assert_eq!(restored.snapshot(), committed, "a snapshot gives another state");
-    }
-
-    fn replayed(&self) -> Group {
-        let mut group = Group::new(self.config.clone());
-        for entry in &self.log {
-            if let Some(record) = Group::decode(entry.clone()).unwrap() {
-                semel_rsm::StateMachine::apply(&mut group, &record);
-            }
-        }
-        group
     }
 
     fn activate(&mut self) {
@@ -143,7 +133,7 @@ impl World {
         let step = self.driver.fence();
         self.timers.clear();
         self.take(step);
-        self.driver = Driver::new(self.replayed(), Limits { in_flight: 10, parked: 1000 });
+        self.driver = Driver::new(replay(&self.config, &self.log), Limits { in_flight: 10, parked: 1000 });
         self.activate();
     }
 
@@ -251,14 +241,8 @@ impl World {
 
     pub(crate) fn wait(&mut self, millis: i64) {
         let end = self.now.plus(Millis(millis));
-        while let Some((timer, at)) =
-            self.timers.iter().min_by_key(|(_, at)| **at).map(|(t, at)| (t.clone(), *at))
-        {
-            if at > end {
-                break;
-            }
+        while let Some((timer, at)) = pop_due(&mut self.timers, end) {
             self.now = at;
-            self.timers.remove(&timer);
             self.ask("", Request::Fired(timer));
         }
         self.now = end;
@@ -403,12 +387,9 @@ impl World {
     fn commit(&mut self, who: &str, committer: Committer, rest: &[&str]) {
         let retention = named(rest, "keep=").map(|ms| Millis(ms.parse().unwrap()));
         let request = OffsetCommit {
-            group_id: GROUP.into(),
-            committer,
             forward_only: rest.contains(&"forward"),
-            knows_epochs: true,
             retention,
-            offsets: new_offsets(rest),
+            ..offset_commit(GROUP, committer, new_offsets(rest))
         };
         self.ask(who, Request::Commit(request));
     }
@@ -474,6 +455,21 @@ impl World {
     }
 }
 
+/// The state that a new owner reads from `log`.
+fn replay(config: &Arc<Config>, log: &[Entry]) -> Group {
+    let mut group = Group::new(config.clone());
+    for record in log.iter().filter_map(|entry| Group::decode(entry.clone()).unwrap()) {
+        semel_rsm::StateMachine::apply(&mut group, &record);
+    }
+    group
+}
+
+/// Removes the earliest timer, if it is due by `end`.
+fn pop_due(timers: &mut BTreeMap<Timer, Timestamp>, end: Timestamp) -> Option<(Timer, Timestamp)> {
+    let timer = timers.iter().filter(|(_, at)| **at <= end).min_by_key(|(_, at)| **at)?.0.clone();
+    timers.remove_entry(&timer)
+}
+
 /// The commands of a transcript, without the answers that are indented below them.
 pub(crate) fn script_of(transcript: &Expect) -> String {
     let indent = |line: &str| line.len() - line.trim_start().len();
@@ -528,8 +524,14 @@ fn place(word: &str) -> (Arc<str>, PartitionIndex) {
     (topic.into(), PartitionIndex(partition.parse().unwrap()))
 }
 
-/// `t-0=5`
-fn new_offsets(words: &[&str]) -> Vec<NewOffset> {
+/// An OffsetCommit with the default retention.
+pub(crate) fn offset_commit(group: &str, committer: Committer, offsets: Vec<NewOffset>) -> OffsetCommit {
+    let group_id = group.into();
+    OffsetCommit { group_id, committer, forward_only: false, knows_epochs: true, retention: None, offsets }
+}
+
+/// The offsets among `words`, written as `t-0=5`.
+pub(crate) fn new_offsets(words: &[&str]) -> Vec<NewOffset> {
     let offsets = words.iter().filter_map(|word| word.split_once('=')).filter(|(key, _)| key.contains('-'));
     let offsets = offsets.map(|(key, offset)| {
         let (topic, partition) = place(key);

@@ -4,8 +4,9 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use semel_metadata::{ClusterImage, Record as MetadataRecord, testing::grow_topic};
 use semel_model::{Millis, Timestamp, TopicId};
-use semel_rsm::{Ctx, Driver, Ended, Entry, Limits, StateMachine, Step, Stored, TimerOp};
+use semel_rsm::{Ctx, Driver, Ended, Entry, Limits, Step, Stored, TimerOp};
 
+use super::{pop_due, replay};
 use crate::{Config, Error, Group, Reply, Request, Timer};
 
 pub(crate) struct Shard {
@@ -83,14 +84,8 @@ impl Shard {
 
     pub(crate) fn wait(&mut self, millis: i64) {
         let end = self.now.plus(Millis(millis));
-        while let Some((timer, at)) =
-            self.timers.iter().min_by_key(|(_, at)| **at).map(|(t, at)| (t.clone(), *at))
-        {
-            if at > end {
-                break;
-            }
+        while let Some((timer, at)) = pop_due(&mut self.timers, end) {
             self.now = at.max(self.now);
-            self.timers.remove(&timer);
             self.ask(Request::Fired(timer)).unwrap();
         }
         self.now = end;
@@ -98,12 +93,7 @@ impl Shard {
 
     /// Another owner reads the log; its state must be this one's.
     pub(crate) fn fail_over(&mut self) {
-        let mut replayed = Group::new(self.config.clone());
-        for entry in &self.log {
-            if let Some(record) = Group::decode(entry.clone()).unwrap() {
-                replayed.apply(&record);
-            }
-        }
+        let replayed = replay(&self.config, &self.log);
         assert_eq!(
             replayed.snapshot(),
             self.driver.committed_state().snapshot(),

@@ -30,7 +30,7 @@ use semel_record::{
 use crate::{
     Acks, AppendContext, Config, Durability, FollowerPosition, FollowerState, Isolation, IsrChange,
     LeaderState, Lease, LeaseVerdict, MarkerContext, MarkerVerdict, RecoveredLog, Replica,
-    TransactionVerification, TransactionVersion, Verdict, is_retry,
+    TransactionVerification, TransactionVersion, Verdict, is_retry, testing::log_of,
 };
 
 const ME: BrokerId = BrokerId(1);
@@ -48,12 +48,7 @@ fn os() -> Config {
 }
 
 fn check(config: Config, expected: Expect) {
-    let log = RecoveredLog {
-        log_start_offset: Offset(0),
-        log_end_offset: Offset(0),
-        high_watermark: Offset(0),
-        flushed_end: Offset(0),
-    };
+    let log = log_of(Offset(0), Offset(0));
     let replica = Replica::recovered(ME, config, log, &[], Timestamp(0));
     let mut state = Script { replica, log: Vec::new(), asked: None, now: Timestamp(1000) };
     let mut out = String::new();

@@ -3,7 +3,10 @@ use std::fmt::Write as _;
 use expect_test::{Expect, expect};
 
 use super::*;
-use crate::testing::script_of;
+use crate::{
+    offsets::commit::Committer,
+    testing::{new_offsets, offset_commit, script_of},
+};
 
 /// ```text
 /// topics t=3 u=2         the cluster's topics
@@ -84,16 +87,9 @@ fn act(shard: &mut Shard, client: &mut Client, what: &str, rest: &[&str]) -> Str
         "away" => client.leave(shard, false),
         "commit" => {
             let epoch = named("at=").map_or(client.epoch, |epoch| epoch.parse().unwrap());
-            let (topic, partition) = rest[0].split_once('-').unwrap();
-            let offset = crate::offsets::commit::NewOffset {
-                topic: topic.into(),
-                partition: PartitionIndex(partition.parse().unwrap()),
-                offset: semel_model::Offset(1),
-                leader_epoch: LeaderEpoch(0),
-                metadata: "".into(),
-            };
+            let offsets = new_offsets(&[&format!("{}=1", rest[0])]);
             let group = shard.group().unwrap();
-            let result = group.check_commit(&client.id, None, epoch, &[offset]);
+            let result = group.check_commit(&client.id, None, epoch, &offsets);
             return result.map_or_else(|error| error.code().name().to_owned(), |()| "ok".to_owned());
         }
         _ => panic!("no client can {what}"),
@@ -412,28 +408,12 @@ fn large_groups_are_assigned_now_and_then() {
 
 #[test]
 fn offsets_outlive_the_last_member_by_the_retention_under_any_owner() {
-    use crate::offsets::commit::{Committer, NewOffset, OffsetCommit};
-
     let (offsets_retention, offsets_retention_check_interval) = (Millis(20_000), Millis(500));
     let mut shard =
         Shard::new(Config { offsets_retention, offsets_retention_check_interval, ..Config::default() });
     shard.topics(&[("t", 1)]);
-    let offset = NewOffset {
-        topic: "t".into(),
-        partition: PartitionIndex(0),
-        offset: semel_model::Offset(1),
-        leader_epoch: LeaderEpoch(0),
-        metadata: "".into(),
-    };
     let committer = Committer { member_id: "".into(), instance_id: None, epoch: -1 };
-    let commit = OffsetCommit {
-        group_id: GROUP.into(),
-        committer,
-        knows_epochs: true,
-        forward_only: false,
-        retention: None,
-        offsets: vec![offset],
-    };
+    let commit = offset_commit(GROUP, committer, new_offsets(&["t-0=1"]));
     shard.ask(Request::Commit(commit)).unwrap();
     let mut client = Client::new("a");
     act(&mut shard, &mut client, "join", &["t"]);
@@ -448,28 +428,13 @@ fn offsets_outlive_the_last_member_by_the_retention_under_any_owner() {
 
 #[test]
 fn the_progress_of_replays_does_not_expire() {
-    use crate::offsets::commit::{Committer, NewOffset, OffsetCommit};
-
     let (offsets_retention, offsets_retention_check_interval) = (Millis(1000), Millis(500));
     let mut shard =
         Shard::new(Config { offsets_retention, offsets_retention_check_interval, ..Config::default() });
     shard.topics(&[("t", 1)]);
     for (group, is_kept) in [("semel-dlq", true), ("t:semel-dlq", true), ("u:semel-dlq", false)] {
-        let (partition, offset) = (PartitionIndex(0), semel_model::Offset(1));
-        let commit = OffsetCommit {
-            group_id: group.into(),
-            committer: Committer { member_id: "".into(), instance_id: None, epoch: -1 },
-            knows_epochs: true,
-            forward_only: false,
-            retention: None,
-            offsets: vec![NewOffset {
-                topic: "t".into(),
-                partition,
-                offset,
-                leader_epoch: LeaderEpoch(0),
-                metadata: "".into(),
-            }],
-        };
+        let committer = Committer { member_id: "".into(), instance_id: None, epoch: -1 };
+        let commit = offset_commit(group, committer, new_offsets(&["t-0=1"]));
         shard.ask(Request::Commit(commit)).unwrap();
         shard.wait(3000);
         assert_eq!(shard.driver.latest_state().offsets.has_any(&group.into()), is_kept);
