@@ -352,7 +352,7 @@ proptest! {
         seed in any::<u64>(),
         actions in prop::collection::vec(action(), 1..60),
     ) {
-        let (mut cluster, leader) = Cluster::with_broker(3, seed);
+        let (mut cluster, _) = Cluster::with_broker(3, seed);
         let mut loss = 0;
         let mut token = 0;
         let mut asked = BTreeMap::new();

@@ -217,7 +217,7 @@ fn whoever_is_elected_with_its_own_removal_in_its_log_stops_at_once() {
 
 #[test]
 fn all_voters_are_replaced_one_by_one() {
-    let (mut cluster, leader) = Cluster::with_broker(3, 9);
+    let (mut cluster, _) = Cluster::with_broker(3, 9);
     let mut token = 0;
     for old in 0..3 {
         for _ in 0..9 {

@@ -3,7 +3,6 @@
 use semel_acl::{Acl, Filter};
 use semel_control::{Reply, Request, ops::alter_acls::AlterAcls};
 use semel_metadata::{testing::allow_read, version};
-use semel_rsm::StateMachine as _;
 
 use super::bench::{Bench, say};
 

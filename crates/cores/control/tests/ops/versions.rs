@@ -15,7 +15,6 @@ use semel_metadata::{
     version::{FIRST, IDEMPOTENCY_KEYS, LATEST, SCHEMA_VALIDATION},
 };
 use semel_model::BrokerId;
-use semel_rsm::StateMachine as _;
 
 use super::{
     bench::{Bench, named, say},

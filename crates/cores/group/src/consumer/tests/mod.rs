@@ -7,7 +7,7 @@ mod scripts;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use semel_model::{LeaderEpoch, Millis, PartitionIndex, TopicPartition};
+use semel_model::{Millis, TopicPartition};
 use semel_rsm::Entry;
 
 use super::{
