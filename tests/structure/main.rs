@@ -94,7 +94,7 @@ fn what_principals_share_is_a_budget_in_the_manual() -> Result<()> {
         "chassis/transport/src/grpc/authenticate/logins.rs",
         "chassis/transport/src/grpc/authenticate/peer.rs",
         "chassis/transport/src/grpc/linger.rs",
-        "chassis/transport/src/http.rs",
+        "chassis/transport/src/http/monitoring.rs",
     ];
     let grep = |flags, pattern| -> Result<String> {
         let found = Command::new("grep")
