@@ -63,7 +63,9 @@ fn a_new_replica_recognises_their_retries() -> Result<()> {
     }
     cluster.kill_broker(2)?;
     cluster.start_broker(2)?;
-    assert_eq!(offset_of_retry(&cluster, &batches[2])?, 2);
+    for (offset, batch) in (0..).zip(&batches) {
+        assert_eq!(offset_of_retry(&cluster, batch)?, offset);
+    }
     cluster.stop()
 }
 

@@ -4,7 +4,8 @@ use semel_model::{CoordinatorEpoch, Offset, ProducerEpoch, ProducerId, Sequence,
 
 /// What a partition remembers of one producer, with the fields of Kafka's `.snapshot` file (version 1).
 ///
-/// Of the last five batches that are known in memory only the last is kept, as in Kafka.
+/// Kafka writes one row for each producer, with its last batch. Semel precedes it with a row for each of up to four earlier batches.
+/// A reader that expects one row keeps the last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerSnapshotEntry {
     /// Whose row it is.

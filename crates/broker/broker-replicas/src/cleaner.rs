@@ -117,7 +117,7 @@ fn plan(
     }
     let now = partitions.metadata.expiry_time(partitions.clock.now())?;
     let rolled = partition.tend(|replica, log| {
-        log.must_roll_to_compact(now).then(|| log.roll(now, &|| replica.snapshot_producers()))
+        log.must_roll_to_compact(now).then(|| log.roll(now, &|| replica.snapshot_rows()))
     })?;
     rolled.transpose().inspect_err(|error| partition.directory().trouble(error)).ok()?;
     // Most logs have nothing new in a closed segment: that is told without a look at their producers.

@@ -243,9 +243,8 @@ fn free_index_memory(partitions: &Partitions, directory: &Arc<Directory>, now: T
     while used > share / 4 * 3
         && let Some((bytes, partition)) = sizes.pop()
     {
-        let rolled = partition.tend(|replica, log| {
-            (!log.has_failed()).then(|| log.roll(now, &|| replica.snapshot_producers()))
-        });
+        let rolled = partition
+            .tend(|replica, log| (!log.has_failed()).then(|| log.roll(now, &|| replica.snapshot_rows())));
         match rolled.flatten() {
             Some(Ok(())) => used -= bytes,
             Some(Err(error)) => partition.directory().trouble(&error),
@@ -278,7 +277,7 @@ fn enforce_retention(
             RoleKind::Follower => replica.log_start_offset(),
             RoleKind::Unassigned | RoleKind::Leader | RoleKind::Offline => replica.retention_bound(now, late),
         };
-        let producers = || replica.snapshot_producers();
+        let producers = || replica.snapshot_rows();
         let start = log.log_start_offset();
         let outcome = directory.reserve().cover(|| {
             if may_be_awaited && bound == replica.high_watermark() {

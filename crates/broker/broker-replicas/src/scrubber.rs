@@ -140,7 +140,7 @@ pub(crate) fn scrub_log(partition: &Partition, go_on: &mut dyn FnMut(usize) -> b
             scrub_segment(partition, base, go_on)?;
         }
         let repaired =
-            partition.with_store(|store| store.log.repair_state(&|| store.replica.snapshot_producers()));
+            partition.with_store(|store| store.log.repair_state(&|| store.replica.snapshot_rows()));
         Ok(repaired.unwrap_or(Ok(()))?)
     };
     match scrub() {

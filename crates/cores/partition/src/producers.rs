@@ -84,6 +84,20 @@ impl KnownBatch {
         self.last_offset.plus(-(self.offset_delta as i64))
     }
 
+    /// Whether `next` is its producer's next batch.
+    fn precedes(&self, next: &Self) -> bool {
+        self.epoch == next.epoch
+            && self.last_sequence >= Sequence::FIRST
+            && self.last_offset < next.first_offset()
+            && self.last_sequence.next() == next.first_sequence()
+    }
+
+    /// Its own row, from that of its producer.
+    const fn to_row(self, producer: ProducerSnapshotEntry) -> ProducerSnapshotEntry {
+        let Self { last_sequence, last_offset, offset_delta, timestamp, .. } = self;
+        ProducerSnapshotEntry { last_sequence, last_offset, offset_delta, timestamp, ..producer }
+    }
+
     fn is_retried_by(&self, header: &BatchHeader) -> bool {
         header.base_sequence >= Sequence::FIRST
             && self.first_sequence() == header.base_sequence
@@ -118,6 +132,15 @@ impl Window {
         }
         self.batches[self.length] = Some(batch);
         self.length += 1;
+    }
+
+    /// Adds the batch that precedes the oldest, if there is room; whether it did.
+    fn extend_back(&mut self, batch: KnownBatch) -> bool {
+        let length = self.length;
+        if self.batches[0].is_some_and(|oldest| batch.precedes(&oldest)) {
+            self.push_front(batch);
+        }
+        self.length > length
     }
 
     /// Adds an older one, if there is room.
@@ -403,16 +426,13 @@ impl ProducerTable {
     pub(crate) fn recall(&mut self, header: &BatchHeader) {
         let Some(producer) = self.producers.get_mut(&header.producer_id) else { return };
         producer.recall_earlier(header);
-        let Some(oldest) = &mut producer.window.batches[0] else { return };
-        if oldest.last_offset == header.last_offset() {
-            *oldest = KnownBatch::of(header);
-        }
-        let joins = header.base_sequence >= Sequence::FIRST
-            && header.producer_epoch == producer.epoch
-            && header.last_offset() < oldest.first_offset()
-            && header.last_sequence().next() == oldest.first_sequence();
-        if joins {
-            producer.window.push_front(KnownBatch::of(header));
+        let (batch, window) = (KnownBatch::of(header), &mut producer.window);
+        if let Some(known) =
+            window.batches.iter_mut().flatten().find(|known| known.last_offset == batch.last_offset)
+        {
+            *known = batch;
+        } else {
+            window.extend_back(batch);
         }
     }
 
@@ -472,7 +492,8 @@ impl ProducerTable {
     /// Replaces everything by a snapshot. Idle time counts from `now`: the snapshot only has the producers' clocks.
     pub(crate) fn load(&mut self, entries: &[ProducerSnapshotEntry], now: Timestamp) {
         self.producers.clear();
-        for entry in entries {
+        for rows in entries.chunk_by(|a, b| a.producer_id == b.producer_id) {
+            let Some((entry, earlier)) = rows.split_last() else { continue };
             self.uses += 1;
             let mut producer = Producer::new(entry.producer_epoch);
             producer.timestamp = entry.timestamp;
@@ -483,11 +504,27 @@ impl ProducerTable {
             if entry.last_offset >= Offset::ZERO {
                 producer.window.push(KnownBatch::of_row(entry));
             }
+            for row in earlier.iter().rev() {
+                producer.window.extend_back(KnownBatch::of_row(row));
+            }
             self.producers.insert(entry.producer_id, producer);
         }
     }
 
-    /// All rows, by producer id.
+    /// A row for each remembered batch, by producer id and offset. The log may no longer have those batches when it is loaded.
+    pub(crate) fn snapshot(&self) -> Vec<ProducerSnapshotEntry> {
+        let mut rows = Vec::with_capacity(self.producers.len());
+        for (id, producer) in &self.producers {
+            let last = producer.to_snapshot(*id);
+            let earlier = producer.window.iter().filter(|batch| {
+                batch.last_offset < last.last_offset && batch.last_sequence >= Sequence::FIRST
+            });
+            rows.extend(earlier.map(|batch| batch.to_row(last)).chain([last]));
+        }
+        rows
+    }
+
+    /// The last row of each producer, by producer id.
     pub(crate) fn rows(&self) -> impl ExactSizeIterator<Item = ProducerSnapshotEntry> {
         self.producers.iter().map(|(id, producer)| producer.to_snapshot(*id))
     }

@@ -342,7 +342,7 @@ proptest! {
         let mut snapshot = (Vec::new(), 0);
         for (at, action) in actions.iter().enumerate() {
             if at == snapshot_at {
-                snapshot = (run.replica.snapshot_producers(), run.log.len());
+                snapshot = (run.replica.snapshot_rows(), run.log.len());
             }
             run.step(action);
             run.assert_invariants();

@@ -169,8 +169,8 @@ impl Replica {
         }
     }
 
-    /// Completes what a snapshot lost, for it keeps only the last batch of each producer: of a batch that lies
-    /// *before* the snapshot's offset, lets a retry be known again.
+    /// Completes a snapshot with a batch that lies *before* its offset. A snapshot has no checksums, and one of Kafka or of
+    /// Semel up to 0.1.2 has only the last batch of each producer.
     ///
     /// To be called after [`reload`](Self::reload), with the newest batch first, as far back as the caller cares
     /// to read, and before [`replay`](Self::replay).
@@ -346,10 +346,11 @@ impl Replica {
         self.producers.open_transaction_of(producer_id)
     }
 
-    /// The producer table as a snapshot has it, valid at the log's end; by producer id.
+    /// The rows of a producer snapshot at the log's end: up to five for each producer.
+    #[doc(hidden)]
     #[must_use]
-    pub fn snapshot_producers(&self) -> Vec<ProducerSnapshotEntry> {
-        self.producers.rows().collect()
+    pub fn snapshot_rows(&self) -> Vec<ProducerSnapshotEntry> {
+        self.producers.snapshot()
     }
 
     /// The producers that are remembered, for `DescribeProducers`; by producer id.

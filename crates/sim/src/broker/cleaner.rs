@@ -41,7 +41,7 @@ impl Running {
             Some(bound) => store.log.plan_cleaning(CleanRequest {
                 now,
                 last_stable_offset: store.replica.last_stable_offset().min(*bound),
-                producers: store.replica.snapshot_producers(),
+                producers: store.replica.snapshot_rows(),
                 map_bytes_max,
                 hash_seed,
                 force: true,

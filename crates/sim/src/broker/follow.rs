@@ -181,7 +181,7 @@ impl Running {
                 hosted
                     .store
                     .log
-                    .snapshot_producers(&hosted.store.replica.snapshot_producers())
+                    .snapshot_producers(&hosted.store.replica.snapshot_rows())
                     .map_err(|cause| FollowError::Read(cause.into()))
             }
             Body::KeysSent => hosted.store.take_keys(import.take(), now),

@@ -33,7 +33,7 @@ impl Running {
             2 => keys.expire(now).and_then(|()| keys.fit_filters(world.random.pick(&[0, 1 << 20]))),
             3 => {
                 let (high_watermark, producers) =
-                    (store.replica.high_watermark(), store.replica.snapshot_producers());
+                    (store.replica.high_watermark(), store.replica.snapshot_rows());
                 let deleted = store.log.enforce_retention(now, high_watermark, &|| producers.clone());
                 store.replica.log_start_moved(store.log.log_start_offset());
                 self.moved(id, world);

@@ -35,7 +35,7 @@ impl Broker {
                 end: replica.high_watermark(),
             },
             log_end: replica.log_end_offset(),
-            open: replica.snapshot_producers().into_iter().filter_map(OpenTransaction::of).collect(),
+            open: replica.active_producers().filter_map(OpenTransaction::of).collect(),
         })
     }
 

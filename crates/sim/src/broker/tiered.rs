@@ -59,7 +59,7 @@ impl Broker {
                 if replica.role() == RoleKind::Leader { replica.earliest_offset() } else { Offset::ZERO };
             let deleted = log
                 .delete_before(start, high_watermark)
-                .and_then(|_| log.enforce_retention(now, bound, &|| replica.snapshot_producers()));
+                .and_then(|_| log.enforce_retention(now, bound, &|| replica.snapshot_rows()));
             if log.log_start_offset() > replica.log_start_offset() {
                 world.history.note(world.now, Some(me), Some(id), || {
                     format!("local start {}", log.log_start_offset())

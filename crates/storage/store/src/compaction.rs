@@ -16,7 +16,7 @@ impl<D: Disk> Store<D> {
         force: bool,
     ) -> Result<Option<CleanPlan<D>>, ReadError> {
         let (last_stable_offset, producers) =
-            (self.replica.last_stable_offset(), self.replica.snapshot_producers());
+            (self.replica.last_stable_offset(), self.replica.snapshot_rows());
         self.log.plan_cleaning(CleanRequest {
             now,
             last_stable_offset,

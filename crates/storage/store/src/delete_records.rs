@@ -59,7 +59,7 @@ impl<D: Disk> Store<D> {
         let (offset, high_watermark) = (self.check_delete_records(before)?, self.replica.high_watermark());
         if self.log.corrupt_ranges().iter().any(|range| range.start < offset) {
             // Otherwise a start after a crash meets the damage again, and reports the loss of its producers.
-            let _ = self.log.snapshot_producers(&self.replica.snapshot_producers());
+            let _ = self.log.snapshot_producers(&self.replica.snapshot_rows());
         }
         let deleted = self.log.delete_before(offset, high_watermark);
         self.replica.log_start_moved(self.log.log_start_offset());

@@ -300,7 +300,7 @@ impl<D: Disk> Store<D> {
         let mut last: Option<Applied> = None;
         let Self { replica, log } = self;
         let replica = RefCell::new(replica);
-        let producers = || replica.borrow().snapshot_producers();
+        let producers = || replica.borrow().snapshot_rows();
         let appended = log.append_as_follower(batches, now, &producers, &mut |batch, _| {
             let marker =
                 marker.filter(|(offset, _)| *offset == batch.header.base_offset).map(|(_, marker)| marker);

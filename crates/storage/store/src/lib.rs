@@ -66,8 +66,7 @@ pub use follow::FollowError;
 pub use lifecycle::Health;
 pub use produced::{Claim, Protocol};
 
-/// How far back before a producer snapshot batches are looked at, so that the retry of any of a producer's last five
-/// is known after a restart: the snapshot itself names only the last one.
+/// How far back before a producer snapshot batches are read, for what it lacks: see [`Replica::recall`].
 const RECALL_BYTES: u32 = 4 << 20;
 
 /// One replica as it lies on one disk.
@@ -157,7 +156,7 @@ impl<D: Disk> Store<D> {
         let snapshot = store.remember_producers(now)?;
         // That of a roll was lost in a crash, and the segments that stood in for it will not stay.
         if store.log.segments().last().is_some_and(|active| snapshot < active) {
-            match store.log.snapshot_producers(&store.replica.snapshot_producers()) {
+            match store.log.snapshot_producers(&store.replica.snapshot_rows()) {
                 Err(error) if error.is_disk_full() => {}
                 written => written?,
             }
@@ -192,7 +191,7 @@ impl<D: Disk> Store<D> {
         self.enforce(self.check_before_write(base_offset)).map_err(|_| AppendError::LogFailed)?;
         self.align_keys().map_err(AppendError::from)?;
         let Self { replica, log } = self;
-        let producers = || replica.snapshot_producers();
+        let producers = || replica.snapshot_rows();
         let appended = log.append_keyed(batch, keys, base_offset, leader_epoch, now, &producers)?;
         let applied = replica.apply(&batch.header.stamped(base_offset, leader_epoch), marker, now);
         self.note_aborted(&applied)?;

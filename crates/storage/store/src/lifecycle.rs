@@ -96,7 +96,7 @@ impl<D: Disk> Store<D> {
     /// `Some` if the high watermark moved with the last sync.
     #[inline(never)]
     pub fn close(&mut self) -> Result<Option<Offset>, StorageError> {
-        let closed = self.log.close(&self.replica.snapshot_producers());
+        let closed = self.log.close(&self.replica.snapshot_rows());
         let moved = closed.map(|()| self.replica.flushed(self.log.durable_end()));
         self.retire();
         moved

@@ -42,7 +42,7 @@ impl<D: Disk> Store<D> {
             self.replica.completeness = Completeness::Complete;
             // It knows all that is left to know. Without a snapshot the next start would find the same loss.
             if self.log.has_lost_producers()
-                && self.log.snapshot_producers(&self.replica.snapshot_producers()).is_ok()
+                && self.log.snapshot_producers(&self.replica.snapshot_rows()).is_ok()
             {
                 self.log.forget_lost_producers();
             }

@@ -107,7 +107,7 @@ impl<D: Disk> Store<D> {
         let end = self.log.log_end_offset();
         self.leader_moved(end, end)?;
         let Self { replica, log } = self;
-        log.free_space(now, log.log_start_offset(), &|| replica.snapshot_producers())?;
+        log.free_space(now, log.log_start_offset(), &|| replica.snapshot_rows())?;
         replica.log_start_moved(log.log_start_offset());
         Ok(())
     }
@@ -147,7 +147,7 @@ impl<D: Disk> Store<D> {
         // While uploads fail, more segments would not help.
         if start >= active(log) && log.expired_by(now, log_end, RetentionLimits::of(log.config()))?.active_too
         {
-            log.roll(now, &|| replica.snapshot_producers())?;
+            log.roll(now, &|| replica.snapshot_rows())?;
         }
         let end = match lag {
             Some((age, bytes)) => log

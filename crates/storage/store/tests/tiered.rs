@@ -64,7 +64,7 @@ fn transactional(epoch: i16, sequence: i32) -> Batch {
 
 /// Each batch gets a segment of its own, and is committed.
 fn write(store: &mut Store<SimDisk>, batch: &Batch, marker: Option<&EndTransactionMarker>) {
-    store.log.roll(NOW, &|| store.replica.snapshot_producers()).unwrap();
+    store.log.roll(NOW, &|| store.replica.snapshot_rows()).unwrap();
     store.write(batch, marker, store.log.log_end_offset(), LeaderEpoch(1), NOW).unwrap();
     let ticket = store.flush_ticket().unwrap();
     ticket.sync().unwrap();
@@ -88,7 +88,7 @@ fn pointer(start: i64, end: i64) -> TierPointer {
 
 /// Returns the local and the public start.
 fn enforce_retention(Store { replica, log }: &mut Store<SimDisk>) -> (i64, i64) {
-    log.enforce_retention(LATER, replica.retention_bound(LATER, Millis(1)), &|| replica.snapshot_producers())
+    log.enforce_retention(LATER, replica.retention_bound(LATER, Millis(1)), &|| replica.snapshot_rows())
         .unwrap();
     replica.log_start_moved(log.log_start_offset());
     (log.log_start_offset().0, replica.earliest_offset().0)
@@ -243,6 +243,48 @@ fn tell_producers(leader: &Store<SimDisk>, follower: &mut Store<SimDisk>) -> boo
 }
 
 #[test]
+fn retries_of_removed_batches_are_recognised_after_a_restart() {
+    let sent = |sequence| {
+        let mut builder = BatchBuilder::new().producer(PRODUCER, ProducerEpoch(0), Sequence(sequence));
+        builder.push(NOW, Some(b"k"), Some(b"v"), &[]);
+        builder.build().unwrap()
+    };
+    let answers = |store: &Store<SimDisk>| {
+        let context = AppendContext::client(Acks::All);
+        [2, 3, 4, 5, 6].map(|sequence| store.replica.check_append(&sent(sequence).header, &context).unwrap())
+    };
+    for deleted in [Some(4), Some(7), None] {
+        let disks = [(ME, SimDisk::new(1)), (OTHER, SimDisk::new(2))];
+        let [mut leader, mut follower] = disks.each_ref().map(|(broker, disk)| open(disk, *broker));
+        (0..7).for_each(|sequence| write(&mut leader, &sent(sequence), None));
+        let expected = answers(&leader);
+        if let Some(end) = deleted {
+            leader.replica.tier.pointer = Some(pointer(0, end));
+            follower.start_over(Offset(enforce_retention(&mut leader).0), NOW).unwrap();
+        } else {
+            let cleanup_policy = semel_log::CleanupPolicy { delete: false, compact: true };
+            leader.log.set_config(semel_log::Config { cleanup_policy, ..semel_log::Config::default() });
+            let plan = leader.plan_compaction(LATER, 1 << 12, [1, 2], true).unwrap().unwrap();
+            leader.log.install_cleaned(plan.run(&mut || true).unwrap()).unwrap();
+        }
+        if tell_producers(&leader, &mut follower) {
+            follower.log.snapshot_producers(&follower.replica.snapshot_rows()).unwrap();
+        }
+        while follower.log.log_end_offset() < Offset(7) {
+            let read = leader.read_for_follower(follower.log.log_end_offset(), 1).unwrap();
+            follower.replicate(&read.read().unwrap(), NOW).unwrap();
+        }
+        drop((leader, follower));
+        for (broker, disk) in disks {
+            disk.kill();
+            let mut store = open(&disk, broker);
+            take_role(&mut store, broker, 2);
+            assert_eq!(answers(&store), expected, "broker {broker}, deleted below {deleted:?}");
+        }
+    }
+}
+
+#[test]
 fn a_producer_stays_fenced_at_a_replica_that_never_had_the_marker() {
     let (mut leader, disk) = (leader(0), SimDisk::new(2));
     let mut follower = open(&disk, OTHER);
@@ -252,7 +294,7 @@ fn a_producer_stays_fenced_at_a_replica_that_never_had_the_marker() {
     leader.replica.tier.pointer = Some(pointer(0, 2));
     follower.start_over(Offset(enforce_retention(&mut leader).0), NOW).unwrap();
     assert_eq!([(); 2].map(|()| tell_producers(&leader, &mut follower)), [true, false]);
-    follower.log.snapshot_producers(&follower.replica.snapshot_producers()).unwrap();
+    follower.log.snapshot_producers(&follower.replica.snapshot_rows()).unwrap();
     drop(follower);
     disk.kill();
 
@@ -276,7 +318,7 @@ fn a_fence_that_comes_before_its_marker_does_not_hide_the_abort() {
         fence(&mut leader);
         leader.delete_records(Offset(1)).unwrap();
         // A snapshot does not say where a marker is.
-        leader.replica.reload(&leader.replica.snapshot_producers(), NOW);
+        leader.replica.reload(&leader.replica.snapshot_rows(), NOW);
         follower.start_over(Offset(1), NOW).unwrap();
         for offset in 1..3 {
             if offset == told_at {
@@ -287,6 +329,6 @@ fn a_fence_that_comes_before_its_marker_does_not_hide_the_abort() {
                 .unwrap();
         }
         assert_eq!(follower.log.aborted_transactions(Offset(1), Offset(3), 9).unwrap().len(), 1);
-        assert_eq!(follower.replica.snapshot_producers(), leader.replica.snapshot_producers());
+        assert_eq!(follower.replica.snapshot_rows(), leader.replica.snapshot_rows());
     }
 }

@@ -126,7 +126,8 @@ impl Markers<'_> {
     /// Ends the open transactions that have uploaded records, as the object store says that they ended: an election has lost their markers.
     pub fn end_uploaded_transactions(&self, aborted: &[ProducerId], now: Timestamp) -> Result<(), Failure> {
         let (settings, mut state) = (self.0.settings.load(), self.0.lock());
-        let ended = state.store.replica.snapshot_producers().into_iter().try_for_each(|row| {
+        let producers: Vec<_> = state.store.replica.active_producers().collect();
+        let ended = producers.into_iter().try_for_each(|row| {
             let Some(first) =
                 row.current_txn_first_offset.filter(|first| is_uploaded(&state.store.replica, *first))
             else {

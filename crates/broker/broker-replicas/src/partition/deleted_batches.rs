@@ -37,7 +37,7 @@ impl ProducerTransfer<'_> {
         let mut state = self.0.lock();
         let store = &mut state.store;
         self.0.check_follows(&store.replica, leader_epoch)?;
-        let stored = store.log.snapshot_producers(&store.replica.snapshot_producers());
+        let stored = store.log.snapshot_producers(&store.replica.snapshot_rows());
         state.has_unstored_producers &= stored.is_err();
         drop(state);
         stored.map_err(|cause| ReplicaFaults(self.0).read_failed(&cause.into()))

@@ -33,7 +33,7 @@ pub(crate) fn switch_directory(
         return Ok(None);
     }
     let (Store { replica, log }, from) = (&mut state.store, partition.directory.load_full());
-    let switched = relocation.switch(log, &from.dir, &replica.snapshot_producers(), unique, now);
+    let switched = relocation.switch(log, &from.dir, &replica.snapshot_rows(), unique, now);
     match &switched {
         Ok(_) => partition.directory.store(to.clone()),
         // Closing the log syncs it.

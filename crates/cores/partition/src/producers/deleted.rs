@@ -16,13 +16,7 @@ impl ProducerTable {
                 rows.push(producer.to_snapshot(*id));
             } else if producer.window.iter().any(|batch| batch.last_offset < start) {
                 let copied = producer.window.iter().rev().filter(|batch| batch.last_offset < end);
-                rows.extend(copied.map(|batch| ProducerSnapshotEntry {
-                    last_sequence: batch.last_sequence,
-                    last_offset: batch.last_offset,
-                    offset_delta: batch.offset_delta,
-                    timestamp: batch.timestamp,
-                    ..producer.to_snapshot(*id)
-                }));
+                rows.extend(copied.map(|batch| batch.to_row(producer.to_snapshot(*id))));
             }
         }
         rows
@@ -39,10 +33,6 @@ impl ProducerTable {
             let new = || Producer { last_used: now, ..Producer::new(row.producer_epoch) };
             let (producer, batch) =
                 (self.producers.entry(row.producer_id).or_insert_with(new), KnownBatch::of_row(row));
-            let joins = |oldest: &KnownBatch| {
-                batch.last_offset < oldest.first_offset()
-                    && batch.last_sequence.next() == oldest.first_sequence()
-            };
             if producer.epoch < row.producer_epoch {
                 producer.move_to(row.producer_epoch);
             }
@@ -53,8 +43,8 @@ impl ProducerTable {
                 producer.window.clear();
                 producer.window.push(batch);
                 (producer.timestamp, has_changed) = (batch.timestamp, true);
-            } else if producer.window.batches[0].as_ref().is_some_and(joins) {
-                producer.window.push_front(batch);
+            } else {
+                has_changed |= producer.window.extend_back(batch);
             }
         }
         has_changed

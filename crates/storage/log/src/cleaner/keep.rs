@@ -2,7 +2,8 @@
 //!
 //! A record stays if it is the last of its key, and a tombstone only until its delete horizon (KIP-534). Records of
 //! aborted transactions go. A transaction's marker stays until its records are gone, and then until its own delete
-//! horizon. The last batch of each living producer stays, emptied if need be, for its sequence number (KIP-98).
+//! horizon. The last batch of each living producer stays, emptied if need be, for its sequence number (KIP-98). Outside
+//! transactions so do the four before it, so that a replica that copies the log recognises their retries.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -89,23 +90,33 @@ impl Transactions {
     }
 }
 
-/// The last thing each living producer wrote.
+/// The last batches of each living producer.
 #[derive(Debug)]
-pub(crate) struct LastOfProducers(BTreeMap<ProducerId, (Offset, ProducerEpoch)>);
+pub(crate) struct LastOfProducers {
+    last: BTreeMap<ProducerId, (Offset, ProducerEpoch)>,
+    /// The last offsets of the batches that may be retried.
+    remembered: BTreeSet<Offset>,
+}
 
 impl LastOfProducers {
     pub(crate) fn new(entries: &[ProducerSnapshotEntry]) -> Self {
-        Self(
-            entries
-                .iter()
-                .map(|entry| (entry.producer_id, (entry.last_offset, entry.producer_epoch)))
-                .collect(),
-        )
+        let (mut last, mut remembered) = (BTreeMap::new(), BTreeSet::new());
+        for entry in entries {
+            last.insert(entry.producer_id, (entry.last_offset, entry.producer_epoch));
+            remembered.insert(entry.last_offset);
+        }
+        Self { last, remembered }
     }
 
     /// Whether the batch is what keeps its producer's sequence, or if it has none its epoch.
     fn needs(&self, header: &BatchHeader) -> bool {
-        match self.0.get(&header.producer_id) {
+        match self.last.get(&header.producer_id) {
+            Some(_)
+                if !header.attributes.is_transactional()
+                    && self.remembered.contains(&header.last_offset()) =>
+            {
+                true
+            }
             Some((last_offset, _)) if *last_offset >= Offset::ZERO => header.last_offset() == *last_offset,
             Some((_, epoch)) => header.attributes.is_control() && header.producer_epoch == *epoch,
             None => false,

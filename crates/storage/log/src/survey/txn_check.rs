@@ -48,7 +48,7 @@ impl Producers {
                         && (first < complete_from || self.open.first_offsets().any(|open| open == first))
                 })
         };
-        snapshot.iter().all(is_possible)
+        snapshot.chunk_by(|a, b| a.producer_id == b.producer_id).filter_map(<[_]>::last).all(is_possible)
             && OpenTransactions::at_snapshot(snapshot).first_offsets().count()
                 >= self.open.first_offsets().count()
     }

@@ -140,7 +140,7 @@ impl Model {
 
     fn remove(&mut self, how: &Action) -> Option<()> {
         let (end, now, store) = (self.node.end(), self.node.now, &mut self.node.store);
-        store.log.roll(now, &|| store.replica.snapshot_producers()).ok()?;
+        store.log.roll(now, &|| store.replica.snapshot_rows()).ok()?;
         store.log.flush().ok()?;
         store.leader_moved(end, Offset::ZERO).ok()?;
         self.floor = end;
@@ -154,7 +154,7 @@ impl Model {
         match how {
             Action::DeleteRecords => _ = store.leader_moved(end, end).ok()?,
             Action::Retain => {
-                store.log.enforce_retention(now, stable, &|| store.replica.snapshot_producers()).ok()?;
+                store.log.enforce_retention(now, stable, &|| store.replica.snapshot_rows()).ok()?;
                 store.replica.log_start_moved(store.log.log_start_offset());
             }
             _ => {

@@ -133,7 +133,7 @@ fn run(steps: &[Step]) {
             Step::Expire => {
                 let before = read_committed(&store);
                 let Store { log, replica, .. } = &mut store;
-                log.enforce_retention(now, replica.last_stable_offset(), &|| replica.snapshot_producers())
+                log.enforce_retention(now, replica.last_stable_offset(), &|| replica.snapshot_rows())
                     .unwrap();
                 replica.log_start_moved(log.log_start_offset());
                 let mut removed = before.iter().filter(|(offset, ..)| *offset < log.log_start_offset());
