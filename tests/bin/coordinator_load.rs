@@ -11,9 +11,9 @@ use clap::{Args, Parser, Subcommand};
 use hdrhistogram::Histogram;
 use semel_kafka_wire::{ErrorCode as E, Records, messages as m};
 use semel_tests::batch::{self, Batch, Producer};
-use semel_tests::clock;
 use semel_tests::typed::{Client, READ_COMMITTED, TRANSACTIONAL, is_early};
 use semel_tests::wire::Conn;
+use semel_tests::{clock, requests};
 use serde_json::{Value, json};
 
 #[derive(Parser)]
@@ -177,19 +177,13 @@ fn steady(load: &Load, commit_every: Duration) -> Result<Value> {
             let batch = template.clone().by(producer, 0);
             through("produce", || Ok(client.produce_batch(12, Some(&id), &load.topic, 0, &batch)?.0))?;
         } else {
-            let data = m::produce::PartitionProduceData {
-                index: 0,
-                records: Some(template.clone().by(producer, sequence).encode().into()),
-            };
-            let topic = m::produce::TopicProduceData {
-                name: load.topic.as_str().into(),
-                partition_data: vec![data],
-                ..Default::default()
-            };
             let transactional_id = transactional.then(|| id.as_str().into());
             client.send(
                 12,
-                m::ProduceRequest { transactional_id, acks: -1, timeout_ms: 30_000, topic_data: vec![topic] },
+                m::ProduceRequest {
+                    transactional_id,
+                    ..requests::produce(&load.topic, 0, template.clone().by(producer, sequence).encode())
+                },
             )?;
             if client.in_flight() >= IN_FLIGHT {
                 receive(&mut client)?;
@@ -259,11 +253,7 @@ fn fill(load: &Load, count: usize, ids: bool) -> Result<Value> {
             && let Some(number) = todo.pop()
         {
             if ids {
-                let request = m::InitProducerIdRequest {
-                    transactional_id: Some(format!("{}-{number}", load.topic).into()),
-                    transaction_timeout_ms: 60_000,
-                    ..Default::default()
-                };
+                let request = requests::init_producer_id(&format!("{}-{number}", load.topic), 60_000);
                 client.send(4, request)?;
             } else {
                 client.send(8, commit(load, number, 0))?;
@@ -311,21 +301,14 @@ fn offsets(load: &Load, groups: usize) -> Result<Value> {
 
 /// `Fetch` v11 of partition 0 with read_committed: the values, and where to go on.
 fn read(client: &mut Client, topic: &str, offset: i64) -> Result<(Vec<i64>, i64)> {
-    let partition =
-        m::fetch::FetchPartition { fetch_offset: offset, partition_max_bytes: 1 << 20, ..Default::default() };
-    let topics =
-        vec![m::fetch::FetchTopic { topic: topic.into(), partitions: vec![partition], ..Default::default() }];
     let answer = client.ask(
         11,
         m::FetchRequest {
-            replica_id: -1,
             max_wait_ms: 500,
             min_bytes: 1,
             max_bytes: 1 << 20,
             isolation_level: READ_COMMITTED,
-            session_epoch: -1,
-            topics,
-            ..Default::default()
+            ..requests::fetch(topic, 0, offset, 1 << 20)
         },
     )?;
     let data = answer.responses.first().and_then(|topic| topic.partitions.first()).context("a partition")?;
@@ -425,27 +408,7 @@ fn relay(load: &Load, rate: u32) -> Result<Value> {
 
 /// `TxnOffsetCommit` v5, which takes the group into the transaction by itself.
 fn commit_in(client: &mut Client, id: &str, producer: Producer, topic: &str, offset: i64) -> Result<E> {
-    let partition = m::txn_offset_commit::TxnOffsetCommitRequestPartition {
-        committed_offset: offset,
-        committed_metadata: Some("".into()),
-        ..Default::default()
-    };
-    let answer = client.ask(
-        5,
-        m::TxnOffsetCommitRequest {
-            transactional_id: id.into(),
-            group_id: id.into(),
-            producer_id: producer.id,
-            producer_epoch: producer.epoch,
-            generation_id_or_member_epoch: -1,
-            topics: vec![m::txn_offset_commit::TxnOffsetCommitRequestTopic {
-                name: topic.into(),
-                partitions: vec![partition],
-                ..Default::default()
-            }],
-            ..Default::default()
-        },
-    )?;
+    let answer = client.ask(5, requests::txn_offset_commit(id, producer, id, topic, offset, ""))?;
     let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
     Ok(partition.context("a partition in the answer")?.error_code)
 }

@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use semel_kafka_wire::{ErrorCode as E, messages as m};
+use semel_kafka_wire::ErrorCode as E;
 use semel_tests::cluster::{Cluster, Node};
 use semel_tests::node::{Dev, binary, free_port};
 use semel_tests::programs::Programs;
 use semel_tests::typed::{Client, READ_COMMITTED};
 use semel_tests::wire::LIMIT;
-use semel_tests::{clock, tools, wait};
+use semel_tests::{clock, requests, tools, wait};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -203,22 +203,7 @@ fn open_transactions_are_aborted_and_groups_continue_behind_the_gap() -> Result<
     assert_eq!(worker.say(&[(0, ACCEPT)])?, E::None);
     let producer = client.init_transactions("open")?;
     assert_eq!(client.produce_in(12, "open", producer, "t", 0, 0)?, (E::None, 2));
-    let partitions = vec![m::txn_offset_commit::TxnOffsetCommitRequestPartition {
-        committed_offset: 2,
-        ..Default::default()
-    }];
-    let commit = m::TxnOffsetCommitRequest {
-        transactional_id: "open".into(),
-        group_id: "g".into(),
-        producer_id: producer.id,
-        producer_epoch: producer.epoch,
-        topics: vec![m::txn_offset_commit::TxnOffsetCommitRequestTopic {
-            name: "t".into(),
-            partitions,
-            ..Default::default()
-        }],
-        ..Default::default()
-    };
+    let commit = requests::txn_offset_commit("open", producer, "g", "t", 2, "");
     assert_eq!(client.ask(5, commit)?.topics[0].partitions[0].error_code, E::None);
     store.next_cut()?;
 

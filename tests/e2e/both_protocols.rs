@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use semel_tests::batch::Batch;
 use semel_tests::node::{Dev, binary};
 use semel_tests::wire::{Conn, code};
-use semel_tests::{clock, tools, wait};
+use semel_tests::{clock, requests, tools, wait};
 
 /// Runs `semel` against the node, with `input` as its standard input.
 fn semel(node: &Dev, arguments: &str, input: &[u8]) -> Result<tools::Output> {
@@ -66,12 +66,7 @@ fn controllers_and_coordinators_are_told_who_asks() -> Result<()> {
     kafka.create_topic("t", 1, &[])?;
     semel(&node, "topic delete t --yes", b"")?.ok()?;
     let mut client = semel_tests::typed::Client::open(node.kafka())?;
-    let transactional_id = Some("payer".into());
-    let request = semel_kafka_wire::messages::InitProducerIdRequest {
-        transactional_id,
-        transaction_timeout_ms: 60_000,
-        ..Default::default()
-    };
+    let request = requests::init_producer_id("payer", 60_000);
     wait::until("a coordinator's answer", Duration::from_secs(60), || {
         Ok(client.ask(4, request.clone())?.error_code.is_none().then_some(()))
     })?;

@@ -8,8 +8,8 @@ use semel_tests::cluster::{Cluster, Node};
 use semel_tests::node::Dev;
 use semel_tests::programs::Programs;
 use semel_tests::typed::{Client, is_early};
-use semel_tests::wait;
 use semel_tests::wire::{Conn, LIMIT};
+use semel_tests::{requests, wait};
 use serde_json::{Value, json};
 
 const TRANSACTIONS: Node = Node::Coordinator(0);
@@ -38,11 +38,7 @@ fn shape_of_new(cluster: &Cluster, topic: &str) -> Result<(usize, usize)> {
 fn await_timeout_answer(cluster: &Cluster, timeout_ms: i32, expected: ErrorCode) -> Result<()> {
     let mut client = Client::open(cluster.kafka())?;
     client.ask(3, m::FindCoordinatorRequest { key: "x".into(), key_type: 1, ..Default::default() })?;
-    let request = m::InitProducerIdRequest {
-        transactional_id: Some("x".into()),
-        transaction_timeout_ms: timeout_ms,
-        ..Default::default()
-    };
+    let request = requests::init_producer_id("x", timeout_ms);
     wait::until(format!("{expected:?} for a timeout of {timeout_ms} ms"), LIMIT, || {
         Ok((client.ask(4, request.clone())?.error_code == expected).then_some(()))
     })
@@ -51,16 +47,7 @@ fn await_timeout_answer(cluster: &Cluster, timeout_ms: i32, expected: ErrorCode)
 fn join_code(cluster: &Cluster, session_timeout_ms: i32) -> Result<ErrorCode> {
     let mut client = Client::open(cluster.kafka())?;
     client.find_group("g")?;
-    let request = m::JoinGroupRequest {
-        group_id: "g".into(),
-        session_timeout_ms,
-        protocol_type: "consumer".into(),
-        protocols: vec![m::join_group::JoinGroupRequestProtocol {
-            name: "range".into(),
-            ..Default::default()
-        }],
-        ..Default::default()
-    };
+    let request = requests::join_group("g", session_timeout_ms, bytes::Bytes::new());
     wait::until("the group's coordinator", LIMIT, || {
         Ok(Some(client.ask(5, request.clone())?.error_code).filter(|code| !is_early(*code)))
     })

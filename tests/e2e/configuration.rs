@@ -16,7 +16,7 @@ use semel_tests::node::{Addresses, Dev, Process, binary, free_port, parse_ready}
 use semel_tests::tools::{self, Output};
 use semel_tests::typed::Client;
 use semel_tests::wire::Conn;
-use semel_tests::{http, wait};
+use semel_tests::{http, requests, wait};
 use tempfile::TempDir;
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -408,27 +408,12 @@ fn ids_of_clients_forge_no_line_in_the_log_or_the_metrics() -> Result<()> {
     Conn::open(node.kafka())?.create_topic("t", 1, &[])?;
     let mut client = Client::open(node.kafka())?;
     client.find_group(ODD)?;
-    let partitions = vec![m::offset_commit::OffsetCommitRequestPartition::default()];
-    let topics = vec![m::offset_commit::OffsetCommitRequestTopic {
-        name: "t".into(),
-        partitions,
-        ..Default::default()
-    }];
-    let commit = m::OffsetCommitRequest { group_id: ODD.into(), topics, ..Default::default() };
+    let commit = requests::offset_commit(ODD, "t", 0, "");
     wait::until("the commit", LIMIT, || {
         Ok((client.ask(7, commit.clone())?.topics[0].partitions[0].error_code == ErrorCode::None)
             .then_some(()))
     })?;
-    let join = m::JoinGroupRequest {
-        group_id: ODD.into(),
-        session_timeout_ms: 10_000,
-        protocol_type: "consumer".into(),
-        protocols: vec![m::join_group::JoinGroupRequestProtocol {
-            name: "range".into(),
-            metadata: vec![0, 1].into(),
-        }],
-        ..Default::default()
-    };
+    let join = requests::join_group(ODD, 10_000, vec![0, 1].into());
     ensure!(client.ask(3, join)?.error_code == ErrorCode::None);
     let metrics = wait::until("the group's offset among the metrics", LIMIT, || {
         Ok(Some(http::get(node.addresses().http, "/metrics")?.1).filter(|text| text.contains("forged")))

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use semel_kafka_wire::ErrorCode;
+use semel_kafka_wire::messages::StreamsGroupHeartbeatRequest;
 use semel_kafka_wire::messages::streams_group_heartbeat::{Subtopology, Topology};
-use semel_kafka_wire::messages::{ShareGroupHeartbeatRequest, StreamsGroupHeartbeatRequest};
 use semel_tests::cluster::{Cluster, Kind};
 use semel_tests::node::{Dev, Process, binary};
 use semel_tests::typed::Client;
-use semel_tests::{tools, wait};
+use semel_tests::{requests, tools, wait};
 use tempfile::TempDir;
 
 const LIMIT: Duration = Duration::from_secs(240);
@@ -46,12 +46,7 @@ fn browser_tests(file: &str, console: &Console) -> Command {
 
 /// A share group and a streams group, which the Python client can't make. Each has one member, whose session outlasts the test.
 fn join_share_and_streams_groups(broker: SocketAddr) -> Result<()> {
-    let share = ShareGroupHeartbeatRequest {
-        group_id: "workers".into(),
-        member_id: "worker-1".into(),
-        subscribed_topic_names: Some(vec!["invoices".into()]),
-        ..Default::default()
-    };
+    let share = requests::join_share_group("workers", "worker-1", "invoices");
     let subtopology = Subtopology {
         subtopology_id: "0".into(),
         source_topics: vec!["clicks".into()],

@@ -10,14 +10,14 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use semel_kafka_wire::{ErrorCode as E, messages as m};
+use semel_kafka_wire::ErrorCode as E;
 use semel_tests::batch::Producer;
 use semel_tests::cluster::{Cluster, Kind};
 use semel_tests::rng::Rng;
 use semel_tests::tools::{self, python_groups};
 use semel_tests::typed::{Client, is_early};
-use semel_tests::wait;
 use semel_tests::wire::{Conn, LIMIT};
+use semel_tests::{requests, wait};
 
 use load::Load;
 use mover::{Mover, SHARDS, Step, create_topic};
@@ -235,11 +235,7 @@ fn what_a_dead_producer_left_open_is_aborted_in_time() -> Result<()> {
     let coordinator = cluster.add(Kind::Transaction)?;
     Conn::open(cluster.kafka())?.create_topic("left", 1, &[])?;
     let mut client = Client::open(cluster.kafka())?;
-    let request = m::InitProducerIdRequest {
-        transactional_id: Some("dead".into()),
-        transaction_timeout_ms: 1000,
-        ..Default::default()
-    };
+    let request = requests::init_producer_id("dead", 1000);
     let producer = wait::until("a producer id", LIMIT, || {
         let answer = client.ask(4, request.clone())?;
         Ok((!is_early(answer.error_code))

@@ -14,7 +14,7 @@ use semel_tests::node::binary;
 use semel_tests::tools::{self, Output};
 use semel_tests::typed::Client;
 use semel_tests::wire::LIMIT;
-use semel_tests::{clock, wait};
+use semel_tests::{clock, requests, wait};
 use serde_json::{Value, json};
 
 use crate::rights::login::NODE_SECRET;
@@ -171,11 +171,7 @@ fn transactions_that_are_open_and_producers_that_are_fenced() -> Result<()> {
         cli.names("txn copier", "fenced", &["Client semel-tests", "by client twin", "refused 1 request"])?;
     ensure!(fenced["severity"] == "warning");
 
-    let init = m::InitProducerIdRequest {
-        transactional_id: Some("slow".into()),
-        transaction_timeout_ms: 100,
-        ..Default::default()
-    };
+    let init = requests::init_producer_id("slow", 100);
     let (_, slow) = patiently(|| {
         client
             .ask(4, init.clone())

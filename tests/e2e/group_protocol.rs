@@ -5,13 +5,13 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use semel_kafka_wire::{ApiKey, ApiRequest, ErrorCode as E, messages as m, support};
+use semel_kafka_wire::{ApiKey, ErrorCode as E, messages as m, support};
 use semel_model::TopicId;
 use semel_tests::batch::Producer;
 use semel_tests::node::{Dev, Kind};
 use semel_tests::typed::{Client, is_early};
 use semel_tests::wire::{self, Conn};
-use semel_tests::{clock, wait};
+use semel_tests::{clock, requests, wait};
 
 fn node(topic: &str, partitions: i32) -> Result<(Dev, Client)> {
     let node = Dev::set(&["group.initial.rebalance.delay.ms=0"])?;
@@ -45,17 +45,10 @@ impl Member {
 
     fn join_request(&self) -> m::JoinGroupRequest {
         m::JoinGroupRequest {
-            group_id: self.group.into(),
-            session_timeout_ms: 10_000,
             rebalance_timeout_ms: self.rebalance_timeout_ms,
             member_id: self.id.as_str().into(),
             group_instance_id: self.instance.map(Into::into),
-            protocol_type: "consumer".into(),
-            protocols: vec![m::join_group::JoinGroupRequestProtocol {
-                name: "range".into(),
-                metadata: vec![0, 1].into(),
-            }],
-            ..Default::default()
+            ..requests::join_group(self.group, 10_000, vec![0, 1].into())
         }
     }
 
@@ -128,15 +121,7 @@ fn offsets_of_a_replaced_member_are_refused() -> Result<()> {
     ensure!(member.join(&mut client)?.error_code == E::None);
     ensure!(client.ask(5, member.sync_request(&[&member.id]))?.error_code == E::None);
     let producer = client.init_transactions("replaced")?;
-    let added = client.ask(
-        3,
-        m::AddOffsetsToTxnRequest {
-            transactional_id: "replaced".into(),
-            producer_id: producer.id,
-            producer_epoch: producer.epoch,
-            group_id: "replaced".into(),
-        },
-    )?;
+    let added = client.ask(3, requests::add_offsets_to_txn("replaced", producer, "replaced"))?;
     ensure!(added.error_code == E::None, "{:?}", added.error_code);
     for (generation, id, instance, expected) in [
         (member.generation, &*member.id, Some("i1"), E::None),
@@ -167,21 +152,10 @@ pub(crate) fn commit_in(
     instance: Option<&'static str>,
 ) -> Result<E> {
     let request = m::TxnOffsetCommitRequest {
-        transactional_id: group.into(),
-        group_id: group.into(),
-        producer_id: producer.id,
-        producer_epoch: producer.epoch,
         generation_id_or_member_epoch: generation,
         member_id: member.into(),
         group_instance_id: instance.map(Into::into),
-        topics: vec![m::txn_offset_commit::TxnOffsetCommitRequestTopic {
-            name: group.into(),
-            partitions: vec![m::txn_offset_commit::TxnOffsetCommitRequestPartition {
-                committed_offset: 5,
-                ..Default::default()
-            }],
-            ..Default::default()
-        }],
+        ..requests::txn_offset_commit(group, producer, group, group, 5, "")
     };
     let answer = client.ask(3, request)?;
     let partition = answer.topics.first().and_then(|topic| topic.partitions.first());

@@ -17,7 +17,7 @@ use semel_tests::routed::{Place, Routed};
 use semel_tests::site::{Shape, Site, leader};
 use semel_tests::typed::{Client, READ_COMMITTED};
 use semel_tests::wire::{Conn, code};
-use semel_tests::{clock, tools};
+use semel_tests::{clock, requests, tools};
 
 use crate::java_eos::{STREAMS_TOPICS, await_verdict, start_streams};
 
@@ -68,11 +68,7 @@ fn ask<T>(
 /// Writes one record to `t-0` in a transaction; ends it, if told how.
 fn transact(at: &mut Routed, id: &str, commits: Option<bool>) -> Result<Producer> {
     let coordinator = Place::Transactions(id.into());
-    let request = m::InitProducerIdRequest {
-        transactional_id: Some(id.into()),
-        transaction_timeout_ms: 900_000,
-        ..Default::default()
-    };
+    let request = requests::init_producer_id(id, 900_000);
     let producer = ask(at, &coordinator, |client| {
         let answer = client.ask(4, request.clone())?;
         Ok((answer.error_code, Producer { id: answer.producer_id, epoch: answer.producer_epoch }))
@@ -109,14 +105,7 @@ fn java_kafkas_directory_is_adopted_whole() -> Result<()> {
     transact(&mut at, "committed", Some(true))?;
     transact(&mut at, "aborted", Some(false))?;
     let open = transact(&mut at, "open", None)?;
-    let partitions =
-        vec![m::offset_commit::OffsetCommitRequestPartition { committed_offset: 1, ..Default::default() }];
-    let topics = vec![m::offset_commit::OffsetCommitRequestTopic {
-        name: "t".into(),
-        partitions,
-        ..Default::default()
-    }];
-    let commit = m::OffsetCommitRequest { group_id: "readers".into(), topics, ..Default::default() };
+    let commit = requests::offset_commit("readers", "t", 1, "");
     ask(&mut at, &Place::Group("readers".into()), |client| {
         Ok((client.ask(8, commit.clone())?.topics[0].partitions[0].error_code, ()))
     })?;
@@ -275,12 +264,7 @@ fn streams_go_on(group_settings: &str) -> Result<()> {
     };
     let mut kafkas = [start(1)?, start(2)?, start(3)?];
     kafkas.iter_mut().try_for_each(await_kafka)?;
-    let topic = |name: &str| m::create_topics::CreatableTopic {
-        name: name.into(),
-        num_partitions: 5,
-        replication_factor: 3,
-        ..Default::default()
-    };
+    let topic = |name: &str| requests::new_topic(name, 5, 3);
     let request = m::CreateTopicsRequest {
         topics: STREAMS_TOPICS.map(topic).into(),
         timeout_ms: 60_000,

@@ -9,7 +9,7 @@ use semel_tests::batch::Batch;
 use semel_tests::node::Dev;
 use semel_tests::typed::{Client, is_early};
 use semel_tests::wire::Conn;
-use semel_tests::{clock, wait};
+use semel_tests::{clock, requests, wait};
 
 const LIMIT: Duration = Duration::from_secs(30);
 
@@ -106,13 +106,7 @@ fn an_unknown_topic_id_has_no_name() -> Result<()> {
 #[test]
 fn the_start_of_an_empty_log_has_its_leaders_epoch() -> Result<()> {
     let (mut node, mut client) = started()?;
-    let partitions = vec![m::list_offsets::ListOffsetsPartition {
-        partition_index: 0,
-        current_leader_epoch: -1,
-        timestamp: -2,
-    }];
-    let topics = vec![m::list_offsets::ListOffsetsTopic { name: "t".into(), partitions }];
-    let listed = client.ask(7, m::ListOffsetsRequest { replica_id: -1, topics, ..Default::default() })?;
+    let listed = client.ask(7, requests::list_offsets("t", 0, -2))?;
     let start = &listed.topics[0].partitions[0];
     ensure!((start.error_code, start.offset, start.leader_epoch) == (E::None, 0, 0), "{start:?}");
     node.stop()
@@ -144,19 +138,9 @@ fn offsets_alone_make_a_group_and_their_metadata_is_counted_in_characters() -> R
     let (mut node, mut client) = started()?;
     client.find_group("g")?;
     let mut commit = |generation: i32, metadata: String| {
-        let partitions = vec![m::offset_commit::OffsetCommitRequestPartition {
-            committed_metadata: Some(metadata.into()),
-            ..Default::default()
-        }];
         let request = m::OffsetCommitRequest {
-            group_id: "g".into(),
             generation_id_or_member_epoch: generation,
-            topics: vec![m::offset_commit::OffsetCommitRequestTopic {
-                name: "t".into(),
-                partitions,
-                ..Default::default()
-            }],
-            ..Default::default()
+            ..requests::offset_commit("g", "t", 0, &metadata)
         };
         wait::until("the group's coordinator", LIMIT, || {
             let code = client.ask(8, request.clone())?.topics[0].partitions[0].error_code;
@@ -185,12 +169,7 @@ fn a_topic_that_metadata_names_twice_is_created_and_kafkas_metadata_log_never() 
     let codes: Vec<_> = client.ask(12, request)?.topics.iter().map(|topic| topic.error_code).collect();
     ensure!(codes == [E::None, E::UnknownTopicOrPartition], "{codes:?}");
 
-    let topics = vec![m::create_topics::CreatableTopic {
-        name: RESERVED.into(),
-        num_partitions: 1,
-        replication_factor: 1,
-        ..Default::default()
-    }];
+    let topics = vec![requests::new_topic(RESERVED, 1, 1)];
     let created = client.ask(7, m::CreateTopicsRequest { topics, ..Default::default() })?;
     ensure!(created.topics[0].error_code == E::InvalidRequest, "{created:?}");
 
@@ -206,11 +185,7 @@ fn impossible_batches_and_markers_are_not_appended() -> Result<()> {
     let (mut node, mut client) = started()?;
     let mut batch = Batch::of(clock::unix_ms(), &[(None, Some(&b"v"[..]))]).encode();
     batch[..8].copy_from_slice(&7_i64.to_be_bytes());
-    let partition_data = vec![m::produce::PartitionProduceData { index: 0, records: Some(batch.into()) }];
-    let topic_data =
-        vec![m::produce::TopicProduceData { name: "t".into(), partition_data, ..Default::default() }];
-    let produced = client
-        .ask(9, m::ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data, ..Default::default() })?;
+    let produced = client.ask(9, requests::produce("t", 0, batch))?;
     ensure!(produced.responses[0].partition_responses[0].error_code == E::InvalidRecord, "{produced:?}");
 
     let markers = vec![m::write_txn_markers::WritableTxnMarker {
@@ -322,14 +297,7 @@ fn a_classic_member_is_known_as_in_kafka() -> Result<()> {
     let request = m::LeaveGroupRequest { group_id: "g".into(), members: vec![leaving], ..Default::default() };
     ensure!(client.ask(5, request)?.members[0].error_code == E::None, "one that has not joined yet");
 
-    let request = m::ConsumerGroupHeartbeatRequest {
-        group_id: "g".into(),
-        member_id: "new".into(),
-        rebalance_timeout_ms: 45_000,
-        subscribed_topic_names: Some(vec!["t".into()]),
-        topic_partitions: Some(Vec::new()),
-        ..Default::default()
-    };
+    let request = requests::join_consumer_group("g", "new", "t", 45_000);
     ensure!(client.ask(1, request)?.error_code == E::None);
     let member_id = classic_member_id(&mut client)?;
     let generation_id = client.ask(9, classic_join(member_id.clone()))?.generation_id;
@@ -361,16 +329,10 @@ pub(crate) fn once_loaded(mut ask: impl FnMut() -> Result<E>) -> Result<E> {
 /// To the group `g`, with a subscription to `t`.
 pub(crate) fn classic_join(member_id: KString) -> m::JoinGroupRequest {
     const SUBSCRIPTION: &[u8] = b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff";
-    let protocol =
-        m::join_group::JoinGroupRequestProtocol { name: "range".into(), metadata: SUBSCRIPTION.into() };
     m::JoinGroupRequest {
-        group_id: "g".into(),
-        session_timeout_ms: 45_000,
         rebalance_timeout_ms: 45_000,
         member_id,
-        protocol_type: "consumer".into(),
-        protocols: vec![protocol],
-        ..Default::default()
+        ..requests::join_group("g", 45_000, SUBSCRIPTION.into())
     }
 }
 

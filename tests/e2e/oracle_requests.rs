@@ -4,21 +4,14 @@ use anyhow::{Context as _, Result, ensure};
 use semel_kafka_wire::{ErrorCode as E, messages as m};
 use semel_model::TopicId;
 use semel_tests::batch::Batch;
-use semel_tests::clock;
 use semel_tests::node::Dev;
 use semel_tests::typed::{Client, TRANSACTIONAL};
+use semel_tests::{clock, requests};
 
 use crate::oracle::{once_loaded, started};
 
 fn batch(timestamp: i64) -> Batch {
     Batch::of(timestamp, &[(None, Some(b"value"))])
-}
-
-fn produce(records: Vec<u8>) -> m::ProduceRequest {
-    let partition_data = vec![m::produce::PartitionProduceData { index: 0, records: Some(records.into()) }];
-    let topic_data =
-        vec![m::produce::TopicProduceData { name: "t".into(), partition_data, ..Default::default() }];
-    m::ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data, ..Default::default() }
 }
 
 #[test]
@@ -41,10 +34,12 @@ fn a_truncated_batch_is_invalid_and_an_unknown_format_is_corrupt() -> Result<()>
     ];
     cases.extend((0..whole.len()).map(|size| (whole[..size].to_vec(), E::InvalidRecord)));
     for (records, expected) in cases {
-        let code = client.ask(9, produce(records.clone()))?.responses[0].partition_responses[0].error_code;
+        let code = client.ask(9, requests::produce("t", 0, records.clone()))?.responses[0]
+            .partition_responses[0]
+            .error_code;
         ensure!(code == expected, "{code} for {records:?}");
     }
-    let mut misdirected = produce(patched(16, &[3]));
+    let mut misdirected = requests::produce("t", 0, patched(16, &[3]));
     misdirected.topic_data[0].partition_data[0].index = 99;
     ensure!(client.ask(9, misdirected)?.responses[0].partition_responses[0].error_code == E::CorruptMessage);
     ensure!(client.latest("t", 0, 0)? == 0);
@@ -58,9 +53,7 @@ fn the_maximum_timestamp_is_found_when_it_is_missing_or_understated() -> Result<
     let understated = Batch { timestamps: (now, now - 500), ..batch(now) };
     for (batch, expected) in [(batch(-1), (0, -1)), (batch(-1), (0, -1)), (understated, (2, now))] {
         ensure!(client.produce_batch(9, None, "t", 0, &batch)?.0 == E::None);
-        let partitions = vec![m::list_offsets::ListOffsetsPartition { timestamp: -3, ..Default::default() }];
-        let topics = vec![m::list_offsets::ListOffsetsTopic { name: "t".into(), partitions }];
-        let listed = client.ask(7, m::ListOffsetsRequest { replica_id: -1, topics, ..Default::default() })?;
+        let listed = client.ask(7, requests::list_offsets("t", 0, -3))?;
         let found = &listed.topics[0].partitions[0];
         ensure!((found.offset, found.timestamp) == expected, "{found:?}");
     }
@@ -72,12 +65,7 @@ fn a_fetch_session_may_start_empty_and_ends_when_it_is_emptied() -> Result<()> {
     let (mut node, mut client) = started()?;
     let session_id = client.ask(11, m::FetchRequest { session_epoch: 0, ..Default::default() })?.session_id;
     ensure!(session_id != 0);
-    let topics = vec![m::fetch::FetchTopic {
-        topic: "t".into(),
-        partitions: vec![Default::default()],
-        ..Default::default()
-    }];
-    let adding = m::FetchRequest { session_id, session_epoch: 1, topics, ..Default::default() };
+    let adding = m::FetchRequest { session_id, session_epoch: 1, ..requests::fetch("t", 0, 0, 0) };
     ensure!(client.ask(11, adding.clone())?.session_id == session_id);
     let forgotten_topics_data =
         vec![m::fetch::ForgottenTopic { topic: "t".into(), partitions: vec![0], ..Default::default() }];
@@ -91,12 +79,7 @@ fn topic_requests_are_validated_in_kafkas_order() -> Result<()> {
     use m::alter_partition_reassignments::{ReassignablePartition, ReassignableTopic};
     let (mut node, mut client) = started()?;
     let mut validate = |name: &str, num_partitions| {
-        let topics = vec![m::create_topics::CreatableTopic {
-            name: name.into(),
-            num_partitions,
-            replication_factor: 1,
-            ..Default::default()
-        }];
+        let topics = vec![requests::new_topic(name, num_partitions, 1)];
         client.ask(7, m::CreateTopicsRequest { topics, timeout_ms: 30_000, validate_only: true })
     };
     ensure!(validate("new", 1)?.topics[0].topic_id != TopicId::ZERO);
@@ -217,7 +200,11 @@ fn a_partition_outside_the_transaction_fails_verification_and_closes_an_unacknow
     let batch = Batch { attributes: TRANSACTIONAL, ..batch(clock::unix_ms()).by(producer, 0) };
     client.send(
         11,
-        m::ProduceRequest { acks: 0, transactional_id: Some("x".into()), ..produce(batch.encode()) },
+        m::ProduceRequest {
+            acks: 0,
+            transactional_id: Some("x".into()),
+            ..requests::produce("t", 0, batch.encode())
+        },
     )?;
     // On an open connection the response to this request would arrive, and the error would not be one of I/O.
     let error = client.ask(12, m::MetadataRequest::default()).err().context("a response")?;
@@ -230,14 +217,7 @@ fn a_rejected_commit_has_the_code_of_its_version() -> Result<()> {
     let (mut node, mut client) = started()?;
     let (producer, topic_id) = (client.init_transactions("x")?, client.topic_id("t")?);
     client.find_group("consumer")?;
-    let consumer = m::ConsumerGroupHeartbeatRequest {
-        group_id: "consumer".into(),
-        member_id: "m".into(),
-        rebalance_timeout_ms: 30_000,
-        subscribed_topic_names: Some(vec!["t".into()]),
-        topic_partitions: Some(Vec::new()),
-        ..Default::default()
-    };
+    let consumer = requests::join_consumer_group("consumer", "m", "t", 30_000);
     ensure!(once_loaded(|| Ok(client.ask(1, consumer.clone())?.error_code))? == E::None);
     for (group, version, expected) in [
         ("consumer", 5, E::IllegalGeneration),
@@ -264,20 +244,9 @@ fn a_rejected_commit_has_the_code_of_its_version() -> Result<()> {
         ensure!(code == expected, "{group} in version {version}: {code}");
     }
 
-    let share = m::ShareGroupHeartbeatRequest {
-        group_id: "share".into(),
-        member_id: "m".into(),
-        subscribed_topic_names: Some(vec!["t".into()]),
-        ..Default::default()
-    };
+    let share = requests::join_share_group("share", "m", "t");
     ensure!(once_loaded(|| Ok(client.ask(1, share.clone())?.error_code))? == E::None);
-    let topics = vec![m::offset_commit::OffsetCommitRequestTopic {
-        name: "t".into(),
-        partitions: vec![Default::default()],
-        ..Default::default()
-    }];
-    let committed =
-        client.ask(8, m::OffsetCommitRequest { group_id: "share".into(), topics, ..Default::default() })?;
+    let committed = client.ask(8, requests::offset_commit("share", "t", 0, ""))?;
     ensure!(committed.topics[0].partitions[0].error_code == E::GroupIdNotFound, "{committed:?}");
     node.stop()
 }

@@ -6,13 +6,13 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use semel_kafka_wire::messages::create_topics::CreatableTopic;
 use semel_kafka_wire::messages::describe_configs::DescribeConfigsResource;
 use semel_kafka_wire::{ErrorCode as E, messages as m};
 use semel_model::TopicId;
 use semel_tests::disk::SmallDisk;
 use semel_tests::load::{append, keyed, set};
 use semel_tests::programs::Programs;
+use semel_tests::requests;
 use semel_tests::rng::Rng;
 use semel_tests::routed::Place;
 use semel_tests::site::{Shape, Site};
@@ -125,12 +125,7 @@ fn make_topics(broker: SocketAddr, round: u32, has_begun: &AtomicBool) -> Vec<Ma
 }
 
 fn create(client: &mut Client, name: &str) -> Result<TopicId> {
-    let topics = vec![CreatableTopic {
-        name: name.into(),
-        num_partitions: 1,
-        replication_factor: 1,
-        ..Default::default()
-    }];
+    let topics = vec![requests::new_topic(name, 1, 1)];
     let created = client
         .ask(7, m::CreateTopicsRequest { topics, timeout_ms: 30_000, ..Default::default() })?
         .topics

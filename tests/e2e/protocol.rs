@@ -9,7 +9,7 @@ use semel_tests::batch::{Batch, Producer};
 use semel_tests::node::{Dev, Kind};
 use semel_tests::typed::Client;
 use semel_tests::wire::{self, Conn, Produced, Reader, code};
-use semel_tests::{clock, wait};
+use semel_tests::{clock, requests, wait};
 
 const AT: i64 = 1_750_000_000_000;
 
@@ -27,12 +27,7 @@ fn a_change_is_carried_out_when_its_client_hangs_up() -> Result<()> {
     // Several, as the answer may now and then be quicker than the end of the connection.
     let names: Vec<String> = (0..10).map(|number| format!("unawaited-{number}")).collect();
     for name in &names {
-        let topic = m::create_topics::CreatableTopic {
-            name: name.as_str().into(),
-            num_partitions: 1,
-            replication_factor: 1,
-            ..Default::default()
-        };
+        let topic = requests::new_topic(name, 1, 1);
         let request =
             m::CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
         Client::open(node.kafka())?.send(4, request)?;

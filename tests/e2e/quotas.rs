@@ -10,7 +10,7 @@ use semel_tests::batch::{Batch, Producer};
 use semel_tests::node::Dev;
 use semel_tests::typed::Client;
 use semel_tests::wire::{Conn, LIMIT};
-use semel_tests::{clock, wait};
+use semel_tests::{clock, requests, wait};
 use serde_json::{Value, json};
 
 use crate::rights::calls::outcome;
@@ -31,11 +31,7 @@ fn set(client: &mut Client, kind: &str, name: Option<&str>, key: &str, value: Op
 /// Writes as much as `RATE` allows in a second; how long it is told to rest, in ms.
 fn write(client: &mut Client) -> Result<i32> {
     let batch = Batch::of(clock::unix_ms(), &[(None, Some(&vec![7; RATE as usize]))]).encode();
-    let partition_data = vec![m::produce::PartitionProduceData { index: 0, records: Some(batch.into()) }];
-    let topic_data =
-        vec![m::produce::TopicProduceData { name: "t".into(), partition_data, ..Default::default() }];
-    let answer = client
-        .ask(9, m::ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data, ..Default::default() })?;
+    let answer = client.ask(9, requests::produce("t", 0, batch))?;
     ensure!(answer.responses[0].partition_responses[0].error_code == E::None);
     Ok(answer.throttle_time_ms)
 }
@@ -202,12 +198,7 @@ fn semel_limits_the_request_time_of_grpc_callers() -> Result<()> {
 fn controller_mutations_are_limited() -> Result<()> {
     let secured = with_quotas(&[("controller_mutation_rate", 0.01)])?;
     let create = |user: &str, name: String| {
-        let topic = m::create_topics::CreatableTopic {
-            name: name.into(),
-            num_partitions: 2,
-            replication_factor: 1,
-            ..Default::default()
-        };
+        let topic = requests::new_topic(&name, 2, 1);
         let request =
             m::CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, validate_only: false };
         secured

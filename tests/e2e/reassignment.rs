@@ -8,13 +8,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use semel_kafka_wire::{ErrorCode, KString, Records, messages as m};
 use semel_tests::batch::Batch;
-use semel_tests::clock;
 use semel_tests::cluster::Cluster;
 use semel_tests::load::set;
 use semel_tests::node::{Process, binary};
 use semel_tests::tools::{self, kafka_tool};
 use semel_tests::typed::Client;
 use semel_tests::wait;
+use semel_tests::{clock, requests};
 use serde_json::{Value, json};
 
 const LIMIT: Duration = Duration::from_secs(120);
@@ -180,19 +180,12 @@ fn consumers_read_in_their_own_rack() -> Result<()> {
     let follower = (leader + 1) % 3;
 
     let fetch = |broker: usize, version: i16, rack: usize| -> Result<m::fetch::PartitionData> {
-        let partition = m::fetch::FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() };
         let request = m::FetchRequest {
             max_wait_ms: 10,
             min_bytes: 1,
             max_bytes: 1 << 20,
-            session_epoch: -1,
             rack_id: if version < 11 { KString::default() } else { KString::from(format!("r{}", rack + 1)) },
-            topics: vec![m::fetch::FetchTopic {
-                topic: KString::from_static("t"),
-                partitions: vec![partition],
-                ..Default::default()
-            }],
-            ..Default::default()
+            ..requests::fetch("t", 0, 0, 1 << 20)
         };
         let answer = Client::open(cluster.kafka_of(broker))?.ask(version, request)?;
         let topic = answer.responses.into_iter().next().context("no topic")?;

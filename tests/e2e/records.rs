@@ -7,7 +7,7 @@ use semel_tests::batch::{Batch, HEADER, zstd_bomb};
 use semel_tests::node::{Dev, Kind};
 use semel_tests::typed::Client;
 use semel_tests::wire::{self, Conn, code};
-use semel_tests::{batch, clock, wait};
+use semel_tests::{batch, clock, requests, wait};
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -101,12 +101,9 @@ fn a_refusal_names_the_records_that_are_to_blame() -> Result<()> {
         (Batch::of(clock::unix_ms(), &[good, bad, good, bad]), E::InvalidRecord, [1, 3]),
         (Batch::of(clock::unix_ms() + HOUR_MS, &[good, good]), E::InvalidTimestamp, [0, 1]),
     ] {
-        let partition_data =
-            vec![m::produce::PartitionProduceData { index: 0, records: Some(batch.encode().into()) }];
-        let topic_data =
-            vec![m::produce::TopicProduceData { name: "t".into(), partition_data, ..Default::default() }];
-        let answer = Client::open(node.kafka())?
-            .ask(9, m::ProduceRequest { acks: 1, topic_data, ..Default::default() })?;
+        let request =
+            m::ProduceRequest { acks: 1, timeout_ms: 0, ..requests::produce("t", 0, batch.encode()) };
+        let answer = Client::open(node.kafka())?.ask(9, request)?;
         let answer = &answer.responses[0].partition_responses[0];
         let named = answer.record_errors.iter().map(|one| one.batch_index);
         ensure!(answer.error_code == code && named.eq(places), "{answer:?}");

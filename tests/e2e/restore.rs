@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use semel_kafka_wire::{
     ErrorCode,
     messages::{
-        CreateTopicsRequest, InitProducerIdRequest, MetadataRequest,
+        CreateTopicsRequest, MetadataRequest,
         create_topics::{CreatableReplicaAssignment, CreatableTopic},
     },
 };
@@ -17,8 +17,8 @@ use semel_tests::programs::Programs;
 use semel_tests::routed::Place;
 use semel_tests::site::{Shape, Site, leader};
 use semel_tests::typed::Client;
-use semel_tests::wait;
 use semel_tests::wire::{Conn, LIMIT};
+use semel_tests::{requests, wait};
 use serde_json::Value;
 
 fn start(shape: Shape, window_ms: &str) -> Result<Site> {
@@ -55,11 +55,7 @@ fn await_trashed_logs(site: &Site, count: usize) -> Result<()> {
 }
 
 fn begin_transaction(site: &Site) -> Result<Producer> {
-    let request = InitProducerIdRequest {
-        transactional_id: Some("x".into()),
-        transaction_timeout_ms: 600_000,
-        ..Default::default()
-    };
+    let request = requests::init_producer_id("x", 600_000);
     let producer = site.ask(&Place::Transactions("x".into()), |client| {
         let answer = client.ask(4, request.clone())?;
         Ok((answer.error_code, Producer { id: answer.producer_id, epoch: answer.producer_epoch }))
@@ -210,11 +206,7 @@ fn a_leader_that_missed_the_deletion_joins_no_two_transactions() -> Result<()> {
         cluster.add(Kind::Transaction)?;
         let mut client = Client::open(cluster.kafka())?;
         let init = |client: &mut Client| {
-            let request = InitProducerIdRequest {
-                transactional_id: Some("x".into()),
-                transaction_timeout_ms: 600_000,
-                ..Default::default()
-            };
+            let request = requests::init_producer_id("x", 600_000);
             wait::until("a producer", LIMIT, || {
                 let answer = client.ask(4, request.clone())?;
                 Ok(answer

@@ -8,10 +8,10 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use semel_kafka_wire::{ErrorCode as E, messages as m};
+use semel_kafka_wire::ErrorCode as E;
 use semel_tests::cluster::{Cluster, Kind};
 use semel_tests::typed::{Client, is_early};
-use semel_tests::{clock, wait};
+use semel_tests::{clock, requests, wait};
 
 const TOPIC: &str = "t";
 const LIMIT: Duration = Duration::from_secs(60);
@@ -29,32 +29,14 @@ struct Kept {
 }
 
 fn commit(client: &mut Client, group: &str, offset: i64) -> Result<E> {
-    let partition = m::offset_commit::OffsetCommitRequestPartition {
-        committed_offset: offset,
-        committed_metadata: Some("".into()),
-        ..Default::default()
-    };
-    let topic = m::offset_commit::OffsetCommitRequestTopic {
-        name: TOPIC.into(),
-        partitions: vec![partition],
-        ..Default::default()
-    };
-    let request = m::OffsetCommitRequest {
-        group_id: group.into(),
-        generation_id_or_member_epoch: -1,
-        topics: vec![topic],
-        ..Default::default()
-    };
+    let request = requests::offset_commit(group, TOPIC, offset, "");
     let answer = client.ask(8, request)?;
     let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
     Ok(partition.context("a partition in the answer")?.error_code)
 }
 
 pub(crate) fn committed(client: &mut Client, group: &str) -> Result<i64> {
-    let topics =
-        vec![m::offset_fetch::OffsetFetchRequestTopic { name: TOPIC.into(), partition_indexes: vec![0] }];
-    let request =
-        m::OffsetFetchRequest { group_id: group.into(), topics: Some(topics), ..Default::default() };
+    let request = requests::offset_fetch(group, TOPIC, 0);
     wait::until("a committed offset", LIMIT, || {
         let answer = client.ask(7, request.clone())?;
         if is_early(answer.error_code) {

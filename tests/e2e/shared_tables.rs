@@ -5,7 +5,7 @@ use semel_kafka_wire::{ErrorCode as E, messages as m};
 use semel_tests::batch::{Batch, Producer, zstd_bomb};
 use semel_tests::typed::Client;
 use semel_tests::wire::LIMIT;
-use semel_tests::{clock, wait};
+use semel_tests::{clock, requests, wait};
 
 use crate::rights::fixture::create_topic;
 use crate::rights::secured::Secured;
@@ -41,11 +41,8 @@ impl Tenant {
     }
 
     fn fetch(&mut self, session_id: i32, session_epoch: i32) -> Result<(E, i32)> {
-        let partitions = vec![m::fetch::FetchPartition::default()];
-        let topics = vec![m::fetch::FetchTopic { topic: self.name.into(), partitions, ..Default::default() }];
-        let response = self
-            .client
-            .ask(12, m::FetchRequest { session_id, session_epoch, topics, ..Default::default() })?;
+        let request = m::FetchRequest { session_id, session_epoch, ..requests::fetch(self.name, 0, 0, 0) };
+        let response = self.client.ask(12, request)?;
         Ok((response.error_code, response.session_id))
     }
 
@@ -140,8 +137,6 @@ fn semel_stores_a_batch_that_is_too_large_for_a_quick_check() -> Result<()> {
 
 #[test]
 fn semel_gives_a_user_its_whole_share_of_offsets_once_the_shard_is_counted() -> Result<()> {
-    use m::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-
     let (mut secured, mut busy, mut quiet) = start(&[])?;
     secured.grant("*", &["READ group:*"])?;
     // Until then it may hold 16 MiB.
@@ -152,14 +147,7 @@ fn semel_gives_a_user_its_whole_share_of_offsets_once_the_shard_is_counted() -> 
                 tenant
                     .client
                     .ask(1, m::FindCoordinatorRequest { key: "both".into(), ..Default::default() })?;
-                let partitions = vec![OffsetCommitRequestPartition::default()];
-                let topics = vec![OffsetCommitRequestTopic {
-                    name: tenant.name.into(),
-                    partitions,
-                    ..Default::default()
-                }];
-                let commit =
-                    m::OffsetCommitRequest { group_id: group.as_str().into(), topics, ..Default::default() };
+                let commit = requests::offset_commit(&group, tenant.name, 0, "");
                 Ok(tenant.client.ask(7, commit)?.topics[0].partitions[0].error_code.is_none().then_some(()))
             })?;
         }

@@ -17,7 +17,7 @@ use semel_tests::routed::{Place, Routed};
 use semel_tests::tools::{self, kafka_tool};
 use semel_tests::typed::Client;
 use semel_tests::wire::{self, Conn};
-use semel_tests::{clock, wait};
+use semel_tests::{clock, requests, wait};
 
 pub(crate) const GROUP: &str = "workers";
 pub(crate) const ACCEPT: i8 = 1;
@@ -35,12 +35,7 @@ pub(crate) struct Worker {
 
 impl Worker {
     pub(crate) fn joining(name: &'static str) -> m::ShareGroupHeartbeatRequest {
-        m::ShareGroupHeartbeatRequest {
-            group_id: GROUP.into(),
-            member_id: name.into(),
-            subscribed_topic_names: Some(vec!["t".into()]),
-            ..Default::default()
-        }
+        requests::join_share_group(GROUP, name, "t")
     }
 
     pub(crate) fn join(name: &'static str, leader: SocketAddr) -> Result<Self> {
@@ -181,12 +176,7 @@ fn a_partition_that_is_added_is_read_from_its_start() -> Result<()> {
     Conn::open(node.kafka())?.await_topic("t", 2)?;
     let batch = Batch::of(clock::unix_ms(), &[(None, Some(&b"job"[..])); 3]);
     ensure!(client.produce_batch(9, None, "t", 1, &batch)?.0 == E::None);
-    let heartbeat = m::ShareGroupHeartbeatRequest {
-        group_id: GROUP.into(),
-        member_id: "a".into(),
-        subscribed_topic_names: Some(vec!["t".into()]),
-        ..Default::default()
-    };
+    let heartbeat = requests::join_share_group(GROUP, "a", "t");
     wait::until("the new partition to be assigned", wire::LIMIT, || {
         let assigned =
             client.ask(1, heartbeat.clone())?.assignment.into_iter().flat_map(|all| all.topic_partitions);

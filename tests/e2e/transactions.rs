@@ -8,7 +8,7 @@ use semel_tests::batch::{Batch, Producer, batches};
 use semel_tests::node::{Dev, Kind};
 use semel_tests::typed::{CONTROL, Client, READ_COMMITTED, TRANSACTIONAL, is_early};
 use semel_tests::wire::{self, Conn};
-use semel_tests::{clock, wait};
+use semel_tests::{clock, requests, wait};
 
 fn node(topic: &str) -> Result<(Dev, Client)> {
     let node = Dev::start()?;
@@ -72,22 +72,11 @@ fn fetch(client: &mut Client, offset: i64, isolation: i8) -> Result<m::fetch::Pa
     let answer = client.ask(
         11,
         m::FetchRequest {
-            replica_id: -1,
             max_wait_ms: 10,
             min_bytes: 1,
             max_bytes: 1 << 20,
             isolation_level: isolation,
-            session_epoch: -1,
-            topics: vec![m::fetch::FetchTopic {
-                topic: "seen".into(),
-                partitions: vec![m::fetch::FetchPartition {
-                    fetch_offset: offset,
-                    partition_max_bytes: 1 << 20,
-                    ..Default::default()
-                }],
-                ..Default::default()
-            }],
-            ..Default::default()
+            ..requests::fetch("seen", 0, offset, 1 << 20)
         },
     )?;
     let topic = answer.responses.into_iter().next().context("a topic in the answer")?;
@@ -163,11 +152,9 @@ fn wrong_identities_are_refused_by_name() -> Result<()> {
     let (mut node, mut client) = node("wrong")?;
     let mut init = |id: &str, timeout, producer: Producer| {
         let request = m::InitProducerIdRequest {
-            transactional_id: Some(id.into()),
-            transaction_timeout_ms: timeout,
             producer_id: producer.id,
             producer_epoch: producer.epoch,
-            ..Default::default()
+            ..requests::init_producer_id(id, timeout)
         };
         wait::until("an answer", wire::LIMIT, || {
             let answer = client.ask(4, request.clone())?;
@@ -246,12 +233,7 @@ fn a_takeover_ends_what_was_open() -> Result<()> {
         ensure!(patiently("the partition", || old.add_partition(&id, producer, "taken", 0))? == E::None);
         ensure!(old.produce_in(9, &id, producer, "taken", 0, 0)?.0 == E::None);
         let mut new = Client::open(node.kafka())?;
-        let end = m::EndTxnRequest {
-            transactional_id: id.as_str().into(),
-            producer_id: producer.id,
-            producer_epoch: producer.epoch,
-            committed: true,
-        };
+        let end = requests::end_txn(&id, producer, true);
         old.send(3, end)?;
         let taken = new.init_transactions(&id)?;
         let ended = old.receive::<m::EndTxnRequest>(3)?.error_code;

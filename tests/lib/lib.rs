@@ -24,6 +24,7 @@ pub mod node;
 pub mod ordeal;
 pub mod postgres;
 pub mod programs;
+pub mod requests;
 pub mod rng;
 pub mod routed;
 pub mod site;

@@ -15,7 +15,7 @@ use semel_kafka_wire::{
 use semel_model::TopicId;
 
 use crate::batch::{Batch, Producer};
-use crate::{clock, wait, wire};
+use crate::{clock, requests, wait, wire};
 
 /// A connection that speaks in `semel_kafka_wire`'s messages. That codec has an oracle of its own.
 #[derive(Debug)]
@@ -170,11 +170,7 @@ impl Client {
     /// # Errors
     /// Any other error code.
     pub fn init_transactions(&mut self, transactional_id: &str) -> Result<Producer> {
-        let request = m::InitProducerIdRequest {
-            transactional_id: Some(transactional_id.into()),
-            transaction_timeout_ms: 60_000,
-            ..Default::default()
-        };
+        let request = requests::init_producer_id(transactional_id, 60_000);
         wait::until("a producer id", wire::LIMIT, || {
             let answer = self.ask(4, request.clone())?;
             if is_early(answer.error_code) {
@@ -270,15 +266,7 @@ impl Client {
             m::ProduceRequest {
                 transactional_id: id.map(KString::from),
                 acks,
-                timeout_ms: 30_000,
-                topic_data: vec![m::produce::TopicProduceData {
-                    name: topic.into(),
-                    partition_data: vec![m::produce::PartitionProduceData {
-                        index: partition,
-                        records: Some(batch.encode().into()),
-                    }],
-                    ..Default::default()
-                }],
+                ..requests::produce(topic, partition, batch.encode())
             },
         )?;
         let topic = answer.responses.first().context("a topic in the answer")?;
@@ -297,15 +285,7 @@ impl Client {
         producer: Producer,
         committed: bool,
     ) -> Result<(ErrorCode, Producer)> {
-        let answer = self.ask(
-            version,
-            m::EndTxnRequest {
-                transactional_id: id.into(),
-                producer_id: producer.id,
-                producer_epoch: producer.epoch,
-                committed,
-            },
-        )?;
+        let answer = self.ask(version, requests::end_txn(id, producer, committed))?;
         Ok((answer.error_code, Producer { id: answer.producer_id, epoch: answer.producer_epoch }))
     }
 
@@ -317,17 +297,8 @@ impl Client {
         let answer = self.ask(
             7,
             m::ListOffsetsRequest {
-                replica_id: -1,
                 isolation_level: isolation,
-                topics: vec![m::list_offsets::ListOffsetsTopic {
-                    name: topic.into(),
-                    partitions: vec![m::list_offsets::ListOffsetsPartition {
-                        partition_index: partition,
-                        timestamp: -1,
-                        ..Default::default()
-                    }],
-                }],
-                ..Default::default()
+                ..requests::list_offsets(topic, partition, -1)
             },
         )?;
         let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
@@ -342,20 +313,8 @@ impl Client {
     /// The connection failed; an error code is no error here.
     pub fn fetch_values(&mut self, topic: &str, partition: i32, offset: i64) -> Result<(ErrorCode, Values)> {
         const BYTES: i32 = 8 << 20;
-        let partitions = vec![m::fetch::FetchPartition {
-            partition,
-            fetch_offset: offset,
-            partition_max_bytes: BYTES,
-            ..Default::default()
-        }];
-        let topics = vec![m::fetch::FetchTopic { topic: topic.into(), partitions, ..Default::default() }];
-        let request = m::FetchRequest {
-            replica_id: -1,
-            max_bytes: BYTES,
-            session_epoch: -1,
-            topics,
-            ..Default::default()
-        };
+        let request =
+            m::FetchRequest { max_bytes: BYTES, ..requests::fetch(topic, partition, offset, BYTES) };
         let topics = self.ask(11, request)?.responses.into_iter();
         let data = topics.flat_map(|topic| topic.partitions).next().context("a partition in the answer")?;
         let mut values = Values { records: Vec::new(), next: offset };

@@ -4,17 +4,13 @@ use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
 use semel_kafka_wire::messages::alter_client_quotas::{EntityData, EntryData, OpData};
-use semel_kafka_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use semel_kafka_wire::messages::share_fetch::{AcknowledgementBatch, FetchPartition, FetchTopic};
-use semel_kafka_wire::messages::txn_offset_commit::{
-    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
-};
 use semel_kafka_wire::{ErrorCode as E, messages as m};
 use semel_tests::batch::{Batch, Producer};
 use semel_tests::routed::Place;
 use semel_tests::site::{Site, leader};
 use semel_tests::typed::Client;
-use semel_tests::wait;
+use semel_tests::{requests, wait};
 
 use crate::{LIMIT, report};
 
@@ -221,19 +217,7 @@ pub(crate) fn complete_transactions(site: &Site) -> Result<()> {
 pub(crate) fn open_transaction(site: &Site, id: &str, group: &str) -> Result<Producer> {
     let producer = init_producer(site, Some(id))?;
     produce_in(site, id, producer, 0)?;
-    let partitions = vec![TxnOffsetCommitRequestPartition {
-        committed_offset: 2,
-        committed_metadata: Some("pending".into()),
-        ..Default::default()
-    }];
-    let request = m::TxnOffsetCommitRequest {
-        transactional_id: id.into(),
-        group_id: group.into(),
-        producer_id: producer.id,
-        producer_epoch: producer.epoch,
-        topics: vec![TxnOffsetCommitRequestTopic { name: "orders".into(), partitions, ..Default::default() }],
-        ..Default::default()
-    };
+    let request = requests::txn_offset_commit(id, producer, group, "orders", 2, "pending");
     site.ask(&Place::Group(group.into()), |client| {
         Ok((client.ask(5, request.clone())?.topics[0].partitions[0].error_code, producer))
     })
@@ -259,16 +243,10 @@ fn join_classic(site: &Site) -> Result<()> {
     // A subscription to `orders` and an assignment of its partition 0, both in version 0.
     let subscription = [&[0, 0, 0, 0, 0, 1, 0, 6][..], b"orders", &[255; 4]].concat();
     let assignment = [&subscription[..14], &[0, 0, 0, 1, 0, 0, 0, 0], &[255; 4]].concat();
-    let protocol =
-        m::join_group::JoinGroupRequestProtocol { name: "range".into(), metadata: subscription.into() };
     let join = m::JoinGroupRequest {
-        group_id: "classic".into(),
-        session_timeout_ms: 600_000,
         rebalance_timeout_ms: 60_000,
         group_instance_id: Some("instance-1".into()),
-        protocol_type: "consumer".into(),
-        protocols: vec![protocol],
-        ..Default::default()
+        ..requests::join_group("classic", 600_000, subscription.into())
     };
     let joined =
         site.ask(&place, |client| client.ask(7, join.clone()).map(|answer| (answer.error_code, answer)))?;
@@ -288,14 +266,7 @@ fn join_classic(site: &Site) -> Result<()> {
 }
 
 fn join_consumer(site: &Site) -> Result<()> {
-    let mut heartbeat = m::ConsumerGroupHeartbeatRequest {
-        group_id: "consumer".into(),
-        member_id: "consumer-1".into(),
-        rebalance_timeout_ms: 60_000,
-        subscribed_topic_names: Some(vec!["orders".into()]),
-        topic_partitions: Some(Vec::new()),
-        ..Default::default()
-    };
+    let mut heartbeat = requests::join_consumer_group("consumer", "consumer-1", "orders", 60_000);
     wait::until("an assignment", LIMIT, || {
         let answer = site.ask(&Place::Group("consumer".into()), |client| {
             client.ask(1, heartbeat.clone()).map(|answer| (answer.error_code, answer))
@@ -335,17 +306,10 @@ fn join_streams(site: &Site) -> Result<()> {
 }
 
 fn commit(site: &Site, group: &str, member: &str, epoch: i32) -> Result<()> {
-    let partitions = vec![OffsetCommitRequestPartition {
-        committed_offset: 1,
-        committed_metadata: Some(format!("of {group}").as_str().into()),
-        ..Default::default()
-    }];
     let request = m::OffsetCommitRequest {
-        group_id: group.into(),
         generation_id_or_member_epoch: epoch,
         member_id: member.into(),
-        topics: vec![OffsetCommitRequestTopic { name: "orders".into(), partitions, ..Default::default() }],
-        ..Default::default()
+        ..requests::offset_commit(group, "orders", 1, &format!("of {group}"))
     };
     site.ask(&Place::Group(group.into()), |client| {
         Ok((client.ask(9, request.clone())?.topics[0].partitions[0].error_code, ()))
@@ -354,12 +318,7 @@ fn commit(site: &Site, group: &str, member: &str, epoch: i32) -> Result<()> {
 
 /// Joins the share group `workers`, acquires what `jobs` has for it, and accepts some of that. Returns the offsets acquired.
 fn take_jobs(site: &Site, member: &str, accepted: &[i64]) -> Result<Vec<i64>> {
-    let heartbeat = m::ShareGroupHeartbeatRequest {
-        group_id: "workers".into(),
-        member_id: member.into(),
-        subscribed_topic_names: Some(vec!["jobs".into()]),
-        ..Default::default()
-    };
+    let heartbeat = requests::join_share_group("workers", member, "jobs");
     site.ask(&Place::Group("workers".into()), |client| {
         Ok((client.ask(1, heartbeat.clone())?.error_code, ()))
     })?;

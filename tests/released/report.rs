@@ -9,9 +9,10 @@ use semel_kafka_wire::messages::describe_configs::DescribeConfigsResource;
 use semel_kafka_wire::messages::describe_producers::{ProducerState, TopicRequest};
 use semel_kafka_wire::messages::describe_share_group_offsets::DescribeShareGroupOffsetsRequestGroup;
 use semel_kafka_wire::messages::describe_transactions::TransactionState;
-use semel_kafka_wire::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
+use semel_kafka_wire::messages::fetch::PartitionData;
 use semel_kafka_wire::{ErrorCode as E, KString, Records, messages as m};
 use semel_tests::batch::batches;
+use semel_tests::requests;
 use semel_tests::routed::Place;
 use semel_tests::site::{Site, leader};
 use semel_tests::typed::READ_COMMITTED;
@@ -124,19 +125,10 @@ fn log(site: &Site, topic: &str, partition: i32) -> Result<Vec<String>> {
 }
 
 fn fetch(site: &Site, topic: &str, partition: i32, offset: i64, isolation: i8) -> Result<PartitionData> {
-    let partitions = vec![FetchPartition {
-        partition,
-        fetch_offset: offset,
-        partition_max_bytes: 8 << 20,
-        ..Default::default()
-    }];
     let request = m::FetchRequest {
-        replica_id: -1,
         max_bytes: 8 << 20,
         isolation_level: isolation,
-        session_epoch: -1,
-        topics: vec![FetchTopic { topic: topic.into(), partitions, ..Default::default() }],
-        ..Default::default()
+        ..requests::fetch(topic, partition, offset, 8 << 20)
     };
     site.ask(&leader(topic, partition), |client| {
         let data = client.ask(11, request.clone())?.responses.remove(0).partitions.remove(0);

@@ -11,7 +11,7 @@ use semel_kafka_wire::{ErrorCode as E, Records, messages as m};
 use semel_tests::batch::{Batch, Producer, batches};
 use semel_tests::typed::{CONTROL, Client, READ_COMMITTED, TRANSACTIONAL, is_early};
 use semel_tests::wire::{Body, Conn};
-use semel_tests::{clock, wait};
+use semel_tests::{clock, requests, wait};
 
 /// Both kinds of coordinator have as many, and the topic has a partition for each.
 pub(super) const SHARDS: u32 = 50;
@@ -85,23 +85,11 @@ fn read_committed(client: &mut Client, partition: i32) -> Result<Vec<u32>> {
     let mut aborting = std::collections::BTreeSet::new();
     loop {
         let request = m::FetchRequest {
-            replica_id: -1,
             max_wait_ms: 10,
             min_bytes: 1,
             max_bytes: 8 << 20,
             isolation_level: READ_COMMITTED,
-            session_epoch: -1,
-            topics: vec![m::fetch::FetchTopic {
-                topic: TOPIC.into(),
-                partitions: vec![m::fetch::FetchPartition {
-                    partition,
-                    fetch_offset: offset,
-                    partition_max_bytes: 8 << 20,
-                    ..Default::default()
-                }],
-                ..Default::default()
-            }],
-            ..Default::default()
+            ..requests::fetch(TOPIC, partition, offset, 8 << 20)
         };
         let mut answer = client.ask(11, request)?;
         let topic = answer.responses.pop().context("a topic in the answer")?;
@@ -137,16 +125,8 @@ fn read_committed(client: &mut Client, partition: i32) -> Result<Vec<u32>> {
 
 /// `OffsetFetch` v7 of one partition, stable. The inner error is one that clients retry on.
 pub(super) fn fetch_offset(client: &mut Client, group: &str, partition: i32) -> Result<Result<i64, E>> {
-    let topics = vec![m::offset_fetch::OffsetFetchRequestTopic {
-        name: TOPIC.into(),
-        partition_indexes: vec![partition],
-    }];
-    let request = m::OffsetFetchRequest {
-        group_id: group.into(),
-        topics: Some(topics),
-        require_stable: true,
-        ..Default::default()
-    };
+    let request =
+        m::OffsetFetchRequest { require_stable: true, ..requests::offset_fetch(group, TOPIC, partition) };
     let answer = client.ask(7, request)?;
     let found = answer.topics.first().and_then(|topic| topic.partitions.first());
     let code = found.map_or(answer.error_code, |partition| partition.error_code);
@@ -323,12 +303,7 @@ impl Mover {
         observer(Step::Produced)?;
         if !self.newer {
             self.ask("AddOffsetsToTxn", TRANSACTION, |me| {
-                let request = m::AddOffsetsToTxnRequest {
-                    transactional_id: me.id.as_str().into(),
-                    producer_id: me.producer.id,
-                    producer_epoch: me.producer.epoch,
-                    group_id: me.member.group.as_str().into(),
-                };
+                let request = requests::add_offsets_to_txn(&me.id, me.producer, &me.member.group);
                 Ok(me.client.ask(3, request)?.error_code)
             })?;
         }
@@ -338,12 +313,7 @@ impl Mover {
         let (mut next, mut is_first) = (self.producer, true);
         self.ask("EndTxn", TRANSACTION, |me| {
             let version = if me.newer { 5 } else { 3 };
-            let request = m::EndTxnRequest {
-                transactional_id: me.id.as_str().into(),
-                producer_id: me.producer.id,
-                producer_epoch: me.producer.epoch,
-                committed: commits,
-            };
+            let request = requests::end_txn(&me.id, me.producer, commits);
             me.client.send(version, request)?;
             if std::mem::take(&mut is_first) {
                 observer(Step::Ending)?;
@@ -429,16 +399,9 @@ impl Mover {
         ];
         self.ask("JoinGroup", &again, |me| {
             let request = m::JoinGroupRequest {
-                group_id: me.member.group.as_str().into(),
-                session_timeout_ms: 45_000,
                 rebalance_timeout_ms: 60_000,
                 member_id: me.member.id.as_str().into(),
-                protocol_type: "consumer".into(),
-                protocols: vec![m::join_group::JoinGroupRequestProtocol {
-                    name: "range".into(),
-                    metadata: metadata.0.clone().into(),
-                }],
-                ..Default::default()
+                ..requests::join_group(&me.member.group, 45_000, metadata.0.clone().into())
             };
             let answer = me.client.ask(7, request)?;
             me.member.id = answer.member_id.to_string();

@@ -4,11 +4,11 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use semel_client::v1::{self, Compression};
-use semel_kafka_wire::{Records, messages as m};
+use semel_kafka_wire::Records;
 use semel_tests::batch::{Batch, batches};
 use semel_tests::node::{Dev, binary};
 use semel_tests::wire::{Conn, LIMIT};
-use semel_tests::{clock, tools, wait};
+use semel_tests::{clock, requests, tools, wait};
 
 use super::writer::{Grpc, Writer, batch};
 use super::{KEYS_ON, start};
@@ -129,11 +129,7 @@ fn semel_sends_kafka_clients_no_batch_without_records() -> Result<()> {
             (11, 1, 1, &[(1, true)]),
             (11, 5, 9999, &[(7, true)]),
         ] {
-            let partitions =
-                vec![m::fetch::FetchPartition { fetch_offset, partition_max_bytes, ..Default::default() }];
-            let topics =
-                vec![m::fetch::FetchTopic { topic: "keyed".into(), partitions, ..Default::default() }];
-            let request = m::FetchRequest { replica_id: -1, session_epoch: -1, topics, ..Default::default() };
+            let request = requests::fetch("keyed", 0, fetch_offset, partition_max_bytes);
             let response = writer.client.ask(version, request)?;
             let Records::Bytes(bytes) = &response.responses[0].partitions[0].records else {
                 anyhow::bail!("{response:?}")

@@ -3,6 +3,7 @@
 use anyhow::{Result, ensure};
 use semel_kafka_wire::{ErrorCode, messages as m};
 use semel_tests::batch::Producer;
+use semel_tests::requests;
 use semel_tests::typed::Client;
 use semel_tests::wire::Conn;
 
@@ -36,15 +37,7 @@ fn semel_lets_no_batch_overtake_one_that_came_before_its_partition() -> Result<(
     let (mut conn, mut client) = (Conn::open(node.kafka())?, Client::open(node.kafka())?);
     let producer = conn.init_producer_id()?;
     let mut send = |topic: &str, sequence| {
-        let records = Some(batch("=x").by(producer, sequence).encode().into());
-        let partition_data = vec![m::produce::PartitionProduceData { index: 0, records }];
-        let topic = m::produce::TopicProduceData { name: topic.into(), partition_data, ..Default::default() };
-        let request = m::ProduceRequest {
-            acks: -1,
-            timeout_ms: 30_000,
-            topic_data: vec![topic],
-            transactional_id: None,
-        };
+        let request = requests::produce(topic, 0, batch("=x").by(producer, sequence).encode());
         anyhow::Ok(client.ask(9, request)?.responses[0].partition_responses[0].base_offset)
     };
     assert_eq!(send("new", 0)?, -1);

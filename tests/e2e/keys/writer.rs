@@ -12,7 +12,7 @@ use semel_kafka_wire::{ErrorCode, messages as m};
 use semel_tests::batch::{Batch, Header, NO_PRODUCER, Producer};
 use semel_tests::typed::{Client, TRANSACTIONAL, is_early};
 use semel_tests::wire::{Conn, LIMIT};
-use semel_tests::{clock, wait};
+use semel_tests::{clock, requests, wait};
 use tokio::runtime::Runtime;
 use tonic::transport::Channel;
 
@@ -112,17 +112,11 @@ impl Writer {
         if self.transactional_id.is_some() {
             batch.attributes |= TRANSACTIONAL;
         }
-        let partition_data =
-            vec![m::produce::PartitionProduceData { index: 0, records: Some(batch.encode().into()) }];
         let request = m::ProduceRequest {
             transactional_id: self.transactional_id.map(Into::into),
             acks: self.acks,
             timeout_ms: self.timeout_ms,
-            topic_data: vec![m::produce::TopicProduceData {
-                name: self.topic.into(),
-                partition_data,
-                ..Default::default()
-            }],
+            ..requests::produce(self.topic, 0, batch.encode())
         };
         let answer = wait::until("the last transaction to be complete", LIMIT, || {
             let topics = self.client.ask(12, request.clone())?.responses.into_iter();

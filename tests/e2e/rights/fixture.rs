@@ -8,7 +8,7 @@ use semel_model::TopicId;
 use semel_tests::batch::{Batch, Producer};
 use semel_tests::typed::{Client, TRANSACTIONAL};
 use semel_tests::wire::LIMIT;
-use semel_tests::{clock, wait};
+use semel_tests::{clock, requests, wait};
 
 use super::kafka;
 use super::requests::streams_heartbeat;
@@ -143,10 +143,7 @@ pub(crate) fn write(client: &mut Client, topic: &str, value: &str) -> Result<()>
 }
 
 pub(super) fn commit(group: &str, topic: &str) -> m::OffsetCommitRequest {
-    let partitions = vec![m::offset_commit::OffsetCommitRequestPartition::default()];
-    let topic =
-        m::offset_commit::OffsetCommitRequestTopic { name: topic.into(), partitions, ..Default::default() };
-    m::OffsetCommitRequest { group_id: group.into(), topics: vec![topic], ..Default::default() }
+    requests::offset_commit(group, topic, 0, "")
 }
 
 fn succeed(client: &mut Client, version: i16, request: &Request) -> Result<()> {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
 use semel_kafka_wire::{ErrorCode, messages as m};
-use semel_tests::wait;
 use semel_tests::wire::LIMIT;
+use semel_tests::{requests, wait};
 use serde_json::{Value, json};
 
 use super::calls::outcome;
@@ -32,11 +32,12 @@ fn revoke(secured: &mut Secured) -> Result<()> {
 }
 
 fn fetch(offset: i64, max_wait_ms: i32, session_epoch: i32) -> m::FetchRequest {
-    let partition =
-        m::fetch::FetchPartition { fetch_offset: offset, partition_max_bytes: 1 << 20, ..Default::default() };
-    let topic =
-        m::fetch::FetchTopic { topic: "orders".into(), partitions: vec![partition], ..Default::default() };
-    m::FetchRequest { max_wait_ms, min_bytes: 1, session_epoch, topics: vec![topic], ..Default::default() }
+    m::FetchRequest {
+        max_wait_ms,
+        min_bytes: 1,
+        session_epoch,
+        ..requests::fetch("orders", 0, offset, 1 << 20)
+    }
 }
 
 #[test]

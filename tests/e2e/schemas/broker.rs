@@ -16,7 +16,7 @@ use semel_tests::batch::Batch;
 use semel_tests::node::Dev;
 use semel_tests::typed::Client;
 use semel_tests::wire::{self, Conn, Fate, LIMIT};
-use semel_tests::{clock, http, wait};
+use semel_tests::{clock, http, requests, wait};
 
 use self::mock::{GUID_FRAME, MockRegistry};
 use crate::keys::writer::{Grpc, Writer, batch};
@@ -53,10 +53,7 @@ fn start(settings: &[&str], topic: &[(&str, &str)]) -> Result<(Dev, Arc<MockRegi
 }
 
 fn request(batch: &Batch) -> m::ProduceRequest {
-    let partition_data =
-        vec![m::produce::PartitionProduceData { index: 0, records: Some(batch.encode().into()) }];
-    let topic = m::produce::TopicProduceData { name: "t".into(), partition_data, ..Default::default() };
-    m::ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data: vec![topic], transactional_id: None }
+    requests::produce("t", 0, batch.encode())
 }
 
 fn receive(client: &mut Client) -> Result<(ErrorCode, i64)> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use semel_kafka_wire::{ErrorCode as E, messages as m};
-use semel_tests::{clock, wait};
+use semel_tests::{clock, requests, wait};
 
 use super::cases::{all, at_once, becomes, each, same, takes_at_least};
 use super::members::{Classic, INPUT, commit, listed, start};
@@ -98,10 +98,7 @@ fn long_offsets_outlive_their_commit_by_the_retention() -> Result<()> {
     takes_at_least(60_000, || {
         same(commit(&mut client, "g", INPUT, "")?, E::None)?;
         ensure!(listed(&mut client, "g")?.is_some());
-        let topics =
-            vec![m::offset_fetch::OffsetFetchRequestTopic { name: INPUT.into(), partition_indexes: vec![0] }];
-        let request =
-            m::OffsetFetchRequest { group_id: "g".into(), topics: Some(topics), ..Default::default() };
+        let request = requests::offset_fetch("g", INPUT, 0);
         wait::until("the offset to expire", Duration::from_secs(100), || {
             Ok((client.ask(7, request.clone())?.topics[0].partitions[0].committed_offset == -1).then_some(()))
         })

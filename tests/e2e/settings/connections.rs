@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use semel_kafka_wire::{ErrorCode as E, messages as m};
 use semel_tests::batch::batches;
 use semel_tests::wire::{self, Body, Conn, Fate, frame, produce_body};
-use semel_tests::{clock, wait};
+use semel_tests::{clock, requests, wait};
 
 use super::cases::{QUIET, all, becomes, each, same, takes_at_least};
 use super::node::{Node, sized};
@@ -139,14 +139,7 @@ fn fetches_are_limited_in_size_and_in_sessions() -> Result<()> {
         let mut topic = node.topic(&[])?;
         (0..5).try_for_each(|_| topic.append(&sized(clock::unix_ms(), 600)))?;
         let fetched = topic.conn.fetch(&topic.name, 0, 0, 1 << 20)?;
-        let partitions =
-            vec![m::fetch::FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() }];
-        let topics = vec![m::fetch::FetchTopic {
-            topic: topic.name.as_str().into(),
-            partitions,
-            ..Default::default()
-        }];
-        let request = m::FetchRequest { session_epoch: 0, topics, ..Default::default() };
+        let request = m::FetchRequest { session_epoch: 0, ..requests::fetch(&topic.name, 0, 0, 1 << 20) };
         let mut sessions = 0;
         for _ in 0..16 {
             sessions += i32::from(topic.client.ask(11, request.clone())?.session_id != 0);

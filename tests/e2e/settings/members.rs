@@ -6,8 +6,8 @@ use semel_kafka_wire::messages::streams_group_heartbeat::{
 };
 use semel_kafka_wire::{ErrorCode as E, messages as m};
 use semel_tests::typed::{Client, is_early};
-use semel_tests::wait;
 use semel_tests::wire::{self, Body};
+use semel_tests::{requests, wait};
 
 use super::cases::same;
 use super::node::Node;
@@ -33,17 +33,7 @@ pub(crate) fn patiently<T>(mut ask: impl FnMut() -> Result<(E, T)>) -> Result<(E
 
 /// Commits offset 1 of partition 0 for a group without members.
 pub(crate) fn commit(client: &mut Client, group: &str, topic: &str, metadata: &str) -> Result<E> {
-    let partitions = vec![m::offset_commit::OffsetCommitRequestPartition {
-        committed_offset: 1,
-        committed_metadata: Some(metadata.into()),
-        ..Default::default()
-    }];
-    let topics = vec![m::offset_commit::OffsetCommitRequestTopic {
-        name: topic.into(),
-        partitions,
-        ..Default::default()
-    }];
-    let request = m::OffsetCommitRequest { group_id: group.into(), topics, ..Default::default() };
+    let request = requests::offset_commit(group, topic, 1, metadata);
     Ok(patiently(|| Ok((client.ask(8, request.clone())?.topics[0].partitions[0].error_code, ())))?.0)
 }
 
@@ -66,12 +56,8 @@ impl Classic {
         // A subscription of version 0, without user data.
         let metadata = Body::new().i16(0).i32(1).str(INPUT).i32(-1).0.into();
         let request = m::JoinGroupRequest {
-            group_id: group.into(),
-            session_timeout_ms,
             rebalance_timeout_ms: 60_000,
-            protocol_type: "consumer".into(),
-            protocols: vec![m::join_group::JoinGroupRequestProtocol { name: "range".into(), metadata }],
-            ..Default::default()
+            ..requests::join_group(group, session_timeout_ms, metadata)
         };
         Ok(Self { client: node.client()?, request, generation: -1 })
     }
@@ -205,11 +191,8 @@ impl Member {
 
     fn as_share_consumer(&mut self) -> Result<(E, (i32, i32))> {
         let request = m::ShareGroupHeartbeatRequest {
-            group_id: self.group.as_str().into(),
-            member_id: self.id.as_str().into(),
             member_epoch: self.epoch,
-            subscribed_topic_names: Some(vec![INPUT.into()]),
-            ..Default::default()
+            ..requests::join_share_group(&self.group, &self.id, INPUT)
         };
         let answer = self.client.ask(1, request)?;
         Ok((answer.error_code, (answer.member_epoch, answer.heartbeat_interval_ms)))

@@ -7,7 +7,7 @@ use semel_kafka_wire::{ErrorCode as E, messages as m};
 use semel_tests::cluster::{Cluster, Node};
 use semel_tests::typed::Client;
 use semel_tests::wire::Conn;
-use semel_tests::{clock, http};
+use semel_tests::{clock, http, requests};
 
 use super::cases::{QUIET, all, becomes, each, same, stays, takes_at_least};
 use super::node::{BROKER, Configs, LONG_MAX, alter, metadata, sized};
@@ -205,10 +205,7 @@ fn only_the_rack_aware_selector_sends_consumers_to_a_follower() -> Result<()> {
         create(&cluster, "t", 1, &[1, 2], &[])?;
         let mut client = Client::open(cluster.kafka_of(0))?;
         same(produce(&mut client, -1, "t", 1)?, E::None)?;
-        let partitions =
-            vec![m::fetch::FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() }];
-        let topics = vec![m::fetch::FetchTopic { topic: "t".into(), partitions, ..Default::default() }];
-        let request = m::FetchRequest { rack_id: "r2".into(), topics, ..Default::default() };
+        let request = m::FetchRequest { rack_id: "r2".into(), ..requests::fetch("t", 0, 0, 1 << 20) };
         same(client.ask(11, request)?.responses[0].partitions[0].preferred_read_replica, expected)
     })
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use semel_kafka_wire::{ErrorCode as E, Records, messages as m};
-use semel_tests::clock;
+use semel_tests::{clock, requests};
 use tempfile::TempDir;
 
 use super::cases::{all, becomes, each, same, stays, takes_at_least};
@@ -141,11 +141,8 @@ fn semel_bounds_transfers_the_cache_and_waits() -> Result<()> {
 
 /// By a fetch that does not ask to wait.
 fn has_batches(topic: &mut Topic, fetch_offset: i64) -> Result<bool> {
-    let partitions =
-        vec![m::fetch::FetchPartition { fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() }];
-    let topics =
-        vec![m::fetch::FetchTopic { topic: topic.name.as_str().into(), partitions, ..Default::default() }];
-    let response = topic.client.ask(11, m::FetchRequest { min_bytes: 1, topics, ..Default::default() })?;
+    let request = m::FetchRequest { min_bytes: 1, ..requests::fetch(&topic.name, 0, fetch_offset, 1 << 20) };
+    let response = topic.client.ask(11, request)?;
     let partition = &response.responses[0].partitions[0];
     same(partition.error_code, E::None)?;
     Ok(matches!(&partition.records, Records::Bytes(bytes) if !bytes.is_empty()))

@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, Result};
 use semel_kafka_wire::{ErrorCode as E, messages as m};
+use semel_tests::requests;
 
 use super::cases::{QUIET, all, becomes, each, same, stays};
 use super::members::commit;
@@ -12,12 +13,7 @@ const TRANSACTIONS: &str = "__transaction_state";
 
 /// Creates a topic with the defaults; gives the error and the number of partitions.
 fn create_with_defaults(node: &Node) -> Result<(E, i32)> {
-    let topic = m::create_topics::CreatableTopic {
-        name: "defaults".into(),
-        num_partitions: -1,
-        replication_factor: -1,
-        ..Default::default()
-    };
+    let topic = requests::new_topic("defaults", -1, -1);
     let answer =
         node.client()?.ask(5, m::CreateTopicsRequest { topics: vec![topic], ..Default::default() })?;
     let topic = answer.topics.first().context("a topic in the response")?;

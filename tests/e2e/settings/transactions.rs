@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result};
 use semel_kafka_wire::{ErrorCode as E, messages as m};
-use semel_tests::clock;
+use semel_tests::{clock, requests};
 
 use super::cases::{QUIET, all, becomes, each, same, stays, takes_at_least};
 use super::members::patiently;
@@ -24,12 +24,7 @@ fn a_transaction_timeout_above_the_maximum_is_refused() -> Result<()> {
         each(
             &[(0, refused), (max_ms, E::None), (max_ms + 1, refused)],
             |(transaction_timeout_ms, expected)| {
-                let transactional_id = Some(node.unique_name().into());
-                let request = m::InitProducerIdRequest {
-                    transactional_id,
-                    transaction_timeout_ms,
-                    ..Default::default()
-                };
+                let request = requests::init_producer_id(&node.unique_name(), transaction_timeout_ms);
                 same(patiently(|| Ok((client.ask(4, request.clone())?.error_code, ())))?.0, expected)
             },
         )

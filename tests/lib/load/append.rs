@@ -24,7 +24,7 @@ use crate::history::append::{self as history, Figures, Key, Outcome, Transaction
 use crate::rng::Rng;
 use crate::routed::{Place, Refusal, Routed};
 use crate::typed::{Client, TRANSACTIONAL};
-use crate::{clock, wait};
+use crate::{clock, requests, wait};
 
 /// How long an answer may take before the request is sent again.
 const ANSWER: Duration = Duration::from_secs(5);
@@ -319,12 +319,7 @@ impl Worker {
         let version = self.version(3, 5);
         if commits && self.rng.below(16) == 0 {
             // It dies at the worst moment, and whoever comes next finds a transaction that is there as a whole or not at all.
-            let request = m::EndTxnRequest {
-                transactional_id: name.as_str().into(),
-                producer_id: producer.id,
-                producer_epoch: producer.epoch,
-                committed: true,
-            };
+            let request = requests::end_txn(&name, producer, true);
             self.client.abandon(&coordinator, |client| client.send(version, request));
             return Ok(Outcome::Unknown);
         }
@@ -430,34 +425,19 @@ fn is_fence(code: ErrorCode) -> bool {
 }
 
 fn init(client: &mut Client, id: &str) -> Result<(ErrorCode, Producer)> {
-    let request = m::InitProducerIdRequest {
-        transactional_id: Some(id.into()),
-        transaction_timeout_ms: 60_000,
-        ..Default::default()
-    };
+    let request = requests::init_producer_id(id, 60_000);
     let answer = client.ask(4, request)?;
     Ok((answer.error_code, Producer { id: answer.producer_id, epoch: answer.producer_epoch }))
 }
 
 fn add_offsets(client: &mut Client, id: &str, producer: Producer) -> Result<(ErrorCode, ())> {
-    let request = m::AddOffsetsToTxnRequest {
-        transactional_id: id.into(),
-        producer_id: producer.id,
-        producer_epoch: producer.epoch,
-        group_id: id.into(),
-    };
+    let request = requests::add_offsets_to_txn(id, producer, id);
     Ok((client.ask(3, request)?.error_code, ()))
 }
 
 /// The value with the group's offset, once no transaction is open on it.
 fn progress(client: &mut Client, id: &str) -> Result<(ErrorCode, Option<Value>)> {
-    let topic = m::offset_fetch::OffsetFetchRequestTopic { name: id.into(), partition_indexes: vec![0] };
-    let request = m::OffsetFetchRequest {
-        group_id: id.into(),
-        topics: Some(vec![topic]),
-        require_stable: true,
-        ..Default::default()
-    };
+    let request = m::OffsetFetchRequest { require_stable: true, ..requests::offset_fetch(id, id, 0) };
     let answer = client.ask(7, request)?;
     if answer.error_code != ErrorCode::None {
         return Ok((answer.error_code, None));
@@ -475,25 +455,7 @@ fn commit_offset(
     producer: Producer,
     value: Value,
 ) -> Result<(ErrorCode, ())> {
-    let partition = m::txn_offset_commit::TxnOffsetCommitRequestPartition {
-        partition_index: 0,
-        committed_offset: 1,
-        committed_metadata: Some(value.to_string().into()),
-        ..Default::default()
-    };
-    let topic = m::txn_offset_commit::TxnOffsetCommitRequestTopic {
-        name: id.into(),
-        partitions: vec![partition],
-        ..Default::default()
-    };
-    let request = m::TxnOffsetCommitRequest {
-        transactional_id: id.into(),
-        group_id: id.into(),
-        producer_id: producer.id,
-        producer_epoch: producer.epoch,
-        topics: vec![topic],
-        ..Default::default()
-    };
+    let request = requests::txn_offset_commit(id, producer, id, id, 1, &value.to_string());
     let answer = client.ask(version, request)?;
     let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
     Ok((partition.context("a partition in the answer")?.error_code, ()))

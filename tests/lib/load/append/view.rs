@@ -8,6 +8,7 @@ use semel_kafka_wire::{ErrorCode, Records, messages as m};
 
 use crate::batch::batches;
 use crate::history::append::{Key, Value};
+use crate::requests;
 use crate::routed::{Place, Routed};
 use crate::typed::{CONTROL, Client, TRANSACTIONAL};
 
@@ -103,23 +104,11 @@ fn fetch(
     offset: i64,
 ) -> Result<(ErrorCode, m::fetch::PartitionData)> {
     let request = m::FetchRequest {
-        replica_id: -1,
         max_wait_ms: 100,
         min_bytes: 1,
         max_bytes: 1 << 20,
         isolation_level,
-        session_epoch: -1,
-        topics: vec![m::fetch::FetchTopic {
-            topic: topic.into(),
-            partitions: vec![m::fetch::FetchPartition {
-                partition,
-                fetch_offset: offset,
-                partition_max_bytes: 1 << 20,
-                ..Default::default()
-            }],
-            ..Default::default()
-        }],
-        ..Default::default()
+        ..requests::fetch(topic, partition, offset, 1 << 20)
     };
     let answer = client.ask(11, request)?;
     if answer.error_code != ErrorCode::None {
