@@ -1,12 +1,11 @@
 //! Limits and quotas are the same by Kafka's protocol and by gRPC, and what a broker forwards says who asked.
 
 use std::fs;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use semel_tests::batch::Batch;
-use semel_tests::node::{Dev, binary};
+use semel_tests::node::Dev;
 use semel_tests::wire::{Conn, code};
 use semel_tests::{clock, requests, tools, wait};
 
@@ -14,9 +13,7 @@ use semel_tests::{clock, requests, tools, wait};
 fn semel(node: &Dev, arguments: &str, input: &[u8]) -> Result<tools::Output> {
     let file = node.scratch().join("input");
     fs::write(&file, input)?;
-    let mut command = Command::new(binary("semel")?);
-    command.args(arguments.split(' ')).arg("--server").arg(node.addresses().grpc.to_string());
-    tools::run(command, Some(&file), Duration::from_secs(120))
+    tools::run(node.command(arguments.split(' '))?, Some(&file), Duration::from_secs(120))
 }
 
 #[test]

@@ -2,26 +2,20 @@
 
 use std::fs::{self, File};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use semel_tests::batch::Batch;
-use semel_tests::node::{Dev, binary};
+use semel_tests::node::Dev;
 use semel_tests::tools::{self, sha256};
 use semel_tests::wire::{Conn, code};
 
 const LIMIT: Duration = Duration::from_secs(300);
 const SIZE: u64 = 200 << 20;
 
-fn semel(node: &Dev, arguments: &[&str]) -> Result<Command> {
-    let mut command = Command::new(binary("semel")?);
-    command.args(arguments).arg("--server").arg(node.addresses().grpc.to_string());
-    Ok(command)
-}
-
 fn run(node: &Dev, arguments: &[&str], input: Option<&Path>) -> Result<String> {
-    tools::run(semel(node, arguments)?, input, LIMIT)?.ok().with_context(|| arguments.join(" "))
+    tools::run(node.command(arguments)?, input, LIMIT)?.ok().with_context(|| arguments.join(" "))
 }
 
 #[test]
@@ -71,7 +65,7 @@ fn tour() -> Result<()> {
     run(&node, &["cluster", "status"], None)?;
     run(&node, &["topic", "delete", "cli"], None)?;
     // An error says what is wrong and is one to a script too.
-    let missing = tools::run(semel(&node, &["consume", "cli", "-e"])?, None, LIMIT)?;
+    let missing = tools::run(node.command(["consume", "cli", "-e"])?, None, LIMIT)?;
     ensure!(missing.code != Some(0) && missing.stderr.contains("cli"), "{missing:?}");
     node.stop()
 }
@@ -87,7 +81,7 @@ fn long_two_hundred_megabytes_over_grpc() -> Result<()> {
     run(&node, &["produce", "lines", "-p", "0", "-z", "lz4", "-q"], Some(&corpus))?;
     let read = |node: &Dev, name: &str| {
         let out = node.scratch().join(name);
-        let mut command = semel(node, &["consume", "lines", "-p", "0", "-e", "-q", "-f", "%s\\n"])?;
+        let mut command = node.command(["consume", "lines", "-p", "0", "-e", "-q", "-f", "%s\\n"])?;
         // Two hundred megabytes go to a file of their own, past the harness.
         let status = command.stdout(Stdio::from(File::create(&out)?)).status()?;
         ensure!(status.success(), "consume: {status}");
@@ -123,7 +117,7 @@ fn each_copy_of_a_topic_gets_all_of_it() -> Result<()> {
     std::fs::write(&lines, "a\nb\n")?;
     run(&node, &["topic", "create", "source", "old", "one", "two"], None)?;
     let copy = |to: &str, more: &[&str], records: usize| {
-        let command = semel(&node, &[&["copy", "source", to, "--id", to], more].concat())?;
+        let command = node.command([&["copy", "source", to, "--id", to], more].concat())?;
         let mut copying =
             semel_tests::node::Process::spawn("copy", command, &node.scratch().join("copy.log"))?;
         let read =

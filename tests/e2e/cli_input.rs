@@ -36,23 +36,12 @@ sys.stdout.buffer.write(screen)
 sys.exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
 "#;
 
-/// `words` are separated by spaces only, so that one may hold a line feed.
-fn command(node: &Dev, words: &str) -> Result<Command> {
-    let mut command = Command::new(binary("semel")?);
-    command.args(words.split(' ')).arg(format!("--server={}", node.addresses().grpc));
-    Ok(command)
-}
-
-fn semel(node: &Dev, words: &str) -> Result<Output> {
-    tools::run(command(node, words)?, None, LIMIT)
-}
-
 fn semel_json(node: &Dev, words: &str) -> Result<Value> {
-    Ok(serde_json::from_str(&semel(node, &format!("{words} --output json"))?.ok()?)?)
+    Ok(serde_json::from_str(&node.semel(&format!("{words} --output json"))?.ok()?)?)
 }
 
 fn at_terminal(node: &Dev, words: &str, answers: &str) -> Result<Output> {
-    let (mut python, semel) = (Command::new("python3"), command(node, words)?);
+    let (mut python, semel) = (Command::new("python3"), node.command(words.split(' '))?);
     python.args(["-c", TERMINAL, answers]).arg(semel.get_program()).args(semel.get_args());
     tools::run(python, None, LIMIT)
 }
@@ -60,12 +49,12 @@ fn at_terminal(node: &Dev, words: &str, answers: &str) -> Result<Output> {
 #[test]
 fn a_new_group_is_announced_and_deletions_are_confirmed_at_a_terminal() -> Result<()> {
     let mut node = Dev::start()?;
-    semel(&node, "topic create t")?.ok()?;
+    node.semel("topic create t")?.ok()?;
     let screen = at_terminal(&node, "group reset-offsets g -t t --to earliest", "n")?;
     ensure!(screen.code == Some(1) && screen.stdout.contains("create group g, which does not"), "{screen:?}");
     ensure!(semel_json(&node, "group list")? == json!([]));
     for is_new in [true, false] {
-        let said = semel(&node, "group reset-offsets g -t t --to earliest")?;
+        let said = node.semel("group reset-offsets g -t t --to earliest")?;
         ensure!(
             said.code == Some(0) && said.stderr.contains("did not exist and was created") == is_new,
             "{said:?}"
@@ -89,7 +78,7 @@ fn a_new_group_is_announced_and_deletions_are_confirmed_at_a_terminal() -> Resul
         "topic alter t --set retention.ms=1000",
         "cluster features --set transaction.version=1 --allow-downgrade",
     ] {
-        ensure!(!semel(&node, &format!("{words} --dry-run"))?.ok()?.is_empty());
+        ensure!(!node.semel(&format!("{words} --dry-run"))?.ok()?.is_empty());
         let screen = at_terminal(&node, words, "n")?;
         ensure!(screen.code == Some(1) && screen.stdout.contains("[y/N]"), "{screen:?}");
     }
@@ -97,9 +86,9 @@ fn a_new_group_is_announced_and_deletions_are_confirmed_at_a_terminal() -> Resul
 
     ensure!(at_terminal(&node, "topic delete t", "no")?.code == Some(1));
     at_terminal(&node, "topic delete t", "y")?.ok()?;
-    ensure!(semel(&node, "topic purge t --dry-run")?.ok()?.starts_with("would purge deleted topic t"));
-    ensure!(semel(&node, "topic restore t --dry-run")?.ok()?.starts_with("would restore deleted topic t"));
-    semel(&node, "topic create t")?.ok()?;
+    ensure!(node.semel("topic purge t --dry-run")?.ok()?.starts_with("would purge deleted topic t"));
+    ensure!(node.semel("topic restore t --dry-run")?.ok()?.starts_with("would restore deleted topic t"));
+    node.semel("topic create t")?.ok()?;
     let screen = at_terminal(&node, "topic restore t --replace", "n")?;
     ensure!(screen.code == Some(1) && screen.stdout.contains("delete topic t with"), "{screen:?}");
     ensure!(!at_terminal(&node, "topic purge t --yes", "")?.ok()?.contains("[y/N]"));
@@ -126,7 +115,7 @@ fn kcat_logs_in_with_a_password_that_was_typed_or_saved_by_any_editor() -> Resul
         login.arg(format!("-Xsasl.username={user}"));
         tools::run(login, None, LIMIT)?.ok()?;
     }
-    ensure!(semel(&node, "user delete bom --dry-run")?.ok()? == "would delete user bom\n");
+    ensure!(node.semel("user delete bom --dry-run")?.ok()? == "would delete user bom\n");
     ensure!(semel_json(&node, "user delete bom")? == json!({"name": "bom", "deleted": true}));
     node.stop()
 }
@@ -135,8 +124,8 @@ fn kcat_logs_in_with_a_password_that_was_typed_or_saved_by_any_editor() -> Resul
 fn uncommitted_records_are_pointed_out_and_ids_stay_text() -> Result<()> {
     const ID: &str = "t\nforged\x1b[31m";
     let mut node = Dev::start()?;
-    semel(&node, "topic create t")?.ok()?;
-    let notes = |flags: &str| Ok::<_, anyhow::Error>(semel(&node, &format!("consume t {flags}"))?.stderr);
+    node.semel("topic create t")?.ok()?;
+    let notes = |flags: &str| Ok::<_, anyhow::Error>(node.semel(&format!("consume t {flags}"))?.stderr);
     tokio::runtime::Runtime::new()?.block_on(async {
         let cluster = Cluster::connect(&[node.addresses().grpc.to_string()], Config::default()).await?;
         let mut producer = cluster.transactional(ID, TransactionalConfig::default()).await?;
@@ -144,7 +133,7 @@ fn uncommitted_records_are_pointed_out_and_ids_stay_text() -> Result<()> {
         committed.send(ProducerRecord::to("t").value("kept")).await?;
         committed.commit().await?;
         wait::until("the commit", LIMIT, || {
-            Ok((semel(&node, "consume t -e --isolation committed")?.ok()? == "kept\n").then_some(()))
+            Ok((node.semel("consume t -e --isolation committed")?.ok()? == "kept\n").then_some(()))
         })?;
         ensure!(notes("-e")?.is_empty() && notes("-c 1")?.is_empty());
 
@@ -152,7 +141,7 @@ fn uncommitted_records_are_pointed_out_and_ids_stay_text() -> Result<()> {
         open.send(ProducerRecord::to("t").value("undone")).await?;
         let said = notes("-c 2")?;
         ensure!(said.contains("an open transaction") && said.contains("--isolation committed"), "{said}");
-        let planned = semel(&node, &format!("txn abort {ID} --dry-run"))?.ok()?;
+        let planned = node.semel(&format!("txn abort {ID} --dry-run"))?.ok()?;
         ensure!(planned.starts_with(r"would abort the transaction of t\nforged\u{1b}[31m in"), "{planned}");
         ensure!(
             semel_json(&node, &format!("txn abort {ID}"))?
@@ -170,7 +159,7 @@ fn uncommitted_records_are_pointed_out_and_ids_stay_text() -> Result<()> {
         ensure!(notes(flags)?.is_empty(), "{flags}");
     }
     for (words, lines) in [("txn list", 2), ("group list", 2), (&format!("group delete {ID}"), 1)] {
-        let Output { stdout, stderr, .. } = semel(&node, words)?;
+        let Output { stdout, stderr, .. } = node.semel(words)?;
         let text = stdout + &stderr;
         ensure!(text.lines().count() == lines && text.contains(r"t\nforged\u{1b}[31m"), "{words}: {text:?}");
     }
@@ -180,13 +169,13 @@ fn uncommitted_records_are_pointed_out_and_ids_stay_text() -> Result<()> {
 #[test]
 fn a_copy_and_a_consumer_leave_their_groups_at_sigterm() -> Result<()> {
     let mut node = Dev::start()?;
-    semel(&node, "topic create from to")?.ok()?;
+    node.semel("topic create from to")?.ok()?;
     let lines = node.scratch().join("lines");
     fs::write(&lines, "a\n")?;
-    semel(&node, &format!("produce from -l {}", lines.display()))?.ok()?;
+    node.semel(&format!("produce from -l {}", lines.display()))?.ok()?;
     for (group, words) in [("copy", "copy from to --id one -g copy"), ("consume", "consume from -g consume")]
     {
-        let mut member = Process::spawn(group, command(&node, words)?, &node.scratch().join(group))?;
+        let mut member = Process::spawn(group, node.command(words.split(' '))?, &node.scratch().join(group))?;
         let describe = || semel_json(&node, &format!("group describe {group}"));
         wait::until("a member", LIMIT, || {
             Ok(describe().ok().filter(|seen| seen["partitions"][0]["committed"] == 1))
@@ -200,14 +189,14 @@ fn a_copy_and_a_consumer_leave_their_groups_at_sigterm() -> Result<()> {
 #[test]
 fn copy_counts_dead_letter_records_separately() -> Result<()> {
     let mut node = Dev::start()?;
-    semel(&node, "topic create from dead")?.ok()?;
-    semel(&node, "topic create to --set max.message.bytes=1000")?.ok()?;
+    node.semel("topic create from dead")?.ok()?;
+    node.semel("topic create to --set max.message.bytes=1000")?.ok()?;
     let lines = node.scratch().join("lines");
     fs::write(&lines, format!("{}\nsmall\n", "x".repeat(2000)))?;
-    semel(&node, &format!("produce from -l {}", lines.display()))?.ok()?;
-    let copy = command(&node, "copy from to --id one --dead-letters dead")?;
+    node.semel(&format!("produce from -l {}", lines.display()))?.ok()?;
+    let copy = node.command("copy from to --id one --dead-letters dead".split(' '))?;
     let mut copy = Process::spawn("copy", copy, &node.scratch().join("copy"))?;
-    semel(&node, "consume to -c 1 --isolation committed")?.ok()?;
+    node.semel("consume to -c 1 --isolation committed")?.ok()?;
     ensure!(copy.stop()?.success());
     // The signal may arrive before the response to the last commit, so the small record is not always counted.
     let said = copy.tail();
@@ -258,14 +247,14 @@ fn a_profile_finds_a_node_that_is_still_starting_and_a_variable_overrides_it() -
 #[test]
 fn habits_from_other_tools_work_or_get_a_hint() -> Result<()> {
     let mut node = Dev::start()?;
-    semel(&node, "topic create a b --config retention.ms=1h")?.ok()?;
+    node.semel("topic create a b --config retention.ms=1h")?.ok()?;
     let line = node.scratch().join("line");
     fs::write(&line, "k42v\n")?;
-    let produce = |words| tools::run(command(&node, words)?, Some(&line), LIMIT);
+    let produce = |words| tools::run(node.command(words.split(' '))?, Some(&line), LIMIT);
     ensure!(produce("produce a -q -k 42")?.stderr.contains("--key \"42\""));
     ensure!(produce("topic produce b -q --key-delimiter 42")?.stderr.is_empty());
     for flags in ["-e", "-n 2 -g g"] {
-        let printed = semel(&node, &format!("topic consume a b a -f %t=%v; {flags}"))?.ok()?;
+        let printed = node.semel(&format!("topic consume a b a -f %t=%v; {flags}"))?.ok()?;
         ensure!(printed == "a=v;b=v;" || printed == "b=v;a=v;", "{printed}");
     }
     produce("produce b")?.ok()?;

@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -12,7 +11,7 @@ use semel_client::{
     Cluster as Client, Config, DeadLetter, Header, Isolation, NewRecord, Offset, PartitionIndex,
     ProducerConfig, ProducerRecord, ReadOptions, v1,
 };
-use semel_tests::node::{Dev, Process, binary};
+use semel_tests::node::{Dev, Process};
 use semel_tests::rng::Rng;
 use semel_tests::{tools, wait};
 
@@ -58,19 +57,13 @@ impl Stage {
         Ok(stage)
     }
 
-    fn command(&self, arguments: &[&str]) -> Result<Command> {
-        let mut command = Command::new(binary("semel")?);
-        command.args(arguments).arg("--server").arg(self.node.addresses().grpc.to_string());
-        Ok(command)
-    }
-
     fn semel(&self, arguments: &[&str]) -> Result<String> {
-        tools::run(self.command(arguments)?, None, LIMIT)?.ok().with_context(|| arguments.join(" "))
+        tools::run(self.node.command(arguments)?, None, LIMIT)?.ok().with_context(|| arguments.join(" "))
     }
 
     fn spawn(&self, arguments: &[&str]) -> Result<Process> {
         let log: &Path = &self.node.scratch().join(format!("{}.log", arguments[0]));
-        Process::spawn(arguments[0], self.command(arguments)?, log)
+        Process::spawn(arguments[0], self.node.command(arguments)?, log)
     }
 
     /// Numbers into all partitions in turn; some are followed by much that nobody needs.

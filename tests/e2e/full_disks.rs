@@ -1,16 +1,15 @@
 //! The runbook for a full disk, rehearsed on each supported file system.
 
 use std::net::SocketAddr;
-use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use semel_tests::batch::Batch;
 use semel_tests::cluster::{Cluster, Node};
 use semel_tests::disk::{FileSystem, SmallDisk};
-use semel_tests::node::{Dev, binary};
+use semel_tests::node::Dev;
 use semel_tests::programs::Programs;
 use semel_tests::wire::{Conn, LIMIT, code};
-use semel_tests::{clock, http, tools, wait};
+use semel_tests::{clock, http, programs, wait};
 
 const KAFKA_STORAGE_ERROR: i16 = 56;
 const DAY_MS: i64 = 86_400_000;
@@ -23,9 +22,7 @@ const DELETE_RECORDS: &[&str] = &["topic delete-records TOPIC --all-partitions -
 const PURGE: &[&str] = &["topic delete TOPIC --yes", "topic purge TOPIC --yes"];
 
 fn semel(server: SocketAddr, words: &str) -> Result<String> {
-    let mut command = Command::new(binary("semel")?);
-    command.arg(format!("--server={server}")).args(words.split_whitespace());
-    tools::run(command, None, LIMIT)?.ok().with_context(|| words.to_owned())
+    programs::semel(server, words)?.ok().with_context(|| words.to_owned())
 }
 
 fn apply(server: SocketAddr, remedy: &[&str], topic: &str) -> Result<()> {

@@ -11,12 +11,13 @@ use semel_kafka_wire::messages as m;
 use semel_tests::cluster::{Cluster, Node};
 use semel_tests::node::Dev;
 use semel_tests::programs::Programs;
+use semel_tests::programs::semel;
 use semel_tests::tools::{self, Output, kcat};
 use semel_tests::typed::Client;
 use semel_tests::wire::{Body, Conn, frame};
 use semel_tests::{clock, http, wait};
 
-use crate::nodes::{Authority, ready_address, semel};
+use crate::nodes::{Authority, ready_address};
 
 const LIMIT: Duration = Duration::from_secs(60);
 

@@ -18,7 +18,8 @@ use semel_tests::cluster::{Cluster, Node};
 use semel_tests::load::set;
 use semel_tests::node::{Dev, Process, binary};
 use semel_tests::programs::Programs;
-use semel_tests::tools::{self, Output};
+use semel_tests::programs::semel;
+use semel_tests::tools::{self};
 use semel_tests::typed::Client;
 use semel_tests::{balancer, clock, http, wait};
 use tempfile::TempDir;
@@ -71,12 +72,6 @@ impl Authority {
         fs::write(&path, text)?;
         Ok(path.display().to_string())
     }
-}
-
-pub(crate) fn semel(server: SocketAddr, words: &str) -> Result<Output> {
-    let mut command = Command::new(binary("semel")?);
-    command.arg(format!("--server={server}")).args(words.split_whitespace());
-    tools::run(command, None, LIMIT)
 }
 
 fn log_of(cluster: &Cluster, node: Node) -> Result<String> {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use semel_tests::node::{Dev, binary};
+use semel_tests::programs;
 use semel_tests::tools::{self, Output, kafka_tool, kcat};
 use semel_tests::wire::{Body, Conn, Fate, frame};
 use tempfile::TempDir;
@@ -48,9 +49,7 @@ impl Certificates {
 }
 
 fn semel(node: &Dev, words: &str) -> Result<Output> {
-    let mut command = Command::new(binary("semel")?);
-    command.arg(format!("--server={}", node.addresses().grpc)).args(words.split_whitespace());
-    tools::run(command, None, LIMIT)
+    programs::semel(node.addresses().grpc, words)
 }
 
 fn librdkafka(node: &Dev, words: &str) -> Result<Output> {

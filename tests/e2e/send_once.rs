@@ -1,7 +1,6 @@
 //! Idempotency keys and conditional appends through the Rust client and the command line.
 
 use std::fs;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -11,7 +10,7 @@ use semel_client::{
     IDEMPOTENCY_KEY, Isolation, NewRecord, Offset, PartitionIndex, ProducerConfig, ProducerRecord,
     ReadOptions, Refusal, partition_for_key, v1,
 };
-use semel_tests::node::{Dev, Process, binary};
+use semel_tests::node::{Dev, Process};
 use semel_tests::{tools, wait};
 use serde_json::Value;
 
@@ -68,16 +67,10 @@ impl Stage {
         wait::until(format!("{count} records in {topic}"), LIMIT, all)
     }
 
-    fn command(&self, words: &str) -> Result<Command> {
-        let mut command = Command::new(binary("semel")?);
-        command.args(words.split(' ')).arg("--server").arg(self.node.addresses().grpc.to_string());
-        Ok(command)
-    }
-
     fn semel(&self, words: &str, input: &str) -> Result<tools::Output> {
         let file = self.node.scratch().join("input");
         fs::write(&file, input)?;
-        tools::run(self.command(words)?, Some(&file), LIMIT)
+        tools::run(self.node.command(words.split(' '))?, Some(&file), LIMIT)
     }
 
     fn produce(&self, words: &str, input: &str) -> Result<Value> {
@@ -284,7 +277,7 @@ fn copy_checks_keys_only_if_asked(stage: &Stage) -> Result<()> {
     let mut copies = Vec::new();
     for (target, keys, flag, ..) in cases {
         stage.create(target, 1, keys)?;
-        let command = stage.command(&format!("copy source {target} --id {target}{flag}"))?;
+        let command = stage.node.command(format!("copy source {target} --id {target}{flag}").split(' '))?;
         copies.push(Process::spawn(target, command, &stage.node.scratch().join("copy.log"))?);
     }
     for (target, _, _, count, name) in cases {

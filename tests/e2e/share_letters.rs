@@ -1,14 +1,13 @@
 //! Dead letters of share groups (KIP-1191): a record that is given up is in the dead-letter topic before it is archived.
 
 use std::net::SocketAddr;
-use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use semel_kafka_wire::{ErrorCode as E, messages as m};
 use semel_record::{Batches, DecodeLimits, Record};
 use semel_tests::batch::Batch;
 use semel_tests::cluster::{Cluster, Kind, Node};
-use semel_tests::node::{Dev, binary};
+use semel_tests::node::Dev;
 use semel_tests::typed::Client;
 use semel_tests::wire::{Conn, LIMIT};
 use semel_tests::{clock, http, tools, wait};
@@ -31,18 +30,12 @@ fn start(node: &[&str], partitions: i32, group: &[(&str, &str)]) -> Result<(Dev,
     Ok((node, client))
 }
 
-fn command(node: &Dev, words: &str) -> Result<Command> {
-    let mut command = Command::new(binary("semel")?);
-    command.args(words.split(' ')).arg("--server").arg(node.addresses().grpc.to_string());
-    Ok(command)
-}
-
 fn semel(node: &Dev, words: &str) -> Result<String> {
-    tools::run(command(node, words)?, None, LIMIT)?.ok()
+    node.semel(words)?.ok()
 }
 
 fn health(node: &Dev) -> Result<String> {
-    Ok(tools::run(command(node, "cluster health")?, None, LIMIT)?.stdout)
+    Ok(tools::run(node.command("cluster health".split(' '))?, None, LIMIT)?.stdout)
 }
 
 fn read(leader: SocketAddr, topic: &str, partition: i32) -> Result<Vec<Record>> {

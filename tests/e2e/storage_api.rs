@@ -1,12 +1,11 @@
 //! `semel.storage.v1`, and what the command line, `explain` and the console do with tiered records.
 
 use std::fs;
-use std::process::Command;
 
 use anyhow::{Result, ensure};
 use semel_tests::batch::Batch;
-use semel_tests::node::{Dev, binary};
-use semel_tests::tools::{self, Output};
+use semel_tests::node::Dev;
+use semel_tests::tools::{self};
 use semel_tests::wait;
 use semel_tests::wire::{Conn, LIMIT, code};
 use serde_json::{Value, json};
@@ -15,14 +14,8 @@ use tempfile::TempDir;
 use crate::console::browser::{Browser, each};
 use crate::rights::secured::{ADMIN, Secured};
 
-fn semel(node: &Dev, line: &str) -> Result<Output> {
-    let mut command = Command::new(binary("semel")?);
-    command.args(line.split(' ')).arg("--server").arg(node.addresses().grpc.to_string());
-    tools::run(command, None, LIMIT)
-}
-
 fn json(node: &Dev, line: &str) -> Result<Value> {
-    Ok(serde_json::from_str(&semel(node, &format!("{line} --output json"))?.ok()?)?)
+    Ok(serde_json::from_str(&node.semel(&format!("{line} --output json"))?.ok()?)?)
 }
 
 #[test]
@@ -38,9 +31,8 @@ fn no_tool_takes_a_download_or_an_outage_for_the_end_of_a_partition() -> Result<
         "transaction.state.log.num.partitions=1",
     ])?;
     let mut console = Browser::of(node.process()?)?;
-    semel(&node, "topic create plain")?.ok()?;
-    semel(&node, "topic create cold -p 3 --set remote.storage.enable=true --set local.retention.ms=1")?
-        .ok()?;
+    node.semel("topic create plain")?.ok()?;
+    node.semel("topic create cold -p 3 --set remote.storage.enable=true --set local.retention.ms=1")?.ok()?;
     // Each reader gets a partition that no other has brought into the cache.
     let batch = Batch::of(1_750_000_000_000, &[(None, Some(b"a")), (None, Some(b"b"))]).encode();
     for partition in 0..3 {
@@ -53,18 +45,18 @@ fn no_tool_takes_a_download_or_an_outage_for_the_end_of_a_partition() -> Result<
         json(&node, "topic describe cold")?[0]["partitions"][0]["tiered"],
         json!({"start_offset": 0, "end_offset": 2, "size_bytes": batch.len(), "local_start_offset": 2})
     );
-    ensure!(semel(&node, "topic describe cold")?.ok()?.contains("TIERED END"));
-    ensure!(!semel(&node, "topic describe plain")?.ok()?.contains("TIERED"));
+    ensure!(node.semel("topic describe cold")?.ok()?.contains("TIERED END"));
+    ensure!(!node.semel("topic describe plain")?.ok()?.contains("TIERED"));
     assert_eq!(each(&console.get("storage/topics")?["rows"], "/offsets"), json!([6]));
 
     let consume = |partition| format!("consume cold --partition {partition} --from earliest --exit-at-end");
-    assert_eq!(semel(&node, &consume(0))?.ok()?, "a\nb\n");
+    assert_eq!(node.semel(&consume(0))?.ok()?, "a\nb\n");
     assert_eq!(each(&console.get("records?topic=cold&partition=1")?["records"], "/offset"), json!([0, 1]));
-    semel(&node, "config set semel.backup.interval.ms=60000")?.ok()?;
+    node.semel("config set semel.backup.interval.ms=60000")?.ok()?;
     assert_eq!(console.until("storage", |store| store["cutCount"] != 0)?["tieredBytes"], 3 * batch.len());
 
     fs::rename(&store, &away)?;
-    let failed = semel(&node, &format!("{} --timeout 1s", consume(2)))?;
+    let failed = node.semel(&format!("{} --timeout 1s", consume(2)))?;
     ensure!(failed.code == Some(1), "{}", failed.stderr);
     wait::until("an explanation", LIMIT, || {
         Ok((json(&node, "explain topic cold")?["findings"][0]["cause"] == "tiered_read_failing")
@@ -73,7 +65,7 @@ fn no_tool_takes_a_download_or_an_outage_for_the_end_of_a_partition() -> Result<
     assert_eq!(json(&node, "explain topic plain")?["findings"], json!([]));
     console.until("storage", |store| store["listError"].is_string() && store["problems"] != json!([]))?;
     fs::rename(&away, &store)?;
-    assert_eq!(semel(&node, &consume(2))?.ok()?, "a\nb\n");
+    assert_eq!(node.semel(&consume(2))?.ok()?, "a\nb\n");
     Ok(())
 }
 

@@ -1,6 +1,7 @@
 //! Semel's binaries (or Apache Kafka) as processes: start, ready, stop, `kill -9`, and what they cost.
 
 use std::collections::VecDeque;
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Seek, Write};
 use std::net::{SocketAddr, TcpListener, UdpSocket};
@@ -15,7 +16,7 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tempfile::TempDir;
 
-use crate::programs::Programs;
+use crate::programs::{COMMAND_LIMIT, Programs};
 use crate::{clock, tools, wait};
 
 /// How long a stop by a signal may take.
@@ -458,6 +459,24 @@ impl Dev {
     #[must_use]
     pub fn addresses(&self) -> Addresses {
         self.addresses.expect("a node that was launched")
+    }
+
+    /// A `semel` command of the build under test, directed at this node.
+    ///
+    /// # Errors
+    /// As [`binary`].
+    pub fn command(&self, arguments: impl IntoIterator<Item: AsRef<OsStr>>) -> Result<Command> {
+        let mut command = Command::new(binary("semel")?);
+        command.args(arguments).arg("--server").arg(self.addresses().grpc.to_string());
+        Ok(command)
+    }
+
+    /// Runs such a command. `words` are separated by spaces only, so that one may hold a line feed.
+    ///
+    /// # Errors
+    /// As [`tools::run`]; the command's own failure is no error here.
+    pub fn semel(&self, words: &str) -> Result<tools::Output> {
+        tools::run(self.command(words.split(' '))?, None, COMMAND_LIMIT)
     }
 
     /// The process.

@@ -1,8 +1,10 @@
 //! The Semel binaries that a test runs, and their environment.
 
 use std::ffi::OsString;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
@@ -87,6 +89,19 @@ impl Programs {
         command.envs(self.environment.iter().cloned());
         Ok(command)
     }
+}
+
+/// The time limit of one `semel` command.
+pub(crate) const COMMAND_LIMIT: Duration = Duration::from_secs(180);
+
+/// Runs `semel` against a gRPC address, with arguments that are separated by white space.
+///
+/// # Errors
+/// As [`tools::run`]; the command's own failure is no error here.
+pub fn semel(server: SocketAddr, words: &str) -> Result<tools::Output> {
+    let mut command = Programs::default().command("semel")?;
+    command.arg(format!("--server={server}")).args(words.split_whitespace());
+    tools::run(command, None, COMMAND_LIMIT)
 }
 
 /// Cargo puts programs into the profile's folder, and tests into `deps` below it.

@@ -12,7 +12,6 @@ use semel_proto::queue_v1::{
 };
 use semel_proto::v1::PublishRecord;
 use semel_tests::node::Dev;
-use semel_tests::programs::Programs;
 use semel_tests::{clock, tools};
 use serde_json::json;
 use tonic::{Code, Status};
@@ -56,9 +55,7 @@ impl Stage {
     }
 
     fn semel(&self, words: &str) -> Result<String> {
-        let mut command = Programs::default().command("semel")?;
-        command.args(words.split(' ')).arg(format!("--server={}", self.node.addresses().grpc));
-        tools::run(command, None, LIMIT)?.ok()
+        tools::run(self.node.command(words.split(' '))?, None, LIMIT)?.ok()
     }
 
     /// The committed values, sorted.

@@ -5,11 +5,10 @@ mod scenarios;
 mod schemas;
 mod surfaces;
 
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use semel_tests::node::{Dev, binary};
+use semel_tests::node::Dev;
 use semel_tests::tools::{self, Output};
 use serde_json::Value;
 
@@ -37,9 +36,7 @@ impl Clusters {
 
 /// Runs a `semel` command against `node`. It may fail.
 fn semel(node: &Dev, arguments: &[&str]) -> Result<Output> {
-    let mut command = Command::new(binary("semel")?);
-    command.args(arguments).arg("--server").arg(node.addresses().grpc.to_string());
-    tools::run(command, None, LIMIT)
+    tools::run(node.command(arguments)?, None, LIMIT)
 }
 
 /// The JSON output of a command that must succeed.

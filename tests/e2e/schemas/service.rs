@@ -13,7 +13,7 @@ use anyhow::{Result, ensure};
 use semel_tests::cluster::{Cluster, Node};
 use semel_tests::node::{Dev, Process, binary, free_port};
 use semel_tests::programs::Programs;
-use semel_tests::{tools, wait};
+use semel_tests::{programs, tools, wait};
 use serde_json::{Value, json};
 
 use super::{Registry, dev};
@@ -21,9 +21,7 @@ use super::{Registry, dev};
 pub(super) const LIMIT: Duration = Duration::from_secs(120);
 
 pub(super) fn semel(node: &Dev, words: &str) -> Result<String> {
-    let mut command = Command::new(binary("semel")?);
-    command.arg(format!("--server={}", node.addresses().grpc)).args(words.split_whitespace());
-    tools::run(command, None, LIMIT)?.ok()
+    programs::semel(node.addresses().grpc, words)?.ok()
 }
 
 pub(super) fn status(registry: &Registry, request: &str) -> Result<u16> {

@@ -115,11 +115,7 @@ fn retries_and_goes_on(mut command: Command) -> Result<()> {
 
 #[test]
 fn semel_produce_retries_through_an_outage() -> Result<()> {
-    let (_, stored) = through_an_outage(|node| {
-        let mut command = Command::new(binary("semel")?);
-        command.args(["produce", "t", "--server", &node.addresses().grpc.to_string()]);
-        Ok(command)
-    })?;
+    let (_, stored) = through_an_outage(|node| node.command(["produce", "t"]))?;
     assert_eq!(stored, "0=x");
     Ok(())
 }
