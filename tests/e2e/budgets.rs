@@ -10,7 +10,7 @@ use semel_tests::programs::Programs;
 use semel_tests::site::{Shape, Site};
 use semel_tests::typed::Client;
 use semel_tests::wire::{Body, Conn, Reader};
-use semel_tests::{clock, wait};
+use semel_tests::{clock, disk, wait};
 
 const LIMIT: Duration = Duration::from_secs(600);
 
@@ -45,14 +45,7 @@ fn within_open_files(limit: u32, partitions: i32, segments: i64) -> Result<()> {
     node.launch()?;
 
     let logs = (0..partitions).map(|index| node.partition_dir("t", index)).collect::<Result<Vec<_>>>()?;
-    let count = |dir| {
-        Ok::<_, std::io::Error>(
-            std::fs::read_dir(dir)?
-                .flatten()
-                .filter(|file| file.path().extension().is_some_and(|end| end == "log"))
-                .count(),
-        )
-    };
+    let count = |dir: &std::path::Path| disk::files(dir, "log").map(|segments| segments.len());
     ensure!(i64::try_from(count(&logs[0])?)? == segments);
     Client::open(node.kafka())?.set_configs(2, "t", &[("cleanup.policy", "compact")])?;
     for dir in &logs {

@@ -1,11 +1,11 @@
 //! Apache Kafka's `DumpLogSegments` reads what the node wrote, record by record, and finds its indexes sane.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use semel_tests::batch::Batch;
+use semel_tests::disk::files;
 use semel_tests::node::Dev;
 use semel_tests::tools::{self, kafka_tool, python_client};
 use semel_tests::wait;
@@ -13,13 +13,6 @@ use semel_tests::wire::{Conn, code};
 
 const LIMIT: Duration = Duration::from_secs(120);
 const AT: i64 = 1_750_000_000_000;
-
-fn files(dir: &Path, extension: &str) -> Result<Vec<PathBuf>> {
-    let mut files: Vec<_> = fs::read_dir(dir)?.map(|e| Ok(e?.path())).collect::<Result<_>>()?;
-    files.retain(|p| p.extension().is_some_and(|e| e == extension));
-    files.sort();
-    Ok(files)
-}
 
 fn dump(files: &[PathBuf], options: &[&str]) -> Result<String> {
     let list: Vec<_> = files.iter().map(|p| p.to_string_lossy()).collect();

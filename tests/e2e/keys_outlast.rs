@@ -13,7 +13,7 @@ use semel_tests::load::keyed::KEYS_ON;
 use semel_tests::routed::{Place, Routed};
 use semel_tests::typed::Client;
 use semel_tests::wire::Conn;
-use semel_tests::{clock, wait};
+use semel_tests::{clock, disk, wait};
 
 const LIMIT: Duration = Duration::from_secs(90);
 /// The cleaner and retention look often.
@@ -170,8 +170,7 @@ fn a_replica_that_lost_its_disk_or_has_damage_gets_the_keys_back() -> Result<()>
     cluster.stop_broker(0)?;
     orders.check_known("after the loss of a disk")?;
 
-    let files = fs::read_dir(cluster.path("b1").join("t-0"))?.flatten().map(|file| file.path());
-    for run in files.filter(|path| path.extension().is_some_and(|extension| extension == "keys")) {
+    for run in disk::files(&cluster.path("b1/t-0"), "keys")? {
         let mut bytes = fs::read(&run)?;
         bytes.iter_mut().step_by(1000).for_each(|byte| *byte ^= 1);
         fs::write(&run, bytes)?;

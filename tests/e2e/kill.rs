@@ -9,8 +9,8 @@ use anyhow::{Context, Result, ensure};
 use semel_tests::node::{Dev, Kind, Process};
 use semel_tests::rng::Rng;
 use semel_tests::tools::{self, python_client};
-use semel_tests::wait;
 use semel_tests::wire::Conn;
+use semel_tests::{disk, wait};
 
 const PARTITIONS: &str = "3";
 
@@ -101,9 +101,7 @@ fn recovery_is_repeatable() -> Result<()> {
         node.kill()?;
         // What a cut power line leaves behind a whole log: zeros that were never written.
         let dir = node.partition_dir("again", 0)?;
-        let mut logs: Vec<_> = fs::read_dir(&dir)?.map(|e| Ok(e?.path())).collect::<Result<_>>()?;
-        logs.retain(|p| p.extension().is_some_and(|e| e == "log"));
-        logs.sort();
+        let logs = disk::files(&dir, "log")?;
         let last = File::options().append(true).open(logs.last().context("a segment")?)?;
         last.set_len(last.metadata()?.len() + 4096)?;
         node.launch()?;

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use crate::net::Net;
 use crate::node::{Process, free_port};
 use crate::programs::Programs;
-use crate::{http, tools, wait};
+use crate::{disk, http, tools, wait};
 
 const READY: Duration = Duration::from_secs(30);
 const LIMIT: Duration = Duration::from_secs(60);
@@ -709,12 +709,7 @@ impl Cluster {
     pub fn await_same_bytes(&self, topic: &str, partition: usize) -> Result<()> {
         let log = |index: usize| -> Result<Vec<u8>> {
             let dir = self.path(&format!("b{}", index + 1)).join(format!("{topic}-{partition}"));
-            let mut files: Vec<_> = fs::read_dir(&dir)
-                .with_context(|| dir.display().to_string())?
-                .map(|entry| Ok(entry?.path()))
-                .collect::<Result<_>>()?;
-            files.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
-            files.sort();
+            let files = disk::files(&dir, "log")?;
             Ok(files.iter().map(fs::read).collect::<Result<Vec<_>, _>>()?.concat())
         };
         wait::until(format!("the same bytes of {topic}-{partition}"), LIMIT, || {

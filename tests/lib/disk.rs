@@ -249,3 +249,15 @@ fn run(program: &str, arguments: &[&str], path: &Path) -> Result<()> {
         .map(drop)
         .context(program.to_owned())
 }
+
+/// The files in `dir` with this extension, sorted: with `log`, a partition's segments from the oldest on.
+///
+/// # Errors
+/// The directory can't be read.
+pub fn files(dir: &Path, extension: &str) -> Result<Vec<PathBuf>> {
+    let entries = fs::read_dir(dir).with_context(|| dir.display().to_string())?;
+    let mut paths = entries.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
+    paths.retain(|path| path.extension().is_some_and(|found| found == extension));
+    paths.sort();
+    Ok(paths)
+}

@@ -9,7 +9,7 @@ use semel_tests::cluster::{Cluster, Node};
 use semel_tests::node::Dev;
 use semel_tests::typed::Client;
 use semel_tests::wire::{Conn, LIMIT};
-use semel_tests::{http, wait};
+use semel_tests::{disk, http, wait};
 
 use super::{KEYS_ON, start, writer::Writer};
 
@@ -19,10 +19,7 @@ fn words(keys: Range<u32>) -> String {
 
 /// The files of the sealed keys in a partition's directory.
 fn runs(log: &Path) -> Result<Vec<PathBuf>> {
-    let files = fs::read_dir(log)?.map(|entry| Ok(entry?.path()));
-    let mut files = files.collect::<Result<Vec<_>>>()?;
-    files.retain(|path| path.extension().is_some_and(|extension| extension == "keys"));
-    Ok(files)
+    disk::files(log, "keys")
 }
 
 /// Flips a bit in the first entry of a small run.
