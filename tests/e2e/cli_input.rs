@@ -250,7 +250,7 @@ fn habits_from_other_tools_work_or_get_a_hint() -> Result<()> {
     node.semel("topic create a b --config retention.ms=1h")?.ok()?;
     let line = node.scratch().join("line");
     fs::write(&line, "k42v\n")?;
-    let produce = |words| tools::run(node.command(words.split(' '))?, Some(&line), LIMIT);
+    let produce = |words: &str| tools::run(node.command(words.split(' '))?, Some(&line), LIMIT);
     ensure!(produce("produce a -q -k 42")?.stderr.contains("--key \"42\""));
     ensure!(produce("topic produce b -q --key-delimiter 42")?.stderr.is_empty());
     for flags in ["-e", "-n 2 -g g"] {

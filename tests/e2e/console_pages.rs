@@ -8,8 +8,6 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use semel_kafka_wire::ErrorCode;
-use semel_kafka_wire::messages::StreamsGroupHeartbeatRequest;
-use semel_kafka_wire::messages::streams_group_heartbeat::{Subtopology, Topology};
 use semel_tests::cluster::{Cluster, Kind};
 use semel_tests::node::{Dev, Process, binary};
 use semel_tests::typed::Client;
@@ -47,22 +45,7 @@ fn browser_tests(file: &str, console: &Console) -> Command {
 /// A share group and a streams group, which the Python client can't make. Each has one member, whose session outlasts the test.
 fn join_share_and_streams_groups(broker: SocketAddr) -> Result<()> {
     let share = requests::join_share_group("workers", "worker-1", "invoices");
-    let subtopology = Subtopology {
-        subtopology_id: "0".into(),
-        source_topics: vec!["clicks".into()],
-        ..Default::default()
-    };
-    let streams = StreamsGroupHeartbeatRequest {
-        group_id: "totals".into(),
-        member_id: "totals-1".into(),
-        process_id: Some("totals-1".into()),
-        rebalance_timeout_ms: 600_000,
-        topology: Some(Topology { epoch: 0, subtopologies: vec![subtopology] }),
-        active_tasks: Some(Vec::new()),
-        standby_tasks: Some(Vec::new()),
-        warmup_tasks: Some(Vec::new()),
-        ..Default::default()
-    };
+    let streams = requests::join_streams_group("totals", "totals-1", "clicks", None);
     let mut client = Client::open(broker)?;
     wait::until("a share and a streams group", LIMIT, || {
         let codes = [client.ask(1, share.clone())?.error_code, client.ask(0, streams.clone())?.error_code];

@@ -19,7 +19,7 @@ use semel_tests::load::set;
 use semel_tests::node::{Dev, Process, binary};
 use semel_tests::programs::Programs;
 use semel_tests::programs::semel;
-use semel_tests::tools::{self};
+use semel_tests::tools;
 use semel_tests::typed::Client;
 use semel_tests::{balancer, clock, http, wait};
 use tempfile::TempDir;

@@ -10,7 +10,7 @@ use semel_tests::cluster::{Cluster, Kind, Node};
 use semel_tests::node::Dev;
 use semel_tests::typed::Client;
 use semel_tests::wire::{Conn, LIMIT};
-use semel_tests::{clock, http, tools, wait};
+use semel_tests::{clock, http, wait};
 
 use crate::shares::{ACCEPT, GROUP, RELEASE, Worker, write};
 
@@ -35,7 +35,7 @@ fn semel(node: &Dev, words: &str) -> Result<String> {
 }
 
 fn health(node: &Dev) -> Result<String> {
-    Ok(tools::run(node.command("cluster health".split(' '))?, None, LIMIT)?.stdout)
+    Ok(node.semel("cluster health")?.stdout)
 }
 
 fn read(leader: SocketAddr, topic: &str, partition: i32) -> Result<Vec<Record>> {

@@ -5,7 +5,6 @@ use std::fs;
 use anyhow::{Result, ensure};
 use semel_tests::batch::Batch;
 use semel_tests::node::Dev;
-use semel_tests::tools::{self};
 use semel_tests::wait;
 use semel_tests::wire::{Conn, LIMIT, code};
 use serde_json::{Value, json};

@@ -160,3 +160,33 @@ pub fn join_share_group(group: &str, member: &str, topic: &str) -> m::ShareGroup
         ..Default::default()
     }
 }
+
+/// The heartbeat with which a member joins a streams group whose topology reads one topic.
+#[must_use]
+pub fn join_streams_group(
+    group: &str,
+    member: &str,
+    topic: &str,
+    changelog: Option<&str>,
+) -> m::StreamsGroupHeartbeatRequest {
+    use m::streams_group_heartbeat::{Subtopology, TopicInfo, Topology};
+    let subtopology = Subtopology {
+        subtopology_id: "0".into(),
+        source_topics: vec![topic.into()],
+        state_changelog_topics: Vec::from_iter(
+            changelog.map(|name| TopicInfo { name: name.into(), ..Default::default() }),
+        ),
+        ..Default::default()
+    };
+    m::StreamsGroupHeartbeatRequest {
+        group_id: group.into(),
+        member_id: member.into(),
+        process_id: Some(member.into()),
+        rebalance_timeout_ms: 600_000,
+        topology: Some(Topology { epoch: 0, subtopologies: vec![subtopology] }),
+        active_tasks: Some(Vec::new()),
+        standby_tasks: Some(Vec::new()),
+        warmup_tasks: Some(Vec::new()),
+        ..Default::default()
+    }
+}

@@ -278,22 +278,10 @@ fn join_consumer(site: &Site) -> Result<()> {
 }
 
 fn join_streams(site: &Site) -> Result<()> {
-    use m::streams_group_heartbeat::{Subtopology, Topology};
-    let subtopology = Subtopology {
-        subtopology_id: "0".into(),
-        source_topics: vec!["orders".into()],
-        ..Default::default()
-    };
     let mut heartbeat = m::StreamsGroupHeartbeatRequest {
-        group_id: "streams".into(),
-        member_id: "streams-1".into(),
         rebalance_timeout_ms: 60_000,
-        topology: Some(Topology { epoch: 0, subtopologies: vec![subtopology] }),
-        active_tasks: Some(Vec::new()),
-        standby_tasks: Some(Vec::new()),
-        warmup_tasks: Some(Vec::new()),
         process_id: Some("process-1".into()),
-        ..Default::default()
+        ..requests::join_streams_group("streams", "streams-1", "orders", None)
     };
     wait::until("tasks", LIMIT, || {
         let answer = site.ask(&Place::Group("streams".into()), |client| {

@@ -11,7 +11,6 @@ use semel_tests::wire::LIMIT;
 use semel_tests::{clock, requests, wait};
 
 use super::kafka;
-use super::requests::streams_heartbeat;
 use super::secured::Secured;
 use super::table::Case;
 use crate::versions;
@@ -180,7 +179,7 @@ fn join_groups(admin: &mut Client) -> Result<()> {
         sharer.member_epoch = response.member_epoch;
         Ok(response.assignment.filter(|assignment| !assignment.topic_partitions.is_empty()))
     })?;
-    succeed(admin, 0, &streams_heartbeat("streamers", "resident", "orders", None).into())?;
+    succeed(admin, 0, &requests::join_streams_group("streamers", "resident", "orders", None).into())?;
     succeed(admin, 0, &alter_share_offsets("idlers", "orders").into())
         .context("a share group without members")
 }

@@ -112,7 +112,7 @@ fn about_groups(request: &mut Request, case: &Case, version: i16) {
         Request::DescribeGroups(request) => request.include_authorized_operations = has_operations,
         Request::ConsumerGroupDescribe(request) => request.include_authorized_operations = has_operations,
         Request::StreamsGroupHeartbeat(request) => {
-            *request = streams_heartbeat(&group, "newcomer", case.topic(), case.value("changelog"));
+            *request = join_streams_group(&group, "newcomer", case.topic(), case.value("changelog"));
         }
         Request::StreamsGroupDescribe(request) => {
             (request.group_ids, request.include_authorized_operations) = (vec![group], has_operations);
@@ -272,35 +272,6 @@ fn share_fetch(case: &Case, topic_id: TopicId) -> m::ShareFetchRequest {
         max_records: 10,
         batch_size: 10,
         topics: vec![m::share_fetch::FetchTopic { topic_id, partitions: vec![Default::default()] }],
-        ..Default::default()
-    }
-}
-
-/// Joins a group whose topology reads one topic.
-pub(super) fn streams_heartbeat(
-    group: &str,
-    member: &str,
-    topic: &str,
-    changelog: Option<&str>,
-) -> m::StreamsGroupHeartbeatRequest {
-    use m::streams_group_heartbeat::{Subtopology, TopicInfo, Topology};
-    let subtopology = Subtopology {
-        subtopology_id: "0".into(),
-        source_topics: vec![topic.into()],
-        state_changelog_topics: Vec::from_iter(
-            changelog.map(|name| TopicInfo { name: name.into(), ..Default::default() }),
-        ),
-        ..Default::default()
-    };
-    m::StreamsGroupHeartbeatRequest {
-        group_id: group.into(),
-        member_id: member.into(),
-        process_id: Some(member.into()),
-        rebalance_timeout_ms: 600_000,
-        topology: Some(Topology { epoch: 0, subtopologies: vec![subtopology] }),
-        active_tasks: Some(Vec::new()),
-        standby_tasks: Some(Vec::new()),
-        warmup_tasks: Some(Vec::new()),
         ..Default::default()
     }
 }
