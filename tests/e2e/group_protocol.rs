@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use semel_kafka_wire::messages::ApiRequest;
 use semel_kafka_wire::{ApiKey, ErrorCode as E, messages as m, support};
 use semel_model::TopicId;
 use semel_tests::batch::Producer;

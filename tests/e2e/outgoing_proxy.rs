@@ -1,6 +1,6 @@
 //! A node that can reach its identity provider and its collector only through an HTTP proxy.
 
-use std::io::{BufRead as _, BufReader, Read, Write};
+use std::io::Write;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::{fs, thread};
@@ -10,6 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use semel_tests::http::read_head;
 use semel_tests::node::Dev;
 use semel_tests::wire::Conn;
 use semel_tests::{clock, wait};
@@ -33,11 +34,7 @@ impl MockProxy {
         let own =
             rcgen::generate_simple_self_signed(["login.test", "keys.test", "otel.test"].map(String::from))?;
         fs::write(secrets.path("servers.crt"), own.cert.pem())?;
-        let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
-        let tls = ServerConfig::builder_with_provider(semel_tls::provider())
-            .with_safe_default_protocol_versions()?
-            .with_no_client_auth()
-            .with_single_cert(vec![own.cert.der().clone()], key)?;
+        let tls = server_tls(&own)?;
         let proxy = Arc::new(Self {
             address: listener.local_addr()?,
             secrets,
@@ -99,11 +96,6 @@ impl MockProxy {
     }
 }
 
-fn read_head(stream: impl Read) -> String {
-    let lines = BufReader::new(stream).lines().map_while(Result::ok);
-    lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join("\n")
-}
-
 fn stop_and_check_log(mut node: Dev) -> Result<()> {
     node.stop()?;
     let log = log(&node)?;
@@ -139,4 +131,12 @@ fn a_rejected_proxy_password_is_reported_but_not_logged() -> Result<()> {
     let expected = format!("proxy authorization required (through the proxy http://{})", proxy.address);
     wait::until("the warning", LIMIT, || Ok(log(&node)?.contains(&expected).then_some(())))?;
     stop_and_check_log(node)
+}
+
+/// The TLS settings of a mock server with this certificate.
+pub(crate) fn server_tls(own: &rcgen::CertifiedKey<rcgen::KeyPair>) -> Result<ServerConfig> {
+    let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
+    let builder =
+        ServerConfig::builder_with_provider(semel_tls::provider()).with_safe_default_protocol_versions()?;
+    Ok(builder.with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], key)?)
 }

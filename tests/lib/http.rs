@@ -1,6 +1,6 @@
 //! A node's HTTP port: metrics and health.
 
-use std::io::{Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, Read, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
@@ -42,4 +42,10 @@ pub fn metric(address: SocketAddr, name: &str) -> Result<f64> {
     let (_, text) = get(address, "/metrics")?;
     let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
     value.ok_or_else(|| anyhow::anyhow!("there is no metric {name}"))
+}
+
+/// The request line and the headers, as a mock server reads them.
+pub fn read_head(stream: impl Read) -> String {
+    let lines = BufReader::new(stream).lines().map_while(Result::ok);
+    lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join("\n")
 }

@@ -1,14 +1,14 @@
 //! The object store's settings, as a server sees them.
 
-use std::io::{BufRead as _, BufReader, Read, Write as _};
+use std::io::Write as _;
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, mpsc};
 use std::thread;
 
-use rustls::pki_types::PrivateKeyDer;
-use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use rustls::{ServerConnection, StreamOwned};
 
 use super::*;
+use crate::outgoing_proxy::server_tls;
 
 /// A server that never responds. `read` returns a connection's request.
 fn silent_server(
@@ -28,11 +28,6 @@ fn silent_server(
     Ok((url, requests))
 }
 
-fn read_head(stream: impl Read) -> String {
-    let lines = BufReader::new(stream).lines().map_while(Result::ok);
-    lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join("\n")
-}
-
 #[test]
 fn requests_follow_the_settings_and_a_silent_store_is_reported() -> Result<()> {
     let dir = tempfile::tempdir()?;
@@ -40,19 +35,13 @@ fn requests_follow_the_settings_and_a_silent_store_is_reported() -> Result<()> {
     let own = rcgen::generate_simple_self_signed(["logs.store.test".to_owned()])?;
     fs::write(&ca, own.cert.pem())?;
     fs::write(&keys, "AWS_ACCESS_KEY_ID=alice\nAWS_SECRET_ACCESS_KEY=hunter2")?;
-    let tls = ServerConfig::builder_with_provider(semel_tls::provider())
-        .with_safe_default_protocol_versions()?
-        .with_no_client_auth()
-        .with_single_cert(
-            vec![own.cert.der().clone()],
-            PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into()),
-        )?;
+    let tls = server_tls(&own)?;
     let tls = Arc::new(tls);
     // It is also the proxy, so no host name is resolved.
     let (proxy, requests) = silent_server(move |mut stream| {
-        read_head(stream);
+        http::read_head(stream);
         stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n")?;
-        Ok(read_head(StreamOwned::new(ServerConnection::new(tls.clone())?, stream)))
+        Ok(http::read_head(StreamOwned::new(ServerConnection::new(tls.clone())?, stream)))
     })?;
     let programs =
         Programs::default().with_variable("https_proxy", &proxy).with_variable("no_proxy", "other.test");
@@ -84,7 +73,7 @@ fn requests_follow_the_settings_and_a_silent_store_is_reported() -> Result<()> {
 fn workload_identity_exchanges_the_pods_token() -> Result<()> {
     let token = tempfile::NamedTempFile::new()?;
     fs::write(&token, "pod-token")?;
-    let (url, requests) = silent_server(|stream| Ok(read_head(stream)))?;
+    let (url, requests) = silent_server(|stream| Ok(http::read_head(stream)))?;
     let (issuer, path) = (format!("{url}/credentials"), token.path().display().to_string());
     let programs = Programs::default()
         .with_variable("AWS_CONTAINER_CREDENTIALS_FULL_URI", &issuer)

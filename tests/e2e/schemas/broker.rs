@@ -7,8 +7,6 @@ use std::fs;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
-use rustls::ServerConfig;
-use rustls::pki_types::PrivateKeyDer;
 use semel_kafka_wire::{ErrorCode, messages as m};
 use semel_model::Timestamp;
 use semel_record::{BatchBuilder, Codec, Compression};
@@ -21,6 +19,7 @@ use semel_tests::{clock, http, requests, wait};
 use self::mock::{GUID_FRAME, MockRegistry};
 use crate::keys::writer::{Grpc, Writer, batch};
 use crate::messaging::stubs::{Stubs, record, subscription};
+use crate::outgoing_proxy::server_tls;
 
 const TOPIC_RESOURCE: i8 = 2;
 const BY_ID: (&str, &str) = ("semel.value.schema.validation", "id");
@@ -232,13 +231,7 @@ fn semel_recognizes_retries_of_records_that_are_no_longer_valid() -> Result<()> 
 #[test]
 fn semel_logs_in_to_a_registry_over_tls() -> Result<()> {
     let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
-    let tls = ServerConfig::builder_with_provider(semel_tls::provider())
-        .with_safe_default_protocol_versions()?
-        .with_no_client_auth()
-        .with_single_cert(
-            vec![own.cert.der().clone()],
-            PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into()),
-        )?;
+    let tls = server_tls(&own)?;
     let (broken, registry) = (MockRegistry::start(None)?, MockRegistry::start(Some(tls.into()))?);
     broken.with(|state| state.failure = Some((503, "")));
     let dir = tempfile::tempdir()?;
