@@ -87,9 +87,7 @@ fn set_aside(cluster: &Cluster, directory: &str) -> Result<String> {
 }
 
 fn await_cause(cluster: &Cluster, kind: &str) -> Result<()> {
-    wait::until(kind, LIMIT, || {
-        Ok(cluster.semel(30, &["cluster", "health"])?.stdout.contains(kind).then_some(()))
-    })
+    wait::for_text(kind, LIMIT, || Ok(cluster.semel(30, &["cluster", "health"])?.stdout))
 }
 
 #[test]

@@ -149,9 +149,7 @@ fn uncommitted_records_are_pointed_out_and_ids_stay_text() -> Result<()> {
         );
         Ok(())
     })?;
-    wait::until("the abort", LIMIT, || {
-        Ok(notes("-e")?.contains("records of aborted transactions").then_some(()))
-    })?;
+    wait::for_text("records of aborted transactions", LIMIT, || notes("-e"))?;
     for flags in ["-c 2", "-o 2 -c 1", &format!("-c 2 -g {ID}")] {
         ensure!(notes(flags)?.contains("includes records of aborted transactions"), "{flags}");
     }

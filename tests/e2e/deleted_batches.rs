@@ -139,9 +139,7 @@ fn the_only_replica_reports_once_that_it_has_lost_them_with_its_only_segment() -
     cluster.kill_broker(0)?;
     fs::remove_file(cluster.path(FIRST_SEGMENT))?;
     cluster.start_broker(0)?;
-    wait::until("health names it", LIMIT, || {
-        Ok(cluster.semel(60, &["cluster", "health"])?.stdout.contains("election_needed").then_some(()))
-    })?;
+    wait::for_text("election_needed", LIMIT, || Ok(cluster.semel(60, &["cluster", "health"])?.stdout))?;
     semel(&cluster, "topic elect-leaders t --unclean --yes")?;
     assert_eq!(offset_of_retry(&cluster, &batch)?, 1);
     cluster.stop_broker(0)?;

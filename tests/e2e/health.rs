@@ -497,9 +497,7 @@ fn a_transaction_that_blocks_a_group() -> Result<()> {
     cli.await_healthy()?;
 
     Conn::open(cluster.kafka())?.delete_topic("gone")?;
-    wait::until("the deleted topic in the transaction", LIMIT, || {
-        Ok(cli.text("txn describe checkout")?.contains("topic deleted").then_some(()))
-    })?;
+    wait::for_text("topic deleted", LIMIT, || cli.text("txn describe checkout"))?;
     cli.text("txn abort checkout")?;
     strict.await_healthy()?;
     let group = cli.json("group describe g")?;
@@ -550,9 +548,7 @@ fn certificates_that_expire_or_do_not_fit() -> Result<()> {
     fs::write(node_dir.join("tls.crt"), expired.signed_by(&key, &ca)?.pem())?;
     let cause = cli.names("broker_unreachable", "127.0.0.1")?;
     ensure!(cause["message"].as_str().is_some_and(|text| text.contains("expired")), "{cause}");
-    wait::until("the expired certificate in /readyz", LIMIT, || {
-        Ok(http::get(node.addresses().http, "/readyz")?.1.contains("certificate_expired").then_some(()))
-    })?;
+    wait::for_text("certificate_expired", LIMIT, || Ok(http::get(node.addresses().http, "/readyz")?.1))?;
     fs::write(node_dir.join("tls.crt"), issue(60)?)?;
     cli.await_healthy()?;
     node.stop()?;

@@ -195,9 +195,7 @@ fn a_wiped_controller_joins_and_votes_again() -> Result<()> {
     let log = cluster.path(&format!("c{}.log", wiped + 1));
     fs::remove_file(&log)?;
     cluster.start_controller_with(wiped, ["--join", &cluster.controller_address(leader).to_string()])?;
-    wait::until("its admission", LIMIT, || {
-        Ok(fs::read_to_string(&log)?.contains("admitted to the quorum").then_some(()))
-    })?;
+    wait::for_text("admitted to the quorum", LIMIT, || Ok(fs::read_to_string(&log)?))?;
     // Now nobody is elected without it.
     cluster.kill_controller(leader)?;
     cluster.create_topic("after", 1, 1)?;

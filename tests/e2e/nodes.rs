@@ -206,9 +206,7 @@ fn every_role_keeps_clients_and_strangers_out_of_its_internal_services() -> Resu
     command.env("SEMEL_SETTINGS__SEMEL_NODE_SECRET_FILE", files.write("mistyped", &SECRET.to_uppercase())?);
     cluster.kill(0)?;
     let refused = Process::spawn("coordinator", command, &cluster.path("refused.log"))?;
-    wait::until("the refusal", LIMIT, || {
-        Ok(refused.tail().contains("the node secret does not match").then_some(()))
-    })
+    wait::for_text("the node secret does not match", LIMIT, || Ok(refused.tail()))
 }
 
 /// A slow look-up of a peer's name takes from the same time as a slow handshake.

@@ -283,9 +283,8 @@ fn semel_refuses_new_producers_rather_than_forget_one() -> Result<()> {
     for (topic, at) in [("t", 0), ("t", 1), ("other", 0)] {
         ensure!(conn.produce(topic, 0, &batch(at, 0))?.code == code::NONE);
     }
-    wait::until("three entries", wire::LIMIT, || {
-        let (_, metrics) = semel_tests::http::get(node.addresses().http, "/metrics")?;
-        Ok(metrics.contains("semel_producer_state_entries 3").then_some(()))
+    wait::for_text("semel_producer_state_entries 3", wire::LIMIT, || {
+        Ok(semel_tests::http::get(node.addresses().http, "/metrics")?.1)
     })?;
     ensure!(conn.produce("t", 0, &batch(2, 0))?.code == THROTTLING_QUOTA_EXCEEDED);
     ensure!(conn.produce("t", 0, &batch(0, 0))?.base_offset == 0, "a retry");

@@ -85,9 +85,7 @@ fn restores_whole(shape: Shape) -> Result<()> {
     ensure!(!json(&site, "group describe readers")?.to_string().contains("\"t\""));
     // Its marker finds no topic.
     site.ask(&Place::Transactions("x".into()), |client| client.end(5, "x", producer, false))?;
-    wait::until("the transaction's end", LIMIT, || {
-        Ok(site.semel("txn list")?.contains("Complete").then_some(()))
-    })?;
+    wait::for_text("Complete", LIMIT, || site.semel("txn list"))?;
     site.kill()?;
     site.start()?;
 
@@ -136,9 +134,7 @@ fn the_next_transaction_does_not_commit_an_aborted_one() -> Result<()> {
     let (producer, coordinator) = (begin_transaction(&site)?, Place::Transactions("x".into()));
     site.semel("topic delete t")?;
     let next = site.ask(&coordinator, |client| client.end(5, "x", producer, false))?;
-    wait::until("the transaction's end", LIMIT, || {
-        Ok(site.semel("txn list")?.contains("Complete").then_some(()))
-    })?;
+    wait::for_text("Complete", LIMIT, || site.semel("txn list"))?;
     let topic_id = json(&site, "topic deleted")?[0]["topic_id"].as_str().context("an id")?.to_owned();
     tokio::runtime::Runtime::new()?.block_on(async {
         let cluster =

@@ -169,9 +169,7 @@ fn semel_keeps_records_until_their_topic_takes_letters_also_through_a_kill() -> 
     ensure!(client.delete_before("t", 0, 1)?.0 == E::None);
     let compacted = [("errors.deadletterqueue.group.enable", "true"), ("cleanup.policy", "compact,delete")];
     client.set_configs(2, DLQ, &compacted)?;
-    wait::until("the compacted topic's refusal", LIMIT, || {
-        Ok(node.process()?.tail().contains("would lose dead-letter records").then_some(()))
-    })?;
+    wait::for_text("would lose dead-letter records", LIMIT, || Ok(node.process()?.tail()))?;
     client.set_configs(2, DLQ, &[("cleanup.policy", "delete")])?;
     await_start(&mut client, 3)?;
     let found = read(node.kafka(), DLQ, 0)?;

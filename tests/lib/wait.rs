@@ -33,3 +33,11 @@ pub fn until<T>(
         thread::sleep(asked.elapsed().clamp(PAUSE, PAUSE_MAX));
     }
 }
+
+/// Waits until the text that `read` returns contains `wanted`.
+///
+/// # Errors
+/// As [`until`].
+pub fn for_text(wanted: &str, limit: Duration, mut read: impl FnMut() -> Result<String>) -> Result<()> {
+    until(format!("the text {wanted:?}"), limit, || Ok(read()?.contains(wanted).then_some(())))
+}

@@ -61,9 +61,7 @@ fn semel_refuses_new_keys_rather_than_forget_one() -> Result<()> {
     assert_eq!(writer.send(&words(0..1400))?, "0");
     assert_eq!(writer.send("new=v")?, "NotEnoughReplicas IDEMPOTENCY_KEYS_FULL");
     ensure!(writer.message.contains("semel.idempotency.disk.bytes of 65536"), "{}", writer.message);
-    wait::until("the cause", LIMIT, || {
-        Ok(http::get(node.addresses().http, "/readyz")?.1.contains("clients_refused").then_some(()))
-    })?;
+    wait::for_text("clients_refused", LIMIT, || Ok(http::get(node.addresses().http, "/readyz")?.1))?;
     assert_eq!((writer.send("7=v")?.as_str(), writer.send("=v")?.as_str()), ("7", "1400"));
     Client::open(node.kafka())?.set_configs(4, "", &[("semel.idempotency.disk.bytes", "1000000")])?;
     wait::until("room for a new key", LIMIT, || Ok((writer.send("new=v")? == "1401").then_some(())))?;

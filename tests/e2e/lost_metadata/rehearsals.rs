@@ -161,9 +161,7 @@ fn a_log_that_is_left_over_does_not_lead_while_the_holder_is_down() -> Result<()
     recover(&cluster, 1, &["--accept-loss"])?.ok()?;
     cluster.start_node(CONTROLLER)?;
     cluster.start_broker(0)?;
-    wait::until("election_needed", LIMIT, || {
-        Ok(cluster.semel(30, &["cluster", "health"])?.stdout.contains("election_needed").then_some(()))
-    })?;
+    wait::for_text("election_needed", LIMIT, || Ok(cluster.semel(30, &["cluster", "health"])?.stdout))?;
     cluster.start_broker(1)?;
     await_values(&cluster, "t", 0, "ab")
 }
@@ -460,9 +458,7 @@ fn a_restore_reports_that_the_only_copy_of_an_added_partition_is_lost() -> Resul
     fs::copy(&backup, cluster.path("c1/raft.log"))?;
     recover(&cluster, 1, &["--accept-loss"])?.ok()?;
     cluster.start_nodes(&cluster.nodes())?;
-    wait::until("the loss", LIMIT, || {
-        Ok(cluster.semel(60, &["cluster", "health"])?.stdout.contains("would lose 1 ").then_some(()))
-    })
+    wait::for_text("would lose 1 ", LIMIT, || Ok(cluster.semel(60, &["cluster", "health"])?.stdout))
 }
 
 #[test]
@@ -474,9 +470,7 @@ fn a_loss_that_a_broker_has_found_outlasts_the_metadata() -> Result<()> {
     semel(&cluster, "topic add-partitions t --total 2")?;
     append(&cluster, "t", 1, "a")?;
     let await_loss = |cluster: &Cluster| {
-        wait::until("the loss", LIMIT, || {
-            Ok(cluster.semel(60, &["cluster", "health"])?.stdout.contains("would lose 1 ").then_some(()))
-        })
+        wait::for_text("would lose 1 ", LIMIT, || Ok(cluster.semel(60, &["cluster", "health"])?.stdout))
     };
     cluster.stop_broker(0)?;
     fs::remove_dir_all(cluster.path("b1/t-1"))?;

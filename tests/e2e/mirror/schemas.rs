@@ -29,8 +29,8 @@ fn schemas_keep_their_ids_both_ways_and_a_conflict_holds_the_cutover_up() -> Res
     })?;
 
     assert!(ours.register("late", "AVRO", r#""int""#)? > theirs.register("late", "AVRO", r#""long""#)?);
-    semel_tests::wait::until("the conflict", super::LIMIT, || {
-        Ok(run("cutover", "0")?.stdout.contains("version 1 of subject 'late'").then_some(()))
+    semel_tests::wait::for_text("version 1 of subject 'late'", super::LIMIT, || {
+        Ok(run("cutover", "0")?.stdout)
     })?;
     ours.ok("DELETE", "/subjects/late", &Value::Null)?;
     ours.ok("DELETE", "/subjects/late?permanent=true", &Value::Null)?;

@@ -52,9 +52,8 @@ fn every_tool_shows_a_mirror_from_its_creation_to_an_alarm() -> Result<()> {
     ensure!(says(target, "cluster health", "mirror_source_written")? == Some(1));
     ensure!(console.get("mirrors")?["rows"][0]["state"] == "alarm");
     let http = target.addresses().http;
-    wait::until("the alarm's metric", LIMIT, || {
-        let (_, metrics) = semel_tests::http::get(http, "/metrics")?;
-        Ok(metrics.contains("semel_health_causes{cause=\"mirror_source_written\"} 1").then_some(()))
+    wait::for_text("semel_health_causes{cause=\"mirror_source_written\"} 1", LIMIT, || {
+        Ok(semel_tests::http::get(http, "/metrics")?.1)
     })?;
     ensure!(semel_tests::http::get(http, "/readyz")?.0 == 200);
     Ok(())

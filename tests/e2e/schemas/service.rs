@@ -172,9 +172,7 @@ fn compaction_neither_frees_an_id_nor_hides_a_deletion_from_a_paused_instance() 
     let mut produce = Command::new(binary("semel")?);
     produce.arg(format!("--server={}", node.addresses().grpc)).args(["produce", "_schemas", "-k", "|"]);
     tools::run(produce, Some(&foreign), LIMIT)?.ok()?;
-    wait::until("the repair of the overwritten version", LIMIT, || {
-        Ok(semel(&node, "consume _schemas --exit-at-end --from -1")?.contains("kept").then_some(()))
-    })?;
+    wait::for_text("kept", LIMIT, || semel(&node, "consume _schemas --exit-at-end --from -1"))?;
     for path in ["/subjects/gone", "/subjects/gone?permanent=true"] {
         registry.ok("DELETE", path, &Value::Null)?;
     }
