@@ -7,7 +7,7 @@ use semel_kafka_wire::{ErrorCode, messages as m};
 use semel_tests::cluster::{Cluster, Node};
 use semel_tests::node::Dev;
 use semel_tests::programs::Programs;
-use semel_tests::typed::{Client, is_early};
+use semel_tests::typed::{Client, once_loaded};
 use semel_tests::wire::{Conn, LIMIT};
 use semel_tests::{requests, wait};
 use serde_json::{Value, json};
@@ -48,9 +48,7 @@ fn join_code(cluster: &Cluster, session_timeout_ms: i32) -> Result<ErrorCode> {
     let mut client = Client::open(cluster.kafka())?;
     client.find_group("g")?;
     let request = requests::join_group("g", session_timeout_ms, bytes::Bytes::new());
-    wait::until("the group's coordinator", LIMIT, || {
-        Ok(Some(client.ask(5, request.clone())?.error_code).filter(|code| !is_early(*code)))
-    })
+    once_loaded(|| Ok(client.ask(5, request.clone())?.error_code))
 }
 
 fn restart(cluster: &mut Cluster, node: Node, file: &[(&str, &str)]) -> Result<()> {

@@ -15,7 +15,7 @@ use semel_tests::batch::Producer;
 use semel_tests::cluster::{Cluster, Kind};
 use semel_tests::rng::Rng;
 use semel_tests::tools::{self, python_groups};
-use semel_tests::typed::{Client, is_early};
+use semel_tests::typed::{Client, is_early, once_loaded};
 use semel_tests::wire::{Conn, LIMIT};
 use semel_tests::{requests, wait};
 
@@ -247,10 +247,7 @@ fn what_a_dead_producer_left_open_is_aborted_in_time() -> Result<()> {
     cluster.revive(coordinator)?;
     ensure!(client.await_stable("left", 0)? == 2, "one record and one marker");
     // Should it live after all, it is told.
-    let ended = wait::until("an answer", LIMIT, || {
-        let (code, _) = client.end(5, "dead", producer, true)?;
-        Ok((!is_early(code)).then_some(code))
-    })?;
+    let ended = once_loaded(|| Ok(client.end(5, "dead", producer, true)?.0))?;
     ensure!(ended == E::ProducerFenced, "{ended:?}");
     cluster.stop()
 }

@@ -7,8 +7,8 @@ use anyhow::{Context as _, Result, ensure};
 use semel_kafka_wire::messages as m;
 use semel_tests::cluster::{Cluster, Kind};
 use semel_tests::load::set;
-use semel_tests::typed::{Client, is_early};
-use semel_tests::{wait, wire};
+use semel_tests::typed::{Client, once_loaded};
+use semel_tests::wait;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -50,9 +50,7 @@ fn the_coordinators_topics_grow_with_the_cluster() -> Result<()> {
     cluster.add(Kind::Group)?;
     let mut client = Client::open(cluster.kafka())?;
     let request = m::FindCoordinatorRequest { key: "g".into(), ..Default::default() };
-    wait::until("a coordinator", wire::LIMIT, || {
-        Ok((!is_early(client.ask(3, request.clone())?.error_code)).then_some(()))
-    })?;
+    once_loaded(|| Ok(client.ask(3, request.clone())?.error_code))?;
     cluster.await_in_sync(TOPIC, 1)?;
 
     cluster.add_broker()?;

@@ -5,12 +5,11 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use semel_kafka_wire::messages::ApiRequest;
-use semel_kafka_wire::{ApiKey, ErrorCode as E, messages as m, support};
+use semel_kafka_wire::{ApiKey, ApiRequest, ErrorCode as E, messages as m, support};
 use semel_model::TopicId;
 use semel_tests::batch::Producer;
 use semel_tests::node::{Dev, Kind};
-use semel_tests::typed::{Client, is_early};
+use semel_tests::typed::{Client, is_early, once_loaded};
 use semel_tests::wire::{self, Conn};
 use semel_tests::{clock, requests, wait};
 
@@ -21,10 +20,7 @@ fn node(topic: &str, partitions: i32) -> Result<(Dev, Client)> {
     // Kafka makes the coordinators' topics when somebody looks for a coordinator, and not before.
     for key_type in [0, 1] {
         let request = m::FindCoordinatorRequest { key: topic.into(), key_type, ..Default::default() };
-        wait::until("a coordinator", wire::LIMIT, || {
-            let answer = client.ask(3, request.clone())?;
-            Ok((!is_early(answer.error_code)).then_some(()))
-        })?;
+        once_loaded(|| Ok(client.ask(3, request.clone())?.error_code))?;
     }
     Ok((node, client))
 }

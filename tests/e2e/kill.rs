@@ -1,6 +1,6 @@
 //! `kill -9` at random moments under load: every acknowledged record is there, once, in order, where it was said to be.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -7,7 +7,7 @@ use semel_kafka_wire::{ErrorCode as E, KString, messages as m};
 use semel_model::TopicId;
 use semel_tests::batch::Batch;
 use semel_tests::node::Dev;
-use semel_tests::typed::{Client, is_early};
+use semel_tests::typed::{Client, once_loaded};
 use semel_tests::wire::Conn;
 use semel_tests::{clock, requests, wait};
 
@@ -117,10 +117,7 @@ fn transactional_ids_are_not_empty_and_are_listed_by_re2() -> Result<()> {
     let (mut node, mut client) = started()?;
     let producer = client.init_transactions("pay.1")?;
     client.init_transactions("pay.١")?;
-    let ended = wait::until("the coordinator of the empty id", LIMIT, || {
-        let (code, _) = client.end(3, "", producer, true)?;
-        Ok((!is_early(code)).then_some(code))
-    })?;
+    let ended = once_loaded(|| Ok(client.end(3, "", producer, true)?.0))?;
     ensure!(ended == E::InvalidRequest, "{ended:?}");
 
     let mut list = |pattern: &str| {
@@ -142,10 +139,7 @@ fn offsets_alone_make_a_group_and_their_metadata_is_counted_in_characters() -> R
             generation_id_or_member_epoch: generation,
             ..requests::offset_commit("g", "t", 0, &metadata)
         };
-        wait::until("the group's coordinator", LIMIT, || {
-            let code = client.ask(8, request.clone())?.topics[0].partitions[0].error_code;
-            Ok((!is_early(code)).then_some(code))
-        })
+        once_loaded(|| Ok(client.ask(8, request.clone())?.topics[0].partitions[0].error_code))
     };
     ensure!(commit(1, String::new())? == E::IllegalGeneration);
     ensure!(commit(-1, "é".repeat(4096))? == E::None);
@@ -319,11 +313,6 @@ fn a_classic_member_is_known_as_in_kafka() -> Result<()> {
     let fetched = client.ask(9, m::OffsetFetchRequest { groups, ..Default::default() })?;
     ensure!(fetched.groups[0].error_code == E::IllegalGeneration, "{fetched:?}");
     node.stop()
-}
-
-/// The first response of a coordinator that has loaded its shard.
-pub(crate) fn once_loaded(mut ask: impl FnMut() -> Result<E>) -> Result<E> {
-    wait::until("the group's coordinator", LIMIT, || Ok(Some(ask()?).filter(|code| !is_early(*code))))
 }
 
 /// To the group `g`, with a subscription to `t`.

@@ -6,11 +6,11 @@ use anyhow::{Context as _, Result};
 use semel_kafka_wire::messages::share_fetch::{FetchPartition, FetchTopic};
 use semel_kafka_wire::{ErrorCode as E, messages as m};
 use semel_tests::node::Dev;
-use semel_tests::typed::Client;
+use semel_tests::typed::{Client, once_loaded};
 use semel_tests::wire::{self, Conn};
 use semel_tests::{clock, wait};
 
-use crate::oracle::{classic_join, once_loaded, started};
+use crate::oracle::{classic_join, started};
 use crate::shares::{ACCEPT, GROUP, Worker, write};
 
 /// A node with the topics `t` and `u` of two partitions, and a loaded coordinator for the group `g`.

@@ -5,10 +5,10 @@ use semel_kafka_wire::{ErrorCode as E, messages as m};
 use semel_model::TopicId;
 use semel_tests::batch::Batch;
 use semel_tests::node::Dev;
-use semel_tests::typed::{Client, TRANSACTIONAL};
+use semel_tests::typed::{Client, TRANSACTIONAL, once_loaded};
 use semel_tests::{clock, requests};
 
-use crate::oracle::{once_loaded, started};
+use crate::oracle::started;
 
 fn batch(timestamp: i64) -> Batch {
     Batch::of(timestamp, &[(None, Some(b"value"))])

@@ -366,3 +366,11 @@ pub fn is_early(code: ErrorCode) -> bool {
             | ErrorCode::ConcurrentTransactions
     )
 }
+
+/// Repeats a request while its error code [`is_early`], and returns the first other code.
+///
+/// # Errors
+/// As [`wait::until`].
+pub fn once_loaded(mut ask: impl FnMut() -> Result<ErrorCode>) -> Result<ErrorCode> {
+    wait::until("a coordinator", wire::LIMIT, || Ok(Some(ask()?).filter(|code| !is_early(*code))))
+}

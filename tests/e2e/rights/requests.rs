@@ -3,6 +3,7 @@
 use anyhow::{Context as _, Result, bail};
 use semel_kafka_wire::{ApiKey, KString, Request, messages as m};
 use semel_model::TopicId;
+use semel_tests::requests::join_streams_group;
 
 use super::fixture::{self, Fixture};
 use super::login;
