@@ -117,7 +117,7 @@ impl TakerHost for BrokerHost<'_> {
         };
         match event {
             TakerEvent::CommitsPaused(pause) => metrics.commit_pause.observe(pause.as_secs_f64()),
-            TakerEvent::CopyDropped => _ = metrics.damaged_copies.inc(),
+            TakerEvent::CopyDropped => metrics.damaged_copies.inc(),
             TakerEvent::NewestCut(time, age) => {
                 let stamp = Timestamp(clock.monotonic_stamp().0.saturating_sub(age.as_millis() as i64));
                 let mut progress = progress.lock();

@@ -163,8 +163,9 @@ impl UploadHost for PartitionHost {
     async fn get_list(&self, pointer: &TierPointer, entry: &Entry) -> Result<Arc<List>, String> {
         let of = TieredLog(&self.partition).with_pointer(pointer.clone());
         let loaded = TieredLog(&self.partition)
-            .until_loaded(DOWNLOAD_TIMEOUT, || self.uploads.downloads.list(&of, entry));
-        loaded.await.map_err(|failure| failure.message)
+            .until_loaded(DOWNLOAD_TIMEOUT, || self.uploads.downloads.list(&of, entry))
+            .await;
+        loaded.map_err(|failure| failure.message)
     }
 
     fn cache_list(&self, pointer: &TierPointer, entry: Entry, list: List) {
