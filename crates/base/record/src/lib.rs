@@ -1,7 +1,7 @@
 //! Kafka's record batch, version 2: the one format in which records travel and rest.
 //!
 //! The bytes a producer sends are the bytes that lie on disk and reach the consumer; a broker looks at the 61
-//! bytes in front ([`BatchHeader`]), checks what an untrusted hand wrote ([`validate_produced`]) and stamps two
+//! bytes in front ([`BatchHeader`]), checks what an untrusted hand wrote ([`idempotency::inspect_produced`]) and stamps two
 //! fields that stand outside the checksum ([`Batch::stamped_head`]).
 //!
 //! This crate never does I/O, never reads a clock, and never trusts a length: no number in the bytes makes it

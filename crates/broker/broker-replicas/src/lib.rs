@@ -6,7 +6,7 @@
 //! Invariants:
 //! - an append is acknowledged only when the high watermark has passed it (acks=all), and under `semel.durability=fsync` that is only
 //!   after it is on stable storage;
-//! - no lock is held across an await or a sync, and nothing is copied or allocated per record;
+//! - no lock is held across an await or a sync (except when a log rolls or is truncated), and nothing is copied or allocated per record;
 //! - a directory that fails takes its partitions offline, not the broker; a full disk refuses appends and nothing else;
 //! - a replica whose invariants are broken is offline until the broker restarts, and no other replica with it.
 //!

@@ -156,7 +156,7 @@ pub struct Applied {
 impl Replica {
     /// Whether a leader takes a data batch. Changes nothing.
     ///
-    /// The batch has passed [`semel_record::validate_produced`].
+    /// The batch has passed [`semel_record::idempotency::inspect_produced`].
     /// Errors: [`Error::KafkaStorageError`], [`Error::FencedLeaderEpoch`], [`Error::UnknownLeaderEpoch`],
     /// [`Error::NotLeaderOrFollower`], [`Error::NotEnoughReplicas`]; of idempotent producers
     /// [`Error::InvalidProducerEpoch`], [`Error::TransactionNotVerified`], [`Error::OutOfOrderSequenceNumber`],

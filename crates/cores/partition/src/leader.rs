@@ -369,27 +369,13 @@ impl Replica {
         self.advance_high_watermark()
     }
 
-    /// Whether an acks=all producer whose records end at `end` (exclusive) can be answered; `None`: not yet.
+    /// Refuses an acks=all append while the ISR is smaller than `min.insync.replicas`.
     ///
-    /// Errors: [`Error::NotEnoughReplicasAfterAppend`]; those of a leader's check, for one that was deposed while
-    /// the producer waited: `leader_epoch` is the one it appended under.
-    #[must_use]
-    pub fn acknowledged(&self, end: Offset, leader_epoch: LeaderEpoch) -> Option<Result<(), Error>> {
-        let leadership = match self.check_leader(Some(leader_epoch)) {
-            Ok(leadership) => leadership,
-            // To the producer it is simply no leader any more.
-            Err(Error::FencedLeaderEpoch { .. }) => return Some(Err(Error::NotLeaderOrFollower)),
-            Err(error) => return Some(Err(error)),
-        };
-        let (in_sync, needed) = (leadership.isr.len(), self.replicas_needed(leadership));
-        if self.high_watermark >= end {
-            return Some(if in_sync < needed {
-                Err(Error::NotEnoughReplicasAfterAppend { in_sync, needed })
-            } else {
-                Ok(())
-            });
-        }
-        None
+    /// Errors: [`Error::KafkaStorageError`], [`Error::NotLeaderOrFollower`], [`Error::NotEnoughReplicas`].
+    pub fn check_in_sync(&self) -> Result<(), Error> {
+        let leadership = self.check_leader(None)?;
+        let (in_sync, needed) = (leadership.in_sync().len(), self.replicas_needed(leadership));
+        if in_sync < needed { Err(Error::NotEnoughReplicas { in_sync, needed }) } else { Ok(()) }
     }
 
     /// The in-sync replicas of a leader.

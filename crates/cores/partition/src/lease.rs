@@ -110,13 +110,6 @@ impl Replica {
     pub fn lease_used(&mut self, lease: &Lease, now: Timestamp) {
         self.producers.keep(lease.producer_id, self.time(now));
     }
-
-    /// Errors: [`Error::KafkaStorageError`], [`Error::NotLeaderOrFollower`], [`Error::NotEnoughReplicas`].
-    pub fn check_in_sync(&self) -> Result<(), Error> {
-        let leadership = self.check_leader(None)?;
-        let (in_sync, needed) = (leadership.in_sync().len(), self.replicas_needed(leadership));
-        if in_sync < needed { Err(Error::NotEnoughReplicas { in_sync, needed }) } else { Ok(()) }
-    }
 }
 
 #[cfg(test)]

@@ -21,7 +21,8 @@
 //! leader's), [`throttle`] (how fast replicas are filled), [`lease`] (coordinators' appends),
 //! [`verification`] (what waits until a coordinator has confirmed a transaction). A broker's decisions about its replicas are in
 //! [`assignment`] (which to host), [`role`], [`acks`], [`alter_partition`] (changes of the ISR), [`fetcher`] and [`feed`] (the two ends
-//! of a replication stream), [`FailedLogs`] (offline replicas) and [`invariants`].
+//! of a replication stream), [`FailedLogs`] (offline replicas) and [`invariants`]. `transactions` holds the last stable offset back,
+//! `idempotency` decides on idempotency keys, and `tiered` keeps local records until they are uploaded.
 
 pub mod acks;
 pub mod alter_partition;

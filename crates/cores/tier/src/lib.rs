@@ -7,6 +7,8 @@
 //!                               <entry>.manifest   the names of the pages, and of the objects behind them    list
 //! ```
 //!
+//! `Store::upload_bound` decides what may be uploaded, and `Replica::retention_bound` what may then be deleted locally.
+//!
 //! Invariants:
 //! - An object counts once the partition's pointer leads to it. A list has no gaps.
 //! - A name has all that a list says of its object, so lists can be [rebuilt](rebuild) from the names in the store.

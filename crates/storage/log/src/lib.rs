@@ -44,7 +44,7 @@
 //! - A segment that was compacted still ends where the next one begins: each keeps its last batch, emptied if need be.
 //! - Whoever holds a [`Slice`] can read it, whatever happens to the log.
 //!
-//! Start with [`PartitionLog`]: [`open`](PartitionLog::open), [`append`](PartitionLog::append),
+//! Start with [`PartitionLog`]: `open_with`, [`append_keyed`](PartitionLog::append_keyed),
 //! [`read`](PartitionLog::read), [`flush_ticket`](PartitionLog::flush_ticket). Then [`LogDir`], and
 //! [`plan_cleaning`](PartitionLog::plan_cleaning) for compaction.
 //!

@@ -30,7 +30,7 @@ pub struct ProducersAt {
 impl<D: Disk> PartitionLog<D> {
     /// The latest snapshot of the producers' table that can be read; empty at the log's start if there is none.
     ///
-    /// Follow it with [`replay`](Self::replay) from its offset. After [`truncate_to`](Self::truncate_to) both must be
+    /// Follow it with [`replay`](Self::replay) from its offset. After a truncation both must be
     /// done again.
     #[must_use]
     pub fn producers(&self) -> ProducersAt {
