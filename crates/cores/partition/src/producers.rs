@@ -25,6 +25,9 @@ use crate::{AppendContext, Error, TransactionVerification, TransactionVersion};
 /// How many batches of a producer are known again: its client has at most so many in flight.
 pub const BATCHES_REMEMBERED: usize = 5;
 
+/// A log reads no larger snapshot. Beyond it, each producer gets only its last row.
+const SNAPSHOT_ROWS_MAX: usize = 40_000_000;
+
 /// librdkafka raises its epoch at each refusal, and goes on with 0 after the last. No batch is held up for so many epochs.
 const WRAPPED_BY: i16 = 1024;
 
@@ -513,7 +516,11 @@ impl ProducerTable {
 
     /// A row for each remembered batch, by producer id and offset. The log may no longer have those batches when it is loaded.
     pub(crate) fn snapshot(&self) -> Vec<ProducerSnapshotEntry> {
-        let mut rows = Vec::with_capacity(self.producers.len());
+        let count = self.producers.values().map(|producer| producer.window.length.max(1)).sum();
+        if count > SNAPSHOT_ROWS_MAX {
+            return self.rows().collect();
+        }
+        let mut rows = Vec::with_capacity(count);
         for (id, producer) in &self.producers {
             let last = producer.to_snapshot(*id);
             let earlier = producer.window.iter().filter(|batch| {
