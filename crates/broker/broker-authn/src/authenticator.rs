@@ -133,7 +133,14 @@ impl Authenticator {
     /// Whether the listener has SASL.
     #[must_use]
     pub fn has_mechanisms(&self) -> bool {
-        !self.config.scram.is_empty() || self.config.has_plain || self.config.has_oauthbearer()
+        self.has_passwords() || self.config.has_oauthbearer()
+    }
+
+    /// Whether the listener has PLAIN or SCRAM.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_passwords(&self) -> bool {
+        self.config.has_plain || !self.config.scram.is_empty()
     }
 
     /// A user's credential for a challenge of SCRAM; a decoy if there is none.
@@ -175,9 +182,7 @@ impl Authenticator {
         match authorization {
             Authorization::Bearer(bearer) => self.verify_token(bearer).await,
             // Few HTTP clients know SCRAM, so every mechanism with passwords enables Basic.
-            Authorization::Basic(_) if !self.config.has_plain && self.config.scram.is_empty() => {
-                Err(Refused::NotEnabled(Plain::NAME))
-            }
+            Authorization::Basic(_) if !self.has_passwords() => Err(Refused::NotEnabled(Plain::NAME)),
             Authorization::Basic(plain) => match self.password_login(plain).await {
                 // One that is not cached was changed or deleted, and busy workers must not keep it alive.
                 Err(Refused::Busy) if age.is_some() => Err(Denied::Credentials.into()),

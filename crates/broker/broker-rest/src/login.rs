@@ -60,7 +60,7 @@ impl Login {
         );
         tokio::time::sleep(backend.failure_delay).await;
         let mut problem = Problem::unauthenticated(reason);
-        if client.peer.is_confidential() {
+        if client.peer.is_confidential() && backend.authenticator.has_passwords() {
             problem = problem.with_header(header::WWW_AUTHENTICATE, BASIC_CHALLENGE);
         }
         Err(problem)
