@@ -118,8 +118,9 @@ impl UploadHost for PartitionHost {
         .await
     }
 
-    fn leadership(&self) -> Option<LeaderEpoch> {
-        self.partition.leadership().ok()
+    async fn leadership(&self) -> Option<LeaderEpoch> {
+        let partition = self.partition.clone();
+        blocking(move || partition.leadership().ok()).await
     }
 
     fn last_batch_epoch(&self) -> LeaderEpoch {

@@ -55,7 +55,7 @@ pub trait UploadHost {
     /// Reads one object's batches from the start of `offsets`; `None` if they are deleted, or go beyond its end.
     async fn read_log(&self, offsets: OffsetRange) -> Result<Option<LogRead<Self::Permit>>, String>;
     /// The epoch in which the replica leads now.
-    fn leadership(&self) -> Option<LeaderEpoch>;
+    async fn leadership(&self) -> Option<LeaderEpoch>;
     /// The leader epoch of the log's last batch.
     fn last_batch_epoch(&self) -> LeaderEpoch;
     /// Whether the log has a batch of that epoch just before `end`.

@@ -223,7 +223,7 @@ impl<H: UploadHost> Step<'_, H> {
         }
         let read = self.host.read_log(OffsetRange { start, end: bound }).await?;
         // A replica that no longer leads may have truncated its log and written other batches there.
-        let read = read.filter(|_| self.host.leadership() == Some(leader_epoch));
+        let read = if self.host.leadership().await == Some(leader_epoch) { read } else { None };
         let Some(LogRead { batches, next_offset: end, aborted, time, permit }) = read else {
             return Ok(None);
         };

@@ -150,7 +150,7 @@ impl UploadHost for PartitionHost<'_> {
         }))
     }
 
-    fn leadership(&self) -> Option<LeaderEpoch> {
+    async fn leadership(&self) -> Option<LeaderEpoch> {
         self.sim.as_leader(self.broker, self.id, |store, _| Ok(Some(store.replica.leader_epoch())))
     }
 
