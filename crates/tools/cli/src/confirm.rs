@@ -11,10 +11,11 @@ use crate::{
     dry_run::print_dry_run,
     election,
     failure::Failure,
+    lookup::named_or_all,
     moves,
     output::{Io, count, list, many},
     position::Position,
-    topic::{chosen, named_or_all},
+    topic::chosen,
     trash, user,
 };
 

@@ -44,6 +44,7 @@ mod json;
 mod kafka_port;
 mod lines;
 mod login;
+mod lookup;
 mod losses;
 mod mirror;
 mod moves;

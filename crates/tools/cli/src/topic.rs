@@ -14,6 +14,7 @@ use crate::{
     apply::{self, ApplyArgs},
     failure::Failure,
     flags,
+    lookup::named_or_all,
     losses::{replica_loss, retention_losses},
     output::{Io, Table, count, list, many, size, span},
     position::Position,
@@ -334,19 +335,6 @@ pub(crate) async fn chosen(
         return Err(semel_client::Error::NoSuchPartition { topic, partition, count }.into());
     }
     Ok(partitions.into_iter().map(PartitionIndex).collect())
-}
-
-/// Describes the named topics, or all if none is named.
-pub(crate) async fn named_or_all(
-    cluster: &Cluster,
-    names: &[impl AsRef<str>],
-) -> Result<Vec<v1::Topic>, Failure> {
-    let admin = cluster.admin();
-    let mut topics = if names.is_empty() { admin.list_topics().await? } else { Vec::new() };
-    for name in names {
-        topics.push(admin.describe_topic(name.as_ref()).await?);
-    }
-    Ok(topics)
 }
 
 async fn create(cluster: &Cluster, args: CreateArgs, io: &mut Io) -> Result<(), Failure> {

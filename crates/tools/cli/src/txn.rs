@@ -15,10 +15,10 @@ use serde_json::json;
 use crate::{
     Global,
     failure::{Failure, none_on},
+    lookup::named_or_all,
     open_transactions::{self, Owners, includes},
     output::{Io, Table, count, many, span},
     time,
-    topic::named_or_all,
 };
 
 /// The subcommands of `semel txn`.
