@@ -102,7 +102,7 @@ pub(crate) fn config(log_dir: &Path, controller: &str) -> Config {
     }
 }
 
-/// A served front door, and its address.
+/// Starts the broker's gRPC server on loopback. Returns its address, and the token that stops it.
 pub(crate) async fn serve_door(
     door: &FrontDoor,
     health: &Health,
