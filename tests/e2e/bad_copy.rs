@@ -10,18 +10,14 @@ use semel_tests::batch::{Batch, batches};
 use semel_tests::cluster::Cluster;
 use semel_tests::programs::Programs;
 use semel_tests::typed::Client;
-use semel_tests::wire::{Conn, LIMIT, code};
+use semel_tests::wire::{Conn, LIMIT, append_once, code};
 use semel_tests::{clock, wait};
 
 /// A crash then leaves no high watermark to notice a loss by.
 const NO_CHECKPOINTS: (&str, &str) = ("replica.high.watermark.checkpoint.interval.ms", "3600000");
 
 fn produce(cluster: &Cluster, broker: usize, value: &str) -> Result<i64> {
-    let batch = Batch::of(clock::unix_ms(), &[(None, Some(value.as_bytes()))]).encode();
-    wait::until(format!("broker {} to take a record", broker + 1), LIMIT, || {
-        let answer = Conn::open(cluster.kafka_of(broker))?.produce("t", 0, &batch)?;
-        Ok((answer.code == code::NONE).then_some(answer.base_offset))
-    })
+    append_once(|| Ok(cluster.kafka_of(broker)), "t", 0, value)
 }
 
 fn values(cluster: &Cluster) -> Result<String> {

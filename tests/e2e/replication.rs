@@ -18,13 +18,13 @@ const LIMIT: Duration = Duration::from_secs(60);
 fn the_last_replica_has_all_that_was_acknowledged() -> Result<()> {
     let mut cluster = Cluster::of(1, 3, &[])?;
     cluster.semel(30, &["topic", "create", "t", "--partitions", "1", "--replication-factor", "3"])?.ok()?;
-    let mut written = 0_i64;
+    let (mut written, producer) = (0_i64, Conn::open(cluster.kafka())?.init_producer_id()?);
     let mut write = |cluster: &Cluster, count: i64| -> Result<()> {
         for _ in 0..count {
             let value = written.to_string();
-            let batch = Batch::of(1_750_000_000_000, &[(None, Some(value.as_bytes()))]).encode();
-            // Whoever leads: a write that nobody acknowledged may or may not be there, so it is only sent where it was
-            // certainly refused.
+            let batch = Batch::of(1_750_000_000_000, &[(None, Some(value.as_bytes()))]);
+            // Idempotent, as a leader may be deposed after it has stored the batch.
+            let batch = batch.by(producer, written.try_into()?).encode();
             wait::until("a leader", LIMIT, || {
                 let leader = cluster.leader_of("t", 0)?;
                 let Ok(mut conn) = Conn::open(cluster.kafka_of(leader)) else { return Ok(None) };

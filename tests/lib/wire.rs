@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::batch::Producer;
-use crate::wait;
+use crate::batch::{Batch, Producer};
+use crate::{clock, wait};
 
 /// How long a test waits for any answer.
 pub const LIMIT: Duration = Duration::from_secs(30);
@@ -445,6 +445,26 @@ impl Conn {
             }
         }
     }
+}
+
+/// Appends a value at the broker that `leader` names, trying until it is acknowledged, and returns its offset.
+///
+/// The batch is idempotent: even `NOT_LEADER_OR_FOLLOWER` can be the answer to one that was stored.
+///
+/// # Errors
+/// A connection failed, or the batch was not acknowledged in time.
+pub fn append_once(
+    leader: impl Fn() -> Result<SocketAddr>,
+    topic: &str,
+    partition: i32,
+    value: &str,
+) -> Result<i64> {
+    let producer = Conn::open(leader()?)?.init_producer_id()?;
+    let batch = Batch::of(clock::unix_ms(), &[(None, Some(value.as_bytes()))]).by(producer, 0).encode();
+    wait::until(format!("an append to {topic}-{partition}"), LIMIT, || {
+        let answer = Conn::open(leader()?)?.produce(topic, partition, &batch)?;
+        Ok((answer.code == code::NONE).then_some(answer.base_offset))
+    })
 }
 
 /// The body of a `Produce` v7 request for one topic.

@@ -9,7 +9,7 @@ use semel_tests::cluster::{Cluster, Kind, Node};
 use semel_tests::load::append;
 use semel_tests::node::{Process, binary};
 use semel_tests::typed::READ_COMMITTED;
-use semel_tests::wire::{Conn, LIMIT, code};
+use semel_tests::wire::{Conn, LIMIT, append_once, code};
 use semel_tests::{clock, tools, wait};
 
 use super::{await_http, recover, restore};
@@ -21,11 +21,8 @@ pub(super) fn semel(cluster: &Cluster, words: &str) -> Result<String> {
 }
 
 pub(super) fn append(cluster: &Cluster, topic: &str, partition: i32, value: &str) -> Result<()> {
-    let batch = Batch::of(clock::unix_ms(), &[(None, Some(value.as_bytes()))]).encode();
-    wait::until(format!("an append to {topic}-{partition}"), LIMIT, || {
-        let mut conn = Conn::open(cluster.kafka_of(cluster.leader_of(topic, partition.try_into()?)?))?;
-        Ok((conn.produce(topic, partition, &batch)?.code == code::NONE).then_some(()))
-    })
+    let leader = || Ok(cluster.kafka_of(cluster.leader_of(topic, partition.try_into()?)?));
+    append_once(leader, topic, partition, value).map(drop)
 }
 
 /// Waits until the partition serves exactly these values.
