@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use semel_metadata::{
-    ClusterImage, PartitionState, Record,
-    mirror::{Mirror, MirrorSpec, Phase},
+    ClusterImage, Partition, Record,
+    mirror::Phase,
+    testing::{in_sync, mirror_of, topic_created},
 };
-use semel_model::{BrokerId, MetadataIndex, PartitionEpoch, TopicName, TopicPartition};
+use semel_model::{BrokerId, MetadataIndex, TopicPartition};
 
 use super::*;
 use crate::proof::{Observation, SourceEnd, alarm, compare_starts, force, prove};
@@ -15,33 +16,12 @@ const ID: TopicPartition = TopicPartition { topic: TopicId::from_bytes([7; 16]),
 const ELAPSED: Duration = Duration::from_secs(2);
 
 fn image(pair: &Pair, phase: Phase) -> ClusterImage {
-    let mirror = Mirror {
-        spec: MirrorSpec::default(),
-        source_cluster_id: "source".to_owned(),
-        phase,
-        revision: MetadataIndex(1),
-        is_forced: false,
-        trouble: None,
-        alarm: None,
-        acls: Vec::new(),
-        evidence: Vec::new(),
-    };
-    let state = PartitionState {
-        partition: ID,
-        replicas: [BrokerId(1)].into(),
-        isr: [BrokerId(1)].into(),
-        leader: Some(BrokerId(1)),
-        leader_epoch: LeaderEpoch(pair.here.leader_epoch),
-        partition_epoch: PartitionEpoch(0),
-        adding_replicas: [].into(),
-        removing_replicas: [].into(),
-        elr: [].into(),
-    };
+    let state = Partition { leader_epoch: LeaderEpoch(pair.here.leader_epoch), ..in_sync(&[BrokerId(1)], 0) };
     let mut image = ClusterImage::new();
     for record in [
-        Record::Mirror("m".into(), Some(Arc::new(mirror))),
-        Record::TopicCreated { name: TopicName::new("t").unwrap(), id: ID.topic },
-        Record::PartitionState(state),
+        Record::Mirror("m".into(), Some(Arc::new(mirror_of("source", phase)))),
+        topic_created("t", ID.topic),
+        Record::PartitionState(state.to_state(ID)),
         Record::MirroredTopic(ID.topic, Arc::new(pair.topic.clone())),
     ] {
         image.apply(MetadataIndex(1), &record);
