@@ -26,6 +26,9 @@ long_simulate() {
   in_slices "simulation" 100 "${simulate[@]}"
   in_slices "simulation --messaging" 5 "${simulate[@]}" --messaging
   for workload in --mirror --backup --tiered; do in_slices "simulation $workload" 2 "${simulate[@]}" "$workload"; done
+  for workload in host-lost host-frozen host-isolated shutdown; do
+    in_slices "simulation --outage $workload" 2 "${simulate[@]}" --outage "$workload"
+  done
 }
 
 long_histories() { in_slices "histories" 12 scripts/histories --minutes 5; }

@@ -36,7 +36,7 @@ use crate::{
 /// Within this time the cluster must have its topic, and heal after the last fault.
 const SETTLED_WITHIN: Duration = Duration::from_secs(300);
 /// How often it is looked whether it has.
-const LOOK: Duration = Duration::from_millis(500);
+pub(crate) const LOOK: Duration = Duration::from_millis(500);
 /// What idempotent producers write.
 pub(crate) const SOURCE: &str = "source";
 /// What workers make of it, in transactions.
@@ -147,8 +147,12 @@ impl Cluster {
         let Some(partitions) = self.create_topics() else { return };
         self.begin_clients(&partitions);
         self.begin_faults();
-        let end = self.world.now + self.world.settings.duration;
-        self.run_until(end);
+        self.run_for(self.world.settings.duration);
+        self.heal(&partitions);
+    }
+
+    /// Ends all faults, and checks what is left. `partitions` are those of the source.
+    pub(crate) fn heal(&mut self, partitions: &[TopicPartition]) {
         self.end_faults();
         self.clients.iter_mut().for_each(Client::close);
         let heals = |cluster: &mut Self| {
@@ -156,7 +160,7 @@ impl Cluster {
                 return Err("a topic is deleted".to_owned());
             }
             cluster.elect_where_asked();
-            cluster.is_well(&partitions)
+            cluster.is_well(partitions)
         };
         self.settle(heals, "the cluster heals when all faults are over");
         self.brokers.iter().for_each(|broker| broker.compare_table(&mut self.world));
@@ -187,38 +191,40 @@ impl Cluster {
             Durability::Interval => "interval",
             Durability::Os => "os",
         };
-        let topic = |name: &str, partitions, minimum: usize, durability: &str| NewTopic {
+        let minimum = ("min.insync.replicas".to_owned(), settings.min_insync_replicas.to_string());
+        let minimum = Some(minimum).filter(|_| !settings.has_min_isr_in_files);
+        let topic = |name: &str, partitions| NewTopic {
             name: name.to_owned(),
             partitions: Some(partitions),
             replication_factor: Some(settings.replication_factor),
-            configs: vec![
-                ("min.insync.replicas".to_owned(), minimum.to_string()),
-                ("semel.durability".to_owned(), durability.to_owned()),
-            ],
+            configs: minimum
+                .iter()
+                .cloned()
+                .chain([("semel.durability".to_owned(), durability.to_owned())])
+                .collect(),
             ..NewTopic::default()
         };
-        let minimum = settings.min_insync_replicas;
-        let mut topics = vec![topic(SOURCE, settings.partitions, minimum, durability)];
+        let mut topics = vec![topic(SOURCE, settings.partitions)];
         if settings.coordinators > 0 {
-            topics.push(topic(SINK, settings.partitions, minimum, durability));
-            let internal = |kind: CoordinatorKind| topic(kind.topic(), settings.shards, minimum, durability);
+            topics.push(topic(SINK, settings.partitions));
+            let internal = |kind: CoordinatorKind| topic(kind.topic(), settings.shards);
             topics.extend(CoordinatorKind::ALL.map(internal));
         }
         if settings.tasks.iter().any(|task| matches!(task, Task::Update)) {
-            let mut table = topic(TABLE, 1, minimum, durability);
+            let mut table = topic(TABLE, 1);
             table.configs.push(("cleanup.policy".to_owned(), "compact,delete".to_owned()));
             topics.push(table);
         }
         if settings.tasks.iter().any(|task| matches!(task, Task::Order(_))) {
-            let mut orders = topic(ORDERS, 1, minimum, durability);
+            let mut orders = topic(ORDERS, 1);
             orders.configs.push(("cleanup.policy".to_owned(), "compact,delete".to_owned()));
             topics.push(orders);
         }
         if settings.tasks.iter().any(|task| matches!(task, Task::Race(_))) {
-            topics.push(topic(LEDGER, 1, minimum, durability));
+            topics.push(topic(LEDGER, 1));
         }
         if settings.tasks.iter().any(|task| matches!(task, Task::Resend)) {
-            topics.push(topic(RESENT, 1, minimum, durability));
+            topics.push(topic(RESENT, 1));
         }
         let count = topics.len();
         let request = Request::CreateTopics(CreateTopics { topics, validate_only: false });
@@ -294,15 +300,19 @@ impl Cluster {
                 limit = limit.max(self.world.now + SETTLED_WITHIN / 5).min(latest);
             }
             if self.world.now >= limit {
-                let replicas = self.brokers.iter().flat_map(Broker::describe);
-                let shards = self.coordinators.iter().flat_map(Coordinator::describe);
-                let clients = self.clients.iter().filter_map(Client::describe);
-                let all: Vec<String> = replicas.chain(shards).chain(clients).collect();
-                return self.world.truth.fail(invariant, None, format!("{why}\n{}", all.join("\n")));
+                return self.fail(invariant, &why);
             }
-            let next = self.world.now + LOOK;
-            self.run_until(next);
+            self.run_for(LOOK);
         }
+    }
+
+    /// Records a violation, with the state of every replica, shard and client.
+    pub(crate) fn fail(&mut self, invariant: &'static str, why: &str) {
+        let replicas = self.brokers.iter().flat_map(Broker::describe);
+        let shards = self.coordinators.iter().flat_map(Coordinator::describe);
+        let clients = self.clients.iter().filter_map(Client::describe);
+        let all: Vec<String> = replicas.chain(shards).chain(clients).collect();
+        self.world.truth.fail(invariant, None, format!("{why}\n{}", all.join("\n")));
     }
 
     /// As an operator does where every replica has reported, and the only one that is known to have had everything has lost its end.
@@ -366,6 +376,10 @@ impl Cluster {
         Ok(())
     }
 
+    pub(crate) fn run_for(&mut self, span: Duration) {
+        self.run_until(self.world.now + span);
+    }
+
     pub(crate) fn run_until(&mut self, end: Duration) {
         while self.world.truth.violation().is_none()
             && let Some(event) = self.world.next(end)
@@ -375,7 +389,8 @@ impl Cluster {
     }
 
     pub(crate) fn start(&mut self, node: NodeId) {
-        if self.world.machines[node.at()].is_up {
+        let machine = &self.world.machines[node.at()];
+        if machine.is_up || machine.stays_down {
             return;
         }
         match self.process(node) {
@@ -438,7 +453,9 @@ impl Cluster {
     }
 
     fn datagram(&mut self, from: NodeId, to: NodeId, body: Datagram) {
-        let is_delivered = self.world.machines[to.at()].is_up && !self.world.is_blocked(from, to);
+        let link = if matches!(body, Datagram::Answer(..)) { (to, from) } else { (from, to) };
+        let is_blocked = self.world.is_blocked(from, to) || self.world.broken_links.contains(&link);
+        let is_delivered = self.world.machines[to.at()].is_up && !is_blocked;
         if matches!(body, Datagram::Raft { is_snapshot: true, .. }) {
             self.controllers[from.at()].snapshot_sent(to, is_delivered);
         }

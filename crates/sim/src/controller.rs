@@ -10,7 +10,7 @@ use semel_control::{
     recovery::Recovery,
 };
 use semel_env::{Disk as _, sim::SimDisk};
-use semel_metadata::{self as metadata, ClusterImage, Record};
+use semel_metadata::{self as metadata, ClusterImage, Configs, NodeVersion, Record};
 use semel_model::{ControllerId, MetadataIndex};
 use semel_raft_store::RaftStore;
 
@@ -222,7 +222,14 @@ impl Controller {
     fn request(&mut self, request: Request, caller: Caller, world: &mut World) {
         let moment = self.moment(world);
         let Some(running) = &mut self.running else { return };
-        if let Err(error) = running.node.request(&moment, request, caller) {
+        let taken = match (&request, world.settings.min_isr_of_files()) {
+            (Request::Heartbeat(_), Some(minimum)) => {
+                let file = Configs::unit("min.insync.replicas".into(), minimum.to_string().into());
+                running.node.request_from(&moment, NodeVersion::own(), file, request, caller)
+            }
+            _ => running.node.request(&moment, request, caller),
+        };
+        if let Err(error) = taken {
             world.truth.fail("a controller goes on", None, error.to_string());
         }
         self.advance(world);

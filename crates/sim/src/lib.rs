@@ -9,7 +9,7 @@
 //! users who are slow, change their minds and die. Beside them workers speak as Kafka's transactional clients do, and others as
 //! Kafka Streams does. [`run_messaging`] runs the cores of Publish, Subscribe and Process in their place.
 //! [`run_mirror`] moves the topics to a second cluster and back. [`run_backup`] takes cuts into a bucket and restores each.
-//! [`run_tiered`] keeps the records in a bucket.
+//! [`run_tiered`] keeps the records in a bucket. [`run_outage`] leaves one fault in place, and requires progress.
 //!
 //! Each seed draws a cluster, a workload and a random few of the faults at random rates. After one to fifty minutes all faults end,
 //! and the cluster must heal. It must never read a clock or draw from anything but its seed: a seed is one run.
@@ -31,6 +31,7 @@ mod history;
 mod message;
 mod mirror;
 mod nemesis;
+mod outage;
 mod random;
 mod settings;
 mod tasks;
@@ -43,6 +44,8 @@ use std::{panic::AssertUnwindSafe, time::Duration};
 pub use backup::BackupCounts;
 use cluster::Cluster;
 pub use mirror::MirrorEnding;
+#[doc(hidden)]
+pub use outage::Outage;
 use semel_model::Regression;
 pub use tiered::TieredCounts;
 pub use truth::{Violation, messaging::MessagingCounts};
@@ -285,20 +288,20 @@ pub const fn has_resends(seed: u64) -> bool {
 /// Runs a seed. With `history_lines` above 0 the last of what happened is told (of a violation, what concerns it), which costs time.
 #[must_use]
 pub fn run(seed: u64, flaw: Option<Flaw>, history_lines: usize) -> Outcome {
-    finish(Cluster::new(seed, flaw, None, history_lines > 0), history_lines)
+    finish(Cluster::new(seed, flaw, None, history_lines > 0), Cluster::run, history_lines)
 }
 
 /// Runs a seed under the workload that makes a fixed fault likely: with the fix, unless the caller has
 /// [planted](Regression::planted) the fault.
 #[must_use]
 pub fn run_aimed(seed: u64, aim: Regression, history_lines: usize) -> Outcome {
-    finish(Cluster::new(seed, None, Some(aim), history_lines > 0), history_lines)
+    finish(Cluster::new(seed, None, Some(aim), history_lines > 0), Cluster::run, history_lines)
 }
 
 /// Runs a seed with callers of Publish, Subscribe and Process as the only clients.
 #[must_use]
 pub fn run_messaging(seed: u64, flaw: Option<Flaw>, history_lines: usize) -> Outcome {
-    finish(Cluster::for_messaging(seed, flaw, history_lines > 0), history_lines)
+    finish(Cluster::for_messaging(seed, flaw, history_lines > 0), Cluster::run, history_lines)
 }
 
 /// Runs a seed with a second cluster, which mirrors the first, takes its topics over and gives them back.
@@ -319,8 +322,15 @@ pub fn run_tiered(seed: u64, flaw: Option<Flaw>, history_lines: usize) -> Outcom
     tiered::run(seed, flaw, history_lines)
 }
 
-fn finish(mut cluster: Cluster, history_lines: usize) -> Outcome {
-    if let Some(text) = panic_of(|| cluster.run()) {
+/// Runs a seed in which a fault lasts, and the rest of the cluster must serve.
+#[doc(hidden)]
+#[must_use]
+pub fn run_outage(seed: u64, outage: Outage, history_lines: usize) -> Outcome {
+    finish(Cluster::for_outage(seed, history_lines > 0), |cluster| cluster.run_outage(outage), history_lines)
+}
+
+fn finish(mut cluster: Cluster, run: impl FnOnce(&mut Cluster), history_lines: usize) -> Outcome {
+    if let Some(text) = panic_of(|| run(&mut cluster)) {
         cluster.world.truth.fail("no assertion fails", None, text);
     }
     outcome(&cluster.world, history_lines)

@@ -10,10 +10,10 @@ use std::{
     time::Duration,
 };
 
-use clap::Parser;
+use clap::{Parser, ValueEnum as _};
 use semel_env::{Clock as _, RealClock};
 use semel_model::Regression;
-use semel_sim::{BackupCounts, Flaw, MessagingCounts, MirrorEnding, Outcome, TieredCounts};
+use semel_sim::{BackupCounts, Flaw, MessagingCounts, MirrorEnding, Outage, Outcome, TieredCounts};
 
 /// Simulates whole clusters under faults. The last line is the verdict.
 #[derive(Parser)]
@@ -48,6 +48,9 @@ struct Arguments {
     /// Keeps the records in a bucket. Tiering has its own list of flaws.
     #[arg(long, conflicts_with_all = ["regression", "messaging", "mirror", "backup"])]
     tiered: bool,
+    /// Leaves a fault of this kind in place. The rest of the cluster must serve.
+    #[arg(long, value_name = "KIND", conflicts_with_all = ["flaw", "regression", "messaging", "mirror", "backup", "tiered"])]
+    outage: Option<Outage>,
     /// Goes on after a seed that failed.
     #[arg(long)]
     all: bool,
@@ -96,7 +99,10 @@ fn main() -> ExitCode {
         None if arguments.mirror => semel_sim::run_mirror(seed, flaw, lines),
         None if arguments.backup => semel_sim::run_backup(seed, flaw, lines),
         None if arguments.tiered => semel_sim::run_tiered(seed, flaw, lines),
-        None => semel_sim::run(seed, flaw, lines),
+        None => match arguments.outage {
+            Some(outage) => semel_sim::run_outage(seed, outage, lines),
+            None => semel_sim::run(seed, flaw, lines),
+        },
     };
     // What a core says when it stops itself is told with the seed.
     std::panic::set_hook(Box::new(|_| {}));
@@ -166,6 +172,8 @@ fn tell(seed: u64, outcome: &Outcome, arguments: &Arguments) {
         (_, Some(name)) => format!(" --regression {name:?}{}", if arguments.fixed { " --fixed" } else { "" }),
         _ => String::new(),
     };
+    let outage = arguments.outage.and_then(|outage| outage.to_possible_value());
+    let outage = outage.map_or_else(String::new, |kind| format!(" --outage {}", kind.get_name()));
     let workload = if arguments.messaging {
         " --messaging"
     } else if arguments.mirror {
@@ -177,7 +185,9 @@ fn tell(seed: u64, outcome: &Outcome, arguments: &Arguments) {
     } else {
         ""
     };
-    println!("  again, with its story: scripts/simulate --seed {seed} --replay 200{workload}{planted}");
+    println!(
+        "  again, with its story: scripts/simulate --seed {seed} --replay 200{workload}{outage}{planted}"
+    );
 }
 
 fn verdict(total: &Total, took: Duration) -> ExitCode {

@@ -46,6 +46,8 @@ pub(crate) struct Settings {
     pub(crate) partitions: i32,
     pub(crate) replication_factor: i32,
     pub(crate) min_insync_replicas: usize,
+    /// Whether the brokers' files give that minimum, and not the topics.
+    pub(crate) has_min_isr_in_files: bool,
     pub(crate) durability: Durability,
     /// How long faults happen.
     pub(crate) duration: Duration,
@@ -74,6 +76,8 @@ pub(crate) struct Settings {
     pub(crate) is_impatient: bool,
     /// Consumers reach their group's coordinator through a broker, as Kafka's clients do.
     pub(crate) asks_brokers: bool,
+    /// Clients know every broker from the start, and not only one.
+    pub(crate) bootstraps_from_all: bool,
     /// How many of a thousand requests reach a coordinator only after their clients have given them up.
     pub(crate) questions_late: u64,
     /// How many of a thousand answers of coordinators never reach their brokers.
@@ -139,6 +143,7 @@ impl Settings {
             partitions: 1 + i32::try_from(random.below(3)).unwrap_or(0),
             replication_factor: if random.chance(850) { 3 } else { 2 },
             min_insync_replicas: if random.chance(600) { 2 } else { 1 },
+            has_min_isr_in_files: false,
             durability,
             duration: random.between(longest / 3, longest),
             latency: random.pick(&[(millis(0), millis(1)), (millis(1), millis(5)), (millis(0), millis(60))]),
@@ -154,6 +159,7 @@ impl Settings {
             pace,
             is_impatient: false,
             asks_brokers: false,
+            bootstraps_from_all: false,
             questions_late: 0,
             answers_lost: 0,
             deletions: 0,
@@ -498,6 +504,11 @@ impl Settings {
             }
         };
         self.faults = faults.iter().map(|(fault, every)| (*fault, millis(*every))).collect();
+    }
+
+    /// The `min.insync.replicas` in each broker's file.
+    pub(crate) fn min_isr_of_files(&self) -> Option<usize> {
+        self.has_min_isr_in_files.then_some(self.min_insync_replicas)
     }
 
     pub(crate) fn nodes(&self) -> usize {

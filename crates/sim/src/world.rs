@@ -2,7 +2,7 @@
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, BinaryHeap, VecDeque},
+    collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque},
     fmt,
     sync::Arc,
     time::Duration,
@@ -162,6 +162,8 @@ pub(crate) struct Cut {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Machine {
     pub(crate) is_up: bool,
+    /// Once it is down, nothing starts it again.
+    pub(crate) stays_down: bool,
     pub(crate) life: u32,
     /// Nothing happens there before.
     pub(crate) paused_until: Duration,
@@ -183,6 +185,8 @@ pub(crate) struct World {
     pub(crate) history: History,
     pub(crate) machines: Vec<Machine>,
     pub(crate) cuts: BTreeMap<u64, Cut>,
+    /// By dialler and listener: these connections carry nothing, and those that the listener opens work.
+    pub(crate) broken_links: BTreeSet<(NodeId, NodeId)>,
     /// What each broker tells clients of the cluster, by node.
     pub(crate) images: BTreeMap<NodeId, ClusterImage>,
     /// Where tombstones and markers do not expire yet, as with a `delete.retention.ms` that is long enough for a mirror.
@@ -214,6 +218,7 @@ impl World {
             history,
             machines: vec![Machine::default(); nodes],
             cuts: BTreeMap::new(),
+            broken_links: BTreeSet::new(),
             images: BTreeMap::new(),
             tombstones_from: BTreeMap::new(),
             compaction_bounds: BTreeMap::new(),
@@ -377,7 +382,8 @@ impl World {
     pub(crate) fn arrive(&mut self, id: StreamId, to: usize) -> Option<(NodeId, Message)> {
         let stream = self.streams.get(&id)?;
         let (from, node) = (stream.ends[1 - to].node, stream.ends[to].node);
-        let is_blocked = self.is_blocked(from, node);
+        let link = (stream.ends[0].node, stream.ends[1].node);
+        let is_blocked = self.is_blocked(from, node) || self.broken_links.contains(&link);
         let paused_until = self.machines[node.at()].paused_until;
         let (now, keep_alive) = (self.now, self.settings.keep_alive);
         let end = &mut self.streams.get_mut(&id)?.ends[to];

@@ -298,7 +298,7 @@ fn config(image: &ClusterImage, topic: &str, world: &World) -> Config {
     };
     Config {
         durability,
-        min_insync_replicas: min_insync_replicas.unwrap_or(1),
+        min_insync_replicas: min_insync_replicas.or(world.settings.min_isr_of_files()).unwrap_or(1),
         // Writers to a mirrored topic end their transactions themselves.
         transaction_verification: !world.has(Flaw::VerificationOff) && image.mirrors().len() == 0,
         ..Config::default()

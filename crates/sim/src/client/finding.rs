@@ -46,11 +46,12 @@ pub(super) struct Finding<T> {
 type Results<T> = Vec<(T, Result<Found, Trouble>)>;
 
 impl<T> Finding<T> {
-    /// Knows one broker to begin with.
     pub(super) fn new(me: NodeId, world: &mut World) -> Self {
         let at = u8::try_from(world.random.below(u64::from(world.settings.brokers))).unwrap_or(0);
-        let first = NodeId(world.settings.controllers + at);
-        Self { view: View::new(vec![first]), calls: Calls::new(me), waiting: Vec::new() }
+        let (all, controllers) = (world.settings.brokers, world.settings.controllers);
+        let count = if world.settings.bootstraps_from_all { all } else { 1 };
+        let brokers = (at..at + count).map(|at| NodeId(controllers + at % all)).collect();
+        Self { view: View::new(brokers), calls: Calls::new(me), waiting: Vec::new() }
     }
 
     /// The same if nobody need be asked.

@@ -36,7 +36,7 @@ pub(super) struct View {
 }
 
 impl View {
-    /// Knows one broker to begin with.
+    /// With its bootstrap servers.
     pub(super) const fn new(brokers: Vec<NodeId>) -> Self {
         Self { brokers, cursor: 0, topics: BTreeMap::new(), version: 0 }
     }

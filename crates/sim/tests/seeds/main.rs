@@ -3,6 +3,7 @@
 //! A whole run belongs here, not in a unit test: that would compile the simulator a second time, which takes minutes.
 
 mod backup;
+mod outages;
 mod tiered;
 
 use std::time::Duration;
