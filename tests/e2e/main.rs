@@ -66,6 +66,7 @@ mod oracle;
 mod oracle_groups;
 mod oracle_requests;
 mod orders;
+mod outages;
 mod outgoing_proxy;
 mod power;
 mod protocol;

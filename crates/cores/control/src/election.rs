@@ -19,6 +19,7 @@ use semel_model::{BrokerId, Regression, TopicPartition};
 
 use crate::{
     machine::Changes,
+    min_isr,
     ops::{file_settings::setting, inventory},
 };
 
@@ -78,7 +79,8 @@ impl Draft {
 /// What a topic's settings say about elections.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rules {
-    min_insync_replicas: usize,
+    /// `None`: each broker has its own.
+    min_insync_replicas: Option<usize>,
     unclean: bool,
     keeps_elr: bool,
 }
@@ -86,7 +88,7 @@ pub(crate) struct Rules {
 impl Rules {
     pub(crate) fn of(image: &ClusterImage, topic: &Topic) -> Self {
         Self {
-            min_insync_replicas: min_insync_replicas(image, topic),
+            min_insync_replicas: min_isr::of_topic(topic),
             unclean: match topic.configs.get(keys::UNCLEAN_LEADER_ELECTION_ENABLE.name()) {
                 Some(value) => value.trim().eq_ignore_ascii_case("true"),
                 None => setting(image, broker::UNCLEAN_LEADER_ELECTION_ENABLE).unwrap_or(false),
@@ -95,33 +97,26 @@ impl Rules {
         }
     }
 
-    /// How many must be in sync for the high watermark to move. Leaders ask for as many or more, never for fewer: they
-    /// also count replicas that a reassignment adds.
-    fn needed(&self, replicas: usize) -> usize {
-        self.min_insync_replicas.min(replicas)
+    /// Whether the high watermark stands still with `in_sync` of `counted` replicas, whichever of `replicas` leads. Leaders ask for
+    /// as many or more, never for fewer: they also count replicas that a reassignment adds.
+    fn are_too_few(
+        &self,
+        image: &ClusterImage,
+        replicas: &[BrokerId],
+        in_sync: usize,
+        counted: usize,
+    ) -> bool {
+        in_sync < counted
+            && in_sync < self.min_insync_replicas.unwrap_or_else(|| min_isr::lowest(image, replicas))
     }
 }
 
 /// Whether a partition takes writes without its replica on `broker`.
 pub(crate) fn can_spare(image: &ClusterImage, id: TopicPartition, broker: BrokerId) -> bool {
-    image.topic(id.topic).is_some_and(|topic| {
-        let isr = topic.partition(id.partition).into_iter().flat_map(|state| state.isr.iter());
-        isr.filter(|other| **other != broker && image.is_alive(**other)).count()
-            >= min_insync_replicas(image, topic)
+    image.topic(id.topic).zip(image.partition(id)).is_some_and(|(topic, state)| {
+        let others = state.isr.iter().filter(|other| **other != broker && image.is_alive(**other)).count();
+        others >= min_isr::of_topic(topic).unwrap_or_else(|| min_isr::lowest(image, &state.replicas))
     })
-}
-
-/// The smallest number any leader may take for `min.insync.replicas`. Files are left out: a broker acts on its own before that
-/// is recorded, and none can say less than the default.
-fn min_insync_replicas(image: &ClusterImage, topic: &Topic) -> usize {
-    const NAME: &str = keys::MIN_INSYNC_REPLICAS.name();
-    let number = |text: &str| text.trim().parse().unwrap_or(1_usize).max(1);
-    if let Some(value) = topic.configs.get(NAME) {
-        return number(value);
-    }
-    let of_brokers = image.brokers().filter_map(|broker| image.broker_configs(broker.id).get(NAME));
-    let of_all = image.cluster_configs().get(NAME).map_or(1, |value| number(value));
-    of_brokers.map(|value| number(value)).fold(of_all, usize::min)
 }
 
 /// The state that a partition gets, if that is another than it has, and what its election may lose.
@@ -170,7 +165,7 @@ fn settled(
     let is_lossy = matches!(risk, Risk::Lossy | Risk::Unclean);
     let eligible = |next: &Partition, isr: &[BrokerId]| -> Vec<BrokerId> {
         let counted = next.replicas.len() - next.adding_replicas.len();
-        let stands_still = isr.len() < rules.needed(counted);
+        let stands_still = rules.are_too_few(image, &next.replicas, isr.len(), counted);
         if !rules.keeps_elr || !stands_still || is_lossy {
             return Vec::new();
         }
@@ -190,7 +185,8 @@ fn settled(
             next.replicas.iter().copied().filter(|broker| !next.removing_replicas.contains(broker)).collect();
         let has_arrived = next.adding_replicas.iter().all(|broker| staying.contains(broker));
         // One that goes is not missed: it is not in sync, or enough others are.
-        let are_enough = staying.len() == isr.len() || staying.len() >= rules.needed(target.len());
+        let are_enough =
+            staying.len() == isr.len() || !rules.are_too_few(image, &target, staying.len(), target.len());
         // The target has as many complete copies as the partition has without the move, or all that it can have.
         let complete = [&isr[..], &eligible(&next, &isr)].concat();
         let without = |those: &[BrokerId]| complete.iter().filter(|broker| !those.contains(broker)).count();

@@ -30,6 +30,7 @@ mod leases;
 pub mod log_store;
 mod lost_log;
 pub mod machine;
+mod min_isr;
 pub mod node;
 pub mod ops;
 mod placement;

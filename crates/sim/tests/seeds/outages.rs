@@ -9,6 +9,11 @@ fn a_majority_serves_while_a_host_is_gone() {
     }
 }
 
+#[test]
+fn two_of_three_stopped_brokers_serve_with_the_minimum_in_their_files() {
+    assert_eq!(run_outage(1, Outage::Shutdown, 0).violation, None);
+}
+
 /// Both are wrong. The controller hands partitions to a broker that it has not heard since it started, and it takes heartbeats as
 /// proof that a broker can be reached.
 #[test]

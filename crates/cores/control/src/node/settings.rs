@@ -7,13 +7,14 @@ use semel_metadata::{
     config::{FileOwner, broker},
     version,
 };
-use semel_model::ControllerId;
+use semel_model::{ControllerId, MetadataIndex};
 use semel_rsm::Phase;
 
 use super::{Codec, Moment, Node, NodeError, Token};
 use crate::{
     log_store::LogStore,
     machine::Request,
+    min_isr,
     ops::file_settings::{RecordFile, setting},
 };
 
@@ -25,15 +26,16 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         }
     }
 
-    /// Records the file of the node that sends this heartbeat, before the heartbeat lets it serve.
+    /// Records the file of the node that sends this heartbeat, before the heartbeat lets it serve. A broker whose file could not be
+    /// recorded does not count as caught up, so it is not unfenced.
     pub(super) fn record_senders_file(
         &mut self,
         moment: &Moment,
-        request: &Request,
+        request: &mut Request,
         settings: Configs,
     ) -> Result<(), NodeError> {
         let image = self.driver.latest_state().image();
-        let owner = match request {
+        let owner = match &*request {
             Request::Heartbeat(beat) if self.is_current(beat.broker, beat.epoch) => {
                 FileOwner::Broker(beat.broker)
             }
@@ -46,14 +48,23 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
             }
             _ => return Ok(()),
         };
-        self.record_file(moment, RecordFile { owner, settings })
+        let file = RecordFile { owner, settings };
+        self.record_file(moment, &file)?;
+        let image = self.driver.latest_state().image();
+        if let Request::Heartbeat(beat) = request
+            && min_isr::counts_files(image)
+            && file.is_change(image)
+        {
+            beat.metadata_index = MetadataIndex::ZERO;
+        }
+        Ok(())
     }
 
     /// Records the controllers' files, and sets the timers by what all files say.
     pub(super) fn follow_settings(&mut self, moment: &Moment) -> Result<(), NodeError> {
         self.record_file(
             moment,
-            RecordFile { owner: FileOwner::Controller, settings: self.controllers_files() },
+            &RecordFile { owner: FileOwner::Controller, settings: self.controllers_files() },
         )?;
         let (image, own) = (self.driver.latest_state().image(), &self.control);
         let timeout = setting(image, broker::BROKER_SESSION_TIMEOUT_MS);
@@ -84,7 +95,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         all
     }
 
-    fn record_file(&mut self, moment: &Moment, file: RecordFile) -> Result<(), NodeError> {
+    fn record_file(&mut self, moment: &Moment, file: &RecordFile) -> Result<(), NodeError> {
         let image = self.driver.latest_state().image();
         if self.driver.phase() != Phase::Active
             || !file.is_change(image)
@@ -103,7 +114,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
                 file.owner
             );
         }
-        self.decide(moment, Request::RecordFile(file), Token::Own)
+        self.decide(moment, Request::RecordFile(file.clone()), Token::Own)
     }
 }
 

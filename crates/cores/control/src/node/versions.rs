@@ -22,7 +22,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         moment: &Moment,
         version: NodeVersion,
         file: Configs,
-        request: Request,
+        mut request: Request,
         token: T,
     ) -> Result<(), NodeError> {
         // A registration's build is noted with the first heartbeat, which shows that the registration was taken.
@@ -43,7 +43,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         }
         // An earlier build sends no settings, whatever its file says.
         if version != NodeVersion::untold() {
-            self.record_senders_file(moment, &request, file)?;
+            self.record_senders_file(moment, &mut request, file)?;
         }
         self.request(moment, request, token)?;
         if is_member { self.note_version(moment, node, version) } else { Ok(()) }

@@ -35,9 +35,13 @@ impl Control {
     pub(crate) fn record_file(&self, ctx: &Ctx, request: RecordFile) -> Outcome<Self> {
         let mut changes = Changes::on(self, ctx);
         if request.is_change(&self.image) {
+            let name = broker::MIN_INSYNC_REPLICAS.name();
+            let has_new_minimum = self.image.file(request.owner).and_then(|known| known.get(name))
+                != request.settings.get(name);
             changes.push(Record::FileSettings { owner: request.owner, settings: request.settings });
             let unclean = |image| setting(image, broker::UNCLEAN_LEADER_ELECTION_ENABLE);
-            if unclean(changes.image()) != unclean(&self.image) {
+            // In this batch, so that no leader commits under a lower minimum while replicas are still eligible.
+            if has_new_minimum || unclean(changes.image()) != unclean(&self.image) {
                 reelect_all(&mut changes);
             }
         }

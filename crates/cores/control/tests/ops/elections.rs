@@ -6,10 +6,11 @@ use semel_control::{
     ops::{
         alter_configs::{ConfigOperation, ResourceRef},
         elect_leaders::{BalanceLeaders, ElectLeaders},
+        file_settings::RecordFile,
         give_up_replicas::GiveUpReplicas,
     },
 };
-use semel_metadata::DirectoryId;
+use semel_metadata::{Configs, DirectoryId, config::FileOwner};
 use semel_model::{BrokerEpoch, BrokerId};
 
 use super::bench::{Bench, check};
@@ -181,6 +182,33 @@ fn a_smaller_minimum_anywhere_ends_eligibility() {
     let one = ResourceRef::Broker("2".to_owned());
     assert_eq!(bench.alter(one, false, &[("min.insync.replicas", set("2"))]), "ok");
     assert_eq!(bench.whole_state("t"), "1 0 [1, 2] of [1, 2, 3]");
+}
+
+#[test]
+fn a_minimum_in_files_counts_if_every_replica_has_it() {
+    let record = |bench: &mut Bench, id: i32, minimum: &str| {
+        let settings = Configs::unit("min.insync.replicas".into(), minimum.into());
+        bench
+            .ask(Request::RecordFile(RecordFile { owner: FileOwner::Broker(BrokerId(id)), settings }))
+            .unwrap();
+    };
+    let with_files = |mut bench: Bench, brokers: &[i32]| {
+        brokers.iter().for_each(|id| record(&mut bench, *id, "2"));
+        bench.topic_on("t", &[1, 2, 3]);
+        bench.fence(3);
+        bench.fence(2);
+        bench
+    };
+    const NONE_ELIGIBLE: &str = "1 0 [1] of [1, 2, 3]";
+    assert_eq!(with_files(Bench::with_brokers(3), &[1, 2]).whole_state("t"), NONE_ELIGIBLE);
+    assert_eq!(with_files(Bench::without_reports(3), &[1, 2, 3]).whole_state("t"), NONE_ELIGIBLE);
+    // Broker 4 can never lead it.
+    let mut bench = with_files(Bench::with_brokers(4), &[1, 2, 3]);
+    assert_eq!(bench.whole_state("t"), "1 0 [1] elr [2] of [1, 2, 3]");
+    record(&mut bench, 1, "1");
+    assert_eq!(bench.whole_state("t"), NONE_ELIGIBLE);
+    record(&mut bench, 1, "2");
+    assert_eq!(bench.whole_state("t"), NONE_ELIGIBLE);
 }
 
 #[test]

@@ -1,0 +1,38 @@
+//! The `min.insync.replicas` that elections rely on. It must never exceed the leader's own: that one would commit records alone, and
+//! the eligible leader replicas would lack them.
+
+use semel_metadata::{
+    ClusterImage, Topic,
+    config::{FileOwner, broker::MIN_INSYNC_REPLICAS, resolve::given},
+};
+use semel_model::BrokerId;
+
+/// The value that is set for a topic.
+pub(crate) fn of_topic(topic: &Topic) -> Option<usize> {
+    topic.configs.get(MIN_INSYNC_REPLICAS.name()).map(|text| number(text))
+}
+
+/// The lowest value that one of these brokers has for other topics.
+pub(crate) fn lowest(image: &ClusterImage, brokers: &[BrokerId]) -> usize {
+    let registered = brokers.iter().filter(|id| image.broker(**id).is_some());
+    registered.map(|id| of_broker(image, *id).unwrap_or(1)).min().unwrap_or(1)
+}
+
+/// Whether values in files count. Below this `metadata.version`, a broker's file may not be recorded.
+pub(crate) fn counts_files(image: &ClusterImage) -> bool {
+    image.has_recoveries()
+}
+
+/// A broker reads its file when it starts, and stays fenced until the file is recorded.
+fn of_broker(image: &ClusterImage, id: BrokerId) -> Option<usize> {
+    if counts_files(image) {
+        let value = given(image, FileOwner::Broker(id), None, MIN_INSYNC_REPLICAS)?;
+        return usize::try_from(value).ok();
+    }
+    let name = MIN_INSYNC_REPLICAS.name();
+    image.broker_configs(id).get(name).or_else(|| image.cluster_configs().get(name)).map(|text| number(text))
+}
+
+fn number(text: &str) -> usize {
+    text.trim().parse().unwrap_or(1_usize).max(1)
+}
