@@ -1,9 +1,16 @@
 //! After an outage that leaves a majority intact, the cluster serves again without a command.
 
-use anyhow::Result;
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
 use semel_tests::batch::batches;
 use semel_tests::cluster::{Cluster, Node};
-use semel_tests::wire::{Conn, append_once};
+use semel_tests::net::{Fault, Net};
+use semel_tests::node::{Process, binary};
+use semel_tests::wait;
+use semel_tests::wire::{Conn, LIMIT, append_once};
 
 /// The minimum is in the brokers' files, as with the Helm chart. No election may depend on the timeout.
 const SETTINGS: [(&str, &str); 2] =
@@ -36,5 +43,31 @@ fn two_of_three_stopped_brokers_serve_again() -> Result<()> {
     fill(&cluster)?;
     (0..3).try_for_each(|broker| cluster.stop_broker(broker))?;
     cluster.start_nodes(&[Node::Broker(0), Node::Broker(1)])?;
+    append(&cluster, "b", 2)
+}
+
+#[test]
+fn a_broker_that_is_stopped_before_its_registration_is_answered_keeps_its_logs() -> Result<()> {
+    let net = Net::new();
+    let mut cluster = Cluster::on(&net, 1, 1, &[])?;
+    fill(&cluster)?;
+    cluster.stop_broker(0)?;
+    let (log, mut command) = (cluster.path("c1/raft.log"), Command::new(binary("semel-broker")?));
+    let registrations = || {
+        let host = b"127.0.0.1";
+        anyhow::Ok(fs::read(&log)?.windows(host.len()).filter(|bytes| bytes == host).count())
+    };
+    let before = registrations()?;
+    net.one_way("c1", "b1", Fault::Slow(Duration::from_millis(300)));
+    command.arg("--config").arg(cluster.path("b1.toml"));
+    let mut starting = Process::spawn("broker", command, &cluster.path("b1.log"))?;
+    net.runs("b1", starting.pid());
+    wait::until("the registration", LIMIT, || Ok((registrations()? > before).then_some(())))?;
+    ensure!(starting.stop()?.success(), "{}", starting.tail());
+    net.heal();
+
+    cluster.start_broker(0)?;
+    let said = fs::read_to_string(cluster.path("b1.log"))?;
+    ensure!(!said.contains("older copy") && !said.contains("not closed properly"), "{said}");
     append(&cluster, "b", 2)
 }

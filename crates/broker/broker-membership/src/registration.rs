@@ -4,7 +4,7 @@ use semel_metadata::registration::previous_epoch;
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -33,6 +33,8 @@ pub struct Registration(Arc<Registered>);
 #[derive(Debug)]
 struct Registered {
     epoch: watch::Sender<BrokerEpoch>,
+    /// A registration was sent and not answered, so the controllers may have a later epoch.
+    is_in_doubt: AtomicBool,
     /// The newest metadata index that this broker has seen, also before this start.
     metadata_seen: AtomicU64,
     /// Why it does not register, while the controllers are behind that.
@@ -45,6 +47,7 @@ impl Registration {
     pub fn none() -> Self {
         Self(Arc::new(Registered {
             epoch: watch::Sender::new(BrokerEpoch::NONE),
+            is_in_doubt: AtomicBool::new(false),
             metadata_seen: AtomicU64::new(0),
             refusal: watch::Sender::new(None),
         }))
@@ -54,6 +57,18 @@ impl Registration {
     #[must_use]
     pub fn epoch(&self) -> BrokerEpoch {
         *self.0.epoch.borrow()
+    }
+
+    /// The epoch for a clean shutdown file that had `found`. It is [`BrokerEpoch::NONE`] if the controllers may know a later one: the
+    /// next start would take the directory for an older copy.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shutdown_epoch(&self, found: BrokerEpoch) -> BrokerEpoch {
+        if self.0.is_in_doubt.load(Ordering::SeqCst) {
+            BrokerEpoch::NONE
+        } else {
+            previous_epoch(self.epoch(), found)
+        }
     }
 
     /// Ends as soon as the broker epoch is another than `epoch`.
@@ -93,6 +108,7 @@ impl Registration {
 
     fn set(&self, epoch: BrokerEpoch) {
         self.0.epoch.send_replace(epoch);
+        self.0.is_in_doubt.store(false, Ordering::SeqCst);
     }
 }
 
@@ -162,6 +178,7 @@ pub(crate) async fn register(
             default_durability: identity.default_durability.clone(),
             build: own_build(),
         };
+        registration.0.is_in_doubt.store(true, Ordering::SeqCst);
         let call = controller.call_in_epoch(
             REGISTER_ATTEMPT,
             |mut client| {
@@ -184,6 +201,8 @@ pub(crate) async fn register(
                 ErrorCode::InconsistentClusterId
                 | ErrorCode::InvalidRegistration
                 | ErrorCode::InvalidRequest => {
+                    // Each earlier attempt was the same request.
+                    registration.0.is_in_doubt.store(false, Ordering::SeqCst);
                     return Err(NotRegistered::Refused(error));
                 }
                 _ => warn!(%error, "cannot register yet"),
@@ -261,6 +280,7 @@ mod tests {
         };
         let stop = CancellationToken::new();
         let registration = Registration::none();
+        assert_eq!(registration.shutdown_epoch(BrokerEpoch(7)), BrokerEpoch(7));
         let registering = register(BrokerId(1), &controller, &registration, &identity, &stop);
         let stopping = async {
             tokio::task::yield_now().await;
@@ -268,5 +288,8 @@ mod tests {
         };
         let (ended, ()) = tokio::join!(registering, stopping);
         assert!(matches!(ended, Err(NotRegistered::Stopped)), "{ended:?}");
+        assert_eq!(registration.shutdown_epoch(BrokerEpoch(7)), BrokerEpoch::NONE);
+        registration.set(BrokerEpoch(9));
+        assert_eq!(registration.shutdown_epoch(BrokerEpoch(7)), BrokerEpoch(9));
     }
 }

@@ -44,7 +44,7 @@ pub(crate) async fn join(
         registered = register(membership, &mut identity, &mut dirs, stop) => registered,
         never = report_refusal(&membership.registration, ready) => match never {},
     };
-    registered.inspect_err(|_| dirs.give_back())?;
+    registered.inspect_err(|_| dirs.give_back(&membership.registration))?;
     Ok((identity, dirs))
 }
 

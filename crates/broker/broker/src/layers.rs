@@ -143,7 +143,7 @@ impl Layers {
                 maintenance.stop();
             }
             partitions.stop_flushers();
-            let broker_epoch = membership.registration.epoch();
+            let broker_epoch = membership.registration.shutdown_epoch(BrokerEpoch::NONE);
             if membership.metadata.image().index() > ClusterImage::new().index() {
                 return partitions.close(broker_epoch);
             }

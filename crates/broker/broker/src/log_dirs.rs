@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use bytes::Bytes;
+use semel_broker_membership::Registration;
 use semel_broker_replicas::UnusableDir;
 use semel_env::{Entropy, RealDisk, Reserve};
 use semel_log::{DirectoryId, Identity, LogDir, LogDirError, Opened, survey::KAFKA_METADATA};
@@ -52,7 +53,7 @@ impl LogDirs {
                         continue;
                     }
                     Err(error) => {
-                        dirs.give_back();
+                        dirs.give_back(&Registration::none());
                         return Err(error.into());
                     }
                 };
@@ -170,9 +171,9 @@ impl LogDirs {
     }
 
     /// Undoes the opening: nothing was written, so what was properly ended still is.
-    pub(crate) fn give_back(&self) {
+    pub(crate) fn give_back(&self, registration: &Registration) {
         for (dir, found) in &self.opened {
-            mark_again(dir, clean_mark(found));
+            mark_again(dir, clean_mark(found).map(|epoch| registration.shutdown_epoch(epoch)));
         }
     }
 }
@@ -204,7 +205,7 @@ mod tests {
         config.log_dirs = vec![good.clone()];
         let first = LogDirs::open(&config, &RealEntropy).unwrap();
         assert_eq!((first.clean_marks(), first.ended_by()), (vec![None], BrokerEpoch::NONE));
-        first.give_back();
+        first.give_back(&Registration::none());
         mark_again(&first.opened[0].0, Some(BrokerEpoch(7)));
         drop(first);
 
@@ -215,7 +216,7 @@ mod tests {
             assert_eq!(dirs.ended_by(), BrokerEpoch(7));
             assert_eq!(dirs.unusable.iter().map(|dir| &dir.path).collect::<Vec<_>>(), [&bad]);
             // The second start finds the mark again.
-            dirs.give_back();
+            dirs.give_back(&Registration::none());
         }
 
         config.log_dirs = vec![bad];
