@@ -71,3 +71,19 @@ fn a_broker_that_is_stopped_before_its_registration_is_answered_keeps_its_logs()
     ensure!(!said.contains("older copy") && !said.contains("not closed properly"), "{said}");
     append(&cluster, "b", 2)
 }
+
+#[test]
+fn controllers_find_each_other_at_the_new_addresses_in_join() -> Result<()> {
+    let mut cluster = Cluster::start(3)?;
+    fill(&cluster)?;
+    cluster.halt()?;
+    let addresses = cluster.move_controllers()?;
+    (0..3).try_for_each(|index| cluster.start_controller_with(index, ["--join", &addresses]))?;
+    (0..3).try_for_each(|index| cluster.await_controller(index))?;
+    cluster.start_broker(0)?;
+    append(&cluster, "b", 2)?;
+    for address in addresses.split(',') {
+        wait::for_text(address, LIMIT, || Ok(cluster.semel(30, &["cluster", "quorum"])?.stdout))?;
+    }
+    Ok(())
+}

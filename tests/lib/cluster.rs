@@ -253,6 +253,16 @@ impl Cluster {
         Ok(())
     }
 
+    /// Gives the controllers other addresses from their next start on, and returns them as a list for `--join`.
+    ///
+    /// # Errors
+    /// No port is free.
+    pub fn move_controllers(&mut self) -> Result<String> {
+        self.voters =
+            (1..=self.voters.len()).map(|id| self.door(&format!("c{id}"))).collect::<Result<_>>()?;
+        Ok(self.voters.iter().map(|door| format!("127.0.0.1:{}", door.told)).collect::<Vec<_>>().join(","))
+    }
+
     /// Waits until a controller that was started is ready.
     ///
     /// # Errors

@@ -7,14 +7,13 @@ use std::{
 };
 
 use semel_control::{Node, NodeError, node::Leadership};
-use semel_controller_client::{ControllerClient, Repeat};
 use semel_env::{Clock, Entropy, RealClock, RealEntropy};
 use semel_metadata::config::StaticConfigs;
 use semel_metrics::Registry;
 use semel_model::{ControllerEpoch, ControllerId, MetadataIndex, causes};
 use semel_proto::internal::v1::{
-    self as pb, controller_service_server::ControllerServiceServer,
-    history_service_server::HistoryServiceServer, raft_service_server::RaftServiceServer,
+    controller_service_server::ControllerServiceServer, history_service_server::HistoryServiceServer,
+    raft_service_server::RaftServiceServer,
 };
 use semel_runtime::{
     critical,
@@ -29,6 +28,7 @@ use crate::{
     config::{Config, ConfigError},
     event_loop::{Event, EventLoop, INBOX, ProtoCodec, View},
     inbox::Inbox,
+    join::{join, locate},
     metrics::Metrics,
     peers::{Peers, Sender},
     rpc::{ControllerRpc, RaftRpc},
@@ -38,11 +38,6 @@ use crate::{
 
 /// In bytes: the loop's stack. Deciding recurses nowhere.
 const STACK_BYTES: usize = 1 << 20;
-
-/// How long a cluster's controllers are asked to let this one join before it is said that they don't.
-const JOIN_WITHIN: Duration = Duration::from_secs(10);
-/// Between two such tries.
-const JOIN_PAUSE: Duration = Duration::from_secs(2);
 
 /// An election takes less; a controller that knows no leader for longer logs an error.
 const LEADERLESS_GRACE: Duration = Duration::from_secs(4);
@@ -176,6 +171,10 @@ impl Controller {
             "controller health",
             report_health(health, view.clone(), stopped.clone()),
         ));
+        for address in &config.join {
+            let locating = locate(address.clone(), Arc::clone(&cluster_id), view.clone(), inbox.clone());
+            tokio::spawn(critical::task("locate a controller", locating));
+        }
         if has_nothing && !config.join.is_empty() {
             let joining = join(config.join, config.node_id, own_address, view.clone(), inbox.clone());
             tokio::spawn(critical::task("join", joining));
@@ -283,48 +282,6 @@ struct CloseOnDrop(Inbox<Event>);
 impl Drop for CloseOnDrop {
     fn drop(&mut self) {
         self.0.close();
-    }
-}
-
-/// Asks a cluster's controllers for its log until it comes.
-async fn join(
-    addresses: Vec<String>,
-    id: ControllerId,
-    grpc_address: String,
-    mut view: watch::Receiver<View>,
-    inbox: Inbox<Event>,
-) {
-    let controllers = ControllerClient::new(addresses);
-    let voter = pb::change_voters_request::Voter { id: id.0, grpc_address };
-    let request = pb::ChangeVotersRequest { change: Some(pb::change_voters_request::Change::Observe(voter)) };
-    let mut last_error = None;
-    loop {
-        // A voter that lost its disk must hear from the others before it acknowledges the log, which has their addresses.
-        let describe = controllers.ask(JOIN_WITHIN, |mut client| async move {
-            client.describe_quorum(pb::DescribeQuorumRequest {}).await
-        });
-        for voter in describe.await.into_iter().flat_map(|quorum| quorum.voters) {
-            let _ = inbox.offer(Event::Heard(ControllerId(voter.id), voter.grpc_address, None));
-        }
-        let ask = controllers.call(JOIN_WITHIN, Repeat::Safe, |mut client| {
-            let request = request.clone();
-            async move { client.change_voters(request).await }
-        });
-        match ask.await {
-            Ok(_) => tracing::info!("joined the cluster, fetching its log"),
-            Err(error) if last_error.as_ref() == Some(&error.code) => {}
-            Err(error) => {
-                tracing::warn!(%error, "cannot join the quorum yet");
-                last_error = Some(error.code);
-            }
-        }
-        // Again only if nothing comes: the answer, or what followed from it, may have been lost.
-        let has_come = view.wait_for(|view| view.has_cluster);
-        match tokio::time::timeout(JOIN_PAUSE, has_come).await {
-            Err(_) => {}
-            // It has the log, or the loop has ended.
-            Ok(_) => return,
-        }
     }
 }
 

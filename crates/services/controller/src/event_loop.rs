@@ -182,6 +182,7 @@ impl EventLoop {
                     self.metrics.show_absent(status.leadership.is_active.then(|| self.node.image()));
                     self.metrics.disk_full.set(self.node.store_mut().refill_reserve().into());
                     self.scrub()?;
+                    self.node.note_addresses(&moment, |id| self.peers.confirmed(id))?;
                 }
                 // A process that was held up makes up for no more than one tick: Raft counts them as silence.
                 next_tick = (next_tick + self.tick).max(now);
@@ -249,6 +250,7 @@ impl EventLoop {
             Event::Heard(id, address, told) => {
                 self.peers.learn(id, &address);
                 if let Some((version, file)) = told {
+                    self.peers.announced(id, address);
                     self.node.controller_runs(id, version);
                     self.node.set_file(id, file);
                 }

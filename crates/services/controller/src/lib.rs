@@ -21,6 +21,7 @@ mod convert;
 mod event_loop;
 mod history;
 mod inbox;
+mod join;
 mod metrics;
 mod peers;
 pub mod process;

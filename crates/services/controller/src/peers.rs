@@ -57,6 +57,10 @@ struct Link {
     queue: mpsc::Sender<Outgoing>,
     /// The newest first.
     addresses: watch::Sender<Vec<String>>,
+    /// The one that messages are sent to.
+    in_use: watch::Receiver<String>,
+    /// The one that the controller itself has last named.
+    announced: Option<String>,
 }
 
 impl Peers {
@@ -86,9 +90,24 @@ impl Peers {
         }
         let (queue, receiver) = mpsc::channel(QUEUE);
         let (addresses, known) = watch::channel(vec![address.to_owned()]);
-        let peer = Peer { id, addresses: known, at: 0, queue: receiver, sender: self.sender.clone() };
+        let (using, in_use) = watch::channel(String::new());
+        let peer =
+            Peer { id, addresses: known, at: 0, in_use: using, queue: receiver, sender: self.sender.clone() };
         self.runtime.spawn(critical::task("raft peer", peer.run()));
-        self.links.insert(id, Link { queue, addresses });
+        self.links.insert(id, Link { queue, addresses, in_use, announced: None });
+    }
+
+    /// A controller has named its own address.
+    pub(crate) fn announced(&mut self, id: ControllerId, address: String) {
+        if let Some(link) = self.links.get_mut(&id) {
+            link.announced = Some(address);
+        }
+    }
+
+    /// The address that a controller has named, if its messages are sent there.
+    pub(crate) fn confirmed(&self, id: ControllerId) -> Option<&str> {
+        let link = self.links.get(&id)?;
+        link.announced.as_deref().filter(|address| *address == *link.in_use.borrow())
     }
 
     /// A controller was removed. What waits for it is still sent: it says so.
@@ -113,6 +132,7 @@ struct Peer {
     addresses: watch::Receiver<Vec<String>>,
     /// Which of them is tried now.
     at: usize,
+    in_use: watch::Sender<String>,
     queue: mpsc::Receiver<Outgoing>,
     sender: Sender,
 }
@@ -134,6 +154,7 @@ impl Peer {
                 let known = self.addresses.borrow();
                 known.get(self.at % known.len().max(1)).cloned().unwrap_or_default()
             };
+            self.in_use.send_replace(address.clone());
             let client = match &open {
                 Some((opened, client)) if *opened == address => Ok(client.clone()),
                 _ => grpc::channel(&address, &config).map(RaftServiceClient::new),

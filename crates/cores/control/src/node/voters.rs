@@ -417,6 +417,25 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         self.decide(moment, Request::KnowControllers(request), Token::Own)
     }
 
+    /// A leader records the new addresses of controllers that answer it. `confirmed` gives the address that one has named itself,
+    /// if its messages are sent there.
+    #[doc(hidden)]
+    pub fn note_addresses<'a>(
+        &mut self,
+        moment: &Moment,
+        confirmed: impl Fn(ControllerId) -> Option<&'a str>,
+    ) -> Result<(), NodeError> {
+        let moved = self.driver.latest_state().image().controllers().filter_map(|known| {
+            let address = confirmed(known.id).filter(|address| *address != &*known.grpc_address)?;
+            self.is_alive(known.id.0).then(|| Controller { grpc_address: address.into(), ..known.clone() })
+        });
+        let controllers: Vec<Controller> = moved.collect();
+        if controllers.is_empty() || self.driver.phase() != Phase::Active {
+            return Ok(());
+        }
+        self.decide(moment, Request::KnowControllers(KnowControllers { controllers }), Token::Own)
+    }
+
     /// The controllers, voters first, and where this one stands.
     #[must_use]
     pub fn quorum(&self) -> (Status, Vec<Replica>) {
