@@ -293,5 +293,13 @@ fn semel_refuses_new_producers_rather_than_forget_one() -> Result<()> {
     wait::until("room", wire::LIMIT, || {
         Ok((conn.produce("t", 0, &batch(2, 0))?.code == code::NONE).then_some(()))
     })?;
+
+    // The runbook's remedy does not wait for producer.id.expiration.check.interval.ms.
+    conn.create_topic("later", 1, &[])?;
+    ensure!(conn.produce("later", 0, &batch(0, 0))?.code == THROTTLING_QUOTA_EXCEEDED);
+    node.semel("config set producer.id.expiration.ms=1s")?.ok()?;
+    wait::until("the expiry", wire::LIMIT, || {
+        Ok((conn.produce("later", 0, &batch(0, 0))?.code == code::NONE).then_some(()))
+    })?;
     node.stop()
 }

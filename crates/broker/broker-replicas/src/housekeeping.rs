@@ -42,6 +42,9 @@ const SPACE: Duration = Duration::from_secs(1);
 /// How often retention runs where a follower's disk may be full: it deletes only what its leader has.
 const RETENTION_FOR_FOLLOWERS: Duration = Duration::from_secs(5);
 
+/// How often producers are expired while their table is full, so that new ones wait no longer than they must.
+const EXPIRY_WHEN_FULL: Duration = Duration::from_secs(5);
+
 /// Few enough that the journal's commits hardly notice them.
 const SYNCS_PER_CHECKPOINT: usize = 16;
 
@@ -129,7 +132,11 @@ fn run(partitions: &Partitions) {
                 std::thread::sleep(REOPEN_PAUSE);
             }
         }
-        if expiry.due(settings.duration(PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS), now) {
+        let interval = settings.duration(PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS);
+        let is_full = metrics.producers.is_full();
+        if expiry
+            .due(if is_full { interval.min(spaced(EXPIRY_WHEN_FULL, partitions)) } else { interval }, now)
+        {
             let wall = partitions.clock.now();
             for partition in partitions.all() {
                 partition.tend(|replica, _| replica.expire_producers(wall));

@@ -46,7 +46,7 @@ impl ProducerBudget {
         }
     }
 
-    fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.entries.get() >= self.entries_max
     }
 
