@@ -178,12 +178,20 @@ pub(crate) async fn register(
             default_durability: identity.default_durability.clone(),
             build: own_build(),
         };
-        registration.0.is_in_doubt.store(true, Ordering::SeqCst);
         let call = controller.call_in_epoch(
             REGISTER_ATTEMPT,
             |mut client| {
                 let request = request.clone();
-                async move { client.register_broker(request).await }
+                async move {
+                    // While no controller can be reached, a stop leaves no doubt, and the clean shutdown file keeps its epoch.
+                    if let Err(status) = client.describe_quorum(DescribeQuorumRequest {}).await
+                        && Error::from_status(&status).error_code() == ErrorCode::NetworkException
+                    {
+                        return Err(status);
+                    }
+                    registration.0.is_in_doubt.store(true, Ordering::SeqCst);
+                    client.register_broker(request).await
+                }
             },
             |answer| ControllerEpoch(answer.controller_epoch),
         );
@@ -288,6 +296,8 @@ mod tests {
         };
         let (ended, ()) = tokio::join!(registering, stopping);
         assert!(matches!(ended, Err(NotRegistered::Stopped)), "{ended:?}");
+        assert_eq!(registration.shutdown_epoch(BrokerEpoch(7)), BrokerEpoch(7), "nothing was sent");
+        registration.0.is_in_doubt.store(true, Ordering::SeqCst);
         assert_eq!(registration.shutdown_epoch(BrokerEpoch(7)), BrokerEpoch::NONE);
         registration.set(BrokerEpoch(9));
         assert_eq!(registration.shutdown_epoch(BrokerEpoch(7)), BrokerEpoch(9));
