@@ -65,17 +65,19 @@ pub(crate) fn check<S: LogStore>(raft: &Raft<RaftLog<S>>, message: &pb::Message)
         | MessageType::MsgRequestVote
         | MessageType::MsgRequestPreVote
         | MessageType::MsgTimeoutNow => Ok(()),
+        // Anybody else would forward it, which raft-rs refuses to do with a message that has a term.
+        MessageType::MsgTransferLeader if raft.state == StateRole::Leader && raft.term == message.term => Ok(()),
+        MessageType::MsgTransferLeader => Err("it asks for a leadership that this controller does not have"),
         // A node's own, which would bypass the log.
         MessageType::MsgHup
         | MessageType::MsgBeat
         | MessageType::MsgUnreachable
         | MessageType::MsgSnapStatus
         | MessageType::MsgCheckQuorum
-        // Only leaders propose, ask for reads and hand leadership over: nothing is forwarded.
+        // Only leaders propose and ask for reads: neither is forwarded.
         | MessageType::MsgPropose
         | MessageType::MsgReadIndex
-        | MessageType::MsgReadIndexResp
-        | MessageType::MsgTransferLeader => Err("no controller sends that kind"),
+        | MessageType::MsgReadIndexResp => Err("no controller sends that kind"),
     }
 }
 

@@ -8,18 +8,23 @@
 //! These sets say who has acknowledged the committed records, not who still has them. So from `metadata.version` 30 on a leadership
 //! passes directly only to an in-sync replica that has kept running. Otherwise the partition has no leader until its replicas' reports
 //! allow one: see [`semel_metadata::recovery`].
+//!
+//! A partition goes to brokers that the controller has *heard* lately and that are not *isolated* (see `isolation`), wherever it has
+//! such a replica in sync. Neither matters for safety. Being unheard costs a broker nothing that it has: that takes a session timeout.
+
+use std::collections::BTreeSet;
 
 use semel_metadata::{
     ClusterImage, Partition, Record, Topic,
     config::{broker, topic as keys},
     feature::ELIGIBLE_LEADER_REPLICAS,
+    min_isr,
     recovery::{Verdict, assess, assess_state},
 };
 use semel_model::{BrokerId, Regression, TopicPartition};
 
 use crate::{
     machine::Changes,
-    min_isr,
     ops::{file_settings::setting, inventory},
 };
 
@@ -124,6 +129,8 @@ pub(crate) fn can_spare(image: &ClusterImage, id: TopicPartition, broker: Broker
 /// - The ISR loses whoever may not be in it, but never its last member: with it would go the knowledge of who has every
 ///   committed record. If none of it can lead, an eligible leader replica becomes the ISR; failing that one that is about
 ///   to stop leads on; and where the topic allows it, any replica that lives.
+/// - It does not shrink to brokers that may all be dead, which would forget that the others have every committed record too. It loses
+///   an isolated broker if enough others stay.
 /// - A reassignment ends as soon as the new replicas are in sync (KIP-455), if the target does not need a copy that would go.
 /// - The leader stays if it may; else the first assigned replica in the ISR leads. One that is damaged comes last.
 /// - Whoever leaves an ISR that is too small for the high watermark to move goes to the ELR.
@@ -131,6 +138,7 @@ pub(crate) fn can_spare(image: &ClusterImage, id: TopicPartition, broker: Broker
 ///   it, however late: were it assigned again meanwhile, what it says of the doomed log must not bring it into the ISR.
 fn settled(
     image: &ClusterImage,
+    unheard: &BTreeSet<BrokerId>,
     rules: &Rules,
     id: TopicPartition,
     current: &Partition,
@@ -139,7 +147,8 @@ fn settled(
     let Draft { state: mut next, election, lost } = draft;
     let lives = |broker: &BrokerId| image.is_online(id, *broker);
     let may_lead = |broker: &BrokerId| is_eligible(image, *broker) && lives(broker);
-
+    let is_heard = |broker: &BrokerId| !unheard.contains(broker);
+    let is_connected = |broker: &BrokerId| may_lead(broker) && !image.is_isolated(*broker);
     let is_intact = |broker: &BrokerId| !image.is_damaged(id, *broker);
 
     let is_unclean = rules.unclean || election == Election::Unclean;
@@ -149,8 +158,17 @@ fn settled(
         let stays = |may: &dyn Fn(&BrokerId) -> bool| -> Vec<BrokerId> {
             next.isr.iter().copied().filter(|broker| lost != Some(*broker) && may(broker)).collect()
         };
-        match [stays(&may_lead), stays(&lives)].into_iter().find(|isr| !isr.is_empty()) {
-            Some(isr) if election != Election::Contested => InSync { isr, may_lead: true, risk: Risk::None },
+        let can_go_on = |isr: &Vec<BrokerId>| isr.len() == next.isr.len() || isr.iter().any(is_heard);
+        // An isolated leader that has evicted its followers steps down for one of them.
+        let has_successor = |isr: &[BrokerId]| {
+            let can_succeed =
+                |one: &BrokerId| is_connected(one) && is_heard(one) && is_intact(one) && lost != Some(*one);
+            isr.iter().all(|broker| image.is_isolated(*broker)) && current.elr.iter().any(can_succeed)
+        };
+        match [stays(&may_lead), stays(&lives)].into_iter().find(can_go_on) {
+            Some(isr) if election != Election::Contested && !has_successor(&isr) => {
+                InSync { isr, may_lead: true, risk: Risk::None }
+            }
             _ => leaderless(current, &next, lost),
         }
     } else {
@@ -159,6 +177,14 @@ fn settled(
         let state = Partition { isr: waiting.isr.as_slice().into(), elr, ..next.clone() };
         by_reports(image, id, &state, rules, election).unwrap_or(waiting)
     };
+    if is_led && isr.iter().any(is_connected) {
+        let counted = next.replicas.len() - next.adding_replicas.len();
+        while let Some(at) = isr.iter().position(|broker| image.is_isolated(*broker))
+            && !rules.are_too_few(image, &next.replicas, isr.len() - 1, counted)
+        {
+            isr.remove(at);
+        }
+    }
     if is_led && inventory::is_restored(image, id) {
         inventory::keep_holders(image, id, &mut next, &isr);
     }
@@ -204,12 +230,14 @@ fn settled(
     }
 
     let preferred = next.replicas.first().copied().filter(|_| election == Election::Preferred);
-    let in_order = || preferred.into_iter().chain(current.leader).chain(next.replicas.iter().copied());
-    let leader = in_order()
-        .find(|broker| isr.contains(broker) && may_lead(broker) && is_intact(broker))
-        .or_else(|| in_order().find(|broker| isr.contains(broker) && may_lead(broker)))
-        .or_else(|| in_order().find(|broker| isr.contains(broker) && lives(broker)))
-        .filter(|_| is_led);
+    let in_order = preferred.into_iter().chain(current.leader).chain(next.replicas.iter().copied());
+    let drawbacks = |broker: &BrokerId| {
+        let is_isolated = image.is_isolated(*broker);
+        let may_be_dead = !is_heard(broker) && (is_isolated || current.leader != Some(*broker));
+        (may_be_dead, !may_lead(broker), is_isolated, !is_intact(broker))
+    };
+    let leader =
+        in_order.filter(|broker| is_led && isr.contains(broker) && lives(broker)).min_by_key(drawbacks);
 
     next.elr = eligible(&next, &isr).into();
     if isr[..] != next.isr[..] {
@@ -354,7 +382,7 @@ fn settle_topic(
     for (id, partition) in topic.iter() {
         let Some(draft) = draft(image, topic, partition) else { continue };
         let rules = rules.get_or_insert_with(|| Rules::of(image, topic));
-        if let Some((next, risk)) = settled(image, rules, id, partition, draft) {
+        if let Some((next, risk)) = settled(image, changes.unheard(), rules, id, partition, draft) {
             record(changes, id, &next, risk);
         }
     }
@@ -364,7 +392,14 @@ fn settle_topic(
 pub(crate) fn settle_one(changes: &mut Changes<'_>, id: TopicPartition, draft: Draft) -> Option<Partition> {
     let image = changes.image();
     let topic = image.topic(id.topic)?;
-    let (next, risk) = settled(image, &Rules::of(image, topic), id, topic.partition(id.partition)?, draft)?;
+    let (next, risk) = settled(
+        image,
+        changes.unheard(),
+        &Rules::of(image, topic),
+        id,
+        topic.partition(id.partition)?,
+        draft,
+    )?;
     record(changes, id, &next, risk);
     Some(next)
 }

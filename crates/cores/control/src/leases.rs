@@ -3,11 +3,11 @@
 //!
 //! A shard whose owner lives moves in two steps: a successor is named and follows its log; once it is warm it gets the next
 //! lease. The owner serves until the marker of that lease stands in the shard's log, and nothing that it acknowledged is
-//! missing there. A shard whose owner is gone is leased anew at once.
+//! missing there. A shard whose owner is gone or isolated is leased anew at once.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use semel_metadata::{ClusterImage, CoordinatorId, CoordinatorKind, Record, Shard, ShardLease};
+use semel_metadata::{ClusterImage, CoordinatorId, CoordinatorKind, Record, Shard, ShardLease, probes::Peer};
 use semel_model::{BrokerEpoch, BrokerId, CoordinatorEpoch, ProducerEpoch, ProducerId};
 
 use crate::machine::Changes;
@@ -55,7 +55,8 @@ fn next_state(
         return heir
             .map(|heir| ShardLease { lease_epoch: first, ..next_lease(shard, None, heir, producer_ids) });
     };
-    let owner = known.owner.filter(|id| image.coordinator(*id).is_some());
+    let is_replaced = |id: &CoordinatorId| is_isolated(image, *id) && heir.is_some_and(|heir| heir != *id);
+    let owner = known.owner.filter(|id| image.coordinator(*id).is_some() && !is_replaced(id));
     Some(match (owner, heir) {
         (None, Some(heir)) => next_lease(shard, Some(known), heir, producer_ids),
         (None, None) => ShardLease { owner: None, successor: None, ..known.clone() },
@@ -112,8 +113,10 @@ struct Place {
 
 /// Who is to hold each shard in the end. `None`: every coordinator that lives is about to stop.
 fn heirs(image: &ClusterImage, kind: CoordinatorKind) -> Vec<(Shard, Option<CoordinatorId>)> {
-    let staying = image.coordinators(kind).filter(|member| !member.stopping);
-    let mut load: BTreeMap<CoordinatorId, usize> = staying.map(|member| (member.id, 0)).collect();
+    let staying = || image.coordinators(kind).filter(|member| !member.stopping).map(|member| member.id);
+    let are_all_isolated = staying().all(|id| is_isolated(image, id));
+    let mut load: BTreeMap<CoordinatorId, usize> =
+        staying().filter(|id| are_all_isolated || !is_isolated(image, *id)).map(|id| (id, 0)).collect();
     let mut places: Vec<Place> = image.shards(kind).map(|shard| place(image, shard, &load)).collect();
     for heir in places.iter().filter_map(|place| place.heir) {
         load.entry(heir).and_modify(|count| *count += 1);
@@ -138,6 +141,10 @@ fn heirs(image: &ClusterImage, kind: CoordinatorKind) -> Vec<(Shard, Option<Coor
         }
     }
     places.into_iter().map(|place| (place.shard, place.heir)).collect()
+}
+
+fn is_isolated(image: &ClusterImage, id: CoordinatorId) -> bool {
+    image.is_peer_isolated(Peer::Coordinator(id))
 }
 
 fn place(image: &ClusterImage, shard: Shard, staying: &BTreeMap<CoordinatorId, usize>) -> Place {

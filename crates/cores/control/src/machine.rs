@@ -1,6 +1,6 @@
 //! The controller as a state machine over the metadata log.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use semel_metadata::{Broker, ClusterImage, Record, history::Seen};
 use semel_model::{BrokerEpoch, BrokerId, ControllerEpoch, MetadataIndex, Millis};
@@ -42,6 +42,8 @@ use crate::{
 pub struct Control {
     pub(crate) image: ClusterImage,
     pub(crate) config: Arc<Config>,
+    /// Not replicated: the unfenced brokers that may be dead, as the leader knows them during one decision.
+    pub(crate) unheard: Arc<BTreeSet<BrokerId>>,
 }
 
 /// A record with where it stands: a broker's epoch is the index of its registration. `None` is an entry without
@@ -250,7 +252,14 @@ impl Control {
     /// From a snapshot's image.
     #[must_use]
     pub fn from_image(config: Arc<Config>, image: ClusterImage) -> Self {
-        Self { image, config }
+        Self { image, config, unheard: Arc::default() }
+    }
+
+    /// This state for a decision of a leader that has no recent heartbeat of these brokers.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_unheard(&self, unheard: BTreeSet<BrokerId>) -> Self {
+        Self { unheard: Arc::new(unheard), ..self.clone() }
     }
 
     /// The cluster as this state has it.
@@ -302,6 +311,10 @@ impl<'a> Changes<'a> {
 
     pub(crate) fn image(&self) -> &ClusterImage {
         &self.draft.image
+    }
+
+    pub(crate) fn unheard(&self) -> &BTreeSet<BrokerId> {
+        &self.draft.unheard
     }
 
     /// The index at which a node has seen everything: of these changes or, without any, of the state they

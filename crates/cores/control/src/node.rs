@@ -3,6 +3,7 @@
 //! The shell calls one method for each thing that happens (a tick, a message, a request, a stream that broke) and
 //! then [`Node::advance`], which stores what must be stored and answers what must be done.
 
+mod availability;
 mod history;
 mod refill;
 mod settings;
@@ -21,17 +22,19 @@ use semel_metadata::{
     ClusterImage, Configs, CoordinatorId, CoordinatorKind, Delta, Message, NodeVersion, Record,
 };
 use semel_model::{BrokerEpoch, BrokerId, ControllerEpoch, ControllerId, MetadataIndex, Timestamp};
-use semel_rsm::{BatchNumber, Busy, Ctx, Driver, Ended, Limits, Phase, Step};
+use semel_rsm::{BatchNumber, Busy, Ctx, Driver, Ended, Limits, Outcome, Phase, StateMachine, Step};
 
 use crate::{
     admission,
     config::Config,
     duties::Duties,
     error::Error,
+    isolation::Isolation,
     log_store::LogStore,
     lost_log,
     machine::{Control, Entry, Reply, Request},
     ops::{
+        controllers::ChangeController,
         coordinators::RemoveCoordinators,
         create_cluster::{CreateCluster, is_created},
         heartbeat::Fence,
@@ -40,6 +43,7 @@ use crate::{
     readmission::Readmission,
     reads::Reads,
     sessions::{self, Sessions},
+    stranded::Stranded,
 };
 
 pub use voters::{Replica, VoterChange};
@@ -256,6 +260,8 @@ enum Token<T> {
     Own,
 }
 
+type Decision<'a> = Box<dyn FnOnce(&Control, &Ctx) -> Result<Outcome<Control>, Error> + 'a>;
+
 /// One controller. `T` is the shell's handle of a caller.
 pub struct Node<S: LogStore, C: Codec, T> {
     raw: RawNode<RaftLog<S>>,
@@ -265,6 +271,8 @@ pub struct Node<S: LogStore, C: Codec, T> {
     control: Arc<Config>,
     brokers: Sessions<BrokerId, BrokerEpoch>,
     coordinators: Sessions<CoordinatorId, ()>,
+    isolation: Isolation,
+    stranded: Stranded,
     duties: Duties,
     /// The batches in flight with their indexes, oldest first.
     proposed: VecDeque<(u64, BatchNumber)>,
@@ -344,6 +352,8 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
             driver: Driver::new(Control::from_image(Arc::clone(&control), image), limits),
             brokers: Sessions::new(&control, Duration::MAX),
             coordinators: Sessions::new(&control, control.reconnect_grace),
+            isolation: Isolation::default(),
+            stranded: Stranded::default(),
             duties: Duties::new(&control),
             control,
             proposed: VecDeque::new(),
@@ -369,6 +379,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
             self.record_leadership(moment, false)?;
             self.follow_settings(moment)?;
             self.end_sessions(moment)?;
+            self.settle_marks(moment)?;
             self.note_controllers_versions(moment)?;
             for request in self.duties.due(moment.monotonic) {
                 self.decide(moment, request, Token::Own)?;
@@ -377,6 +388,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         }
         self.brokers.restart(moment.monotonic);
         self.coordinators.restart(moment.monotonic);
+        self.lead_for_stranded(moment);
         Ok(())
     }
 
@@ -439,6 +451,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
 
     /// A request. Its answer comes with this or a later [`advance`](Self::advance).
     pub fn request(&mut self, moment: &Moment, mut request: Request, token: T) -> Result<(), NodeError> {
+        self.note_turned_away(moment, &request);
         match &mut request {
             Request::RegisterBroker(register) => {
                 let id = register.broker.broker;
@@ -602,6 +615,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         let leadership = self.current_leadership();
         if leadership != self.leadership {
             self.leadership = leadership;
+            self.stranded.leader_changed();
             self.output.leadership = Some(leadership);
         }
         Ok(std::mem::take(&mut self.output))
@@ -613,15 +627,33 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
 
     /// Decides on a request and hands the change to Raft.
     fn decide(&mut self, moment: &Moment, request: Request, token: Token<T>) -> Result<(), NodeError> {
-        // Leadership may have gone since the last `advance`: raft-rs would forward a proposal to the new leader.
-        self.notice_role();
-        let position = self.raw.raft.raft_log.last_index() + 1;
-        let ctx = Ctx { now: moment.wall, position, entropy: moment.entropy };
         let members = match &request {
             Request::ChangeController(change) => Some(change.clone()),
             _ => None,
         };
-        let (batch, step) = self.driver.handle(&ctx, request, token);
+        self.propose(moment, members, token, Box::new(|state, ctx| state.handle(ctx, request)))
+    }
+
+    /// Hands the change that `decision` makes to Raft, with the change of the controllers that it stands for.
+    fn propose(
+        &mut self,
+        moment: &Moment,
+        members: Option<ChangeController>,
+        token: Token<T>,
+        decision: Decision<'_>,
+    ) -> Result<(), NodeError> {
+        // Leadership may have gone since the last `advance`: raft-rs would forward a proposal to the new leader.
+        self.notice_role();
+        let position = self.raw.raft.raft_log.last_index() + 1;
+        let ctx = Ctx { now: moment.wall, position, entropy: moment.entropy };
+        let unheard = self.unheard_brokers(moment);
+        let (batch, step) = self.driver.decide(token, |state| {
+            if unheard.is_empty() {
+                decision(state, &ctx)
+            } else {
+                decision(&state.with_unheard(unheard), &ctx)
+            }
+        });
         let batch = batch.map(|batch| {
             let records: Vec<Record> =
                 batch.records.iter().filter_map(|entry| entry.record.clone()).collect();
@@ -787,6 +819,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         self.coordinators.restart(moment.monotonic);
         tracing::info!(controller_epoch = term, "controller leadership taken over");
         self.duties.restart(moment.monotonic);
+        self.isolation = Isolation::default();
         let is_successor = is_created(self.image());
         if !is_successor {
             let cluster_id = self.config.cluster_id.clone();

@@ -9,7 +9,7 @@ use crate::{election::is_eligible, error::Error, random::Random};
 
 /// Places the partitions `first..first + count` of a topic. The preferred leader is first in each list.
 ///
-/// Brokers that may lead come before those that are fenced, which are used only to reach `factor`.
+/// Brokers that are isolated, fenced or drained are used only to reach `factor`, in that order.
 /// Errors: [`Error::InvalidReplicationFactor`] if there are too few brokers or none that may lead.
 pub(crate) fn place(
     image: &ClusterImage,
@@ -24,32 +24,58 @@ pub(crate) fn place(
             "replication factor {factor} is larger than the number of registered brokers, {registered}"
         )));
     }
-    let racks = |eligible: bool| {
-        let mut racks: BTreeMap<Option<&str>, Vec<BrokerId>> = BTreeMap::new();
-        for broker in image.brokers().filter(|broker| is_eligible(image, broker.id) == eligible) {
-            racks.entry(broker.rack.as_deref()).or_default().push(broker.id);
-        }
-        racks
-    };
-    let leading = Ring::new(&racks(true));
-    if leading.brokers.is_empty() {
-        return Err(Error::InvalidReplicationFactor("no broker is alive to hold the partition".to_owned()));
+    let mut tiers: BTreeMap<Tier, BTreeMap<Option<&str>, Vec<BrokerId>>> = BTreeMap::new();
+    for broker in image.brokers() {
+        let racks = tiers.entry(Tier::of(image, broker.id)).or_default();
+        racks.entry(broker.rack.as_deref()).or_default().push(broker.id);
     }
-    let spare = Ring::new(&racks(false));
+    let Some(leading) =
+        tiers.keys().copied().find(|tier| tier.may_lead()).and_then(|tier| tiers.remove(&tier))
+    else {
+        return Err(Error::InvalidReplicationFactor("no broker is alive to hold the partition".to_owned()));
+    };
+    let (leading, spares) = (Ring::new(&leading), tiers.values().map(Ring::new).collect::<Vec<_>>());
     let start = random.below(leading.brokers.len());
     let shift = random.below(leading.brokers.len());
-    let spare_start = random.below(spare.brokers.len());
+    let spare_start = random.below(spares.first().map_or(0, |spare| spare.brokers.len()));
     let placed = (first..first + count).map(|partition| {
         let mut replicas = leading.pick(partition, start, shift, factor);
-        let missing = factor - replicas.len();
-        replicas.extend(spare.pick(partition, spare_start, shift, missing));
+        for spare in &spares {
+            replicas.extend(spare.pick(partition, spare_start, shift, factor - replicas.len()));
+        }
         replicas
     });
     Ok(placed.collect())
 }
 
-/// One more broker for a partition that `replicas` hold, if there is any that may lead: in a rack that none of them is in,
-/// if possible, and then the one with the smallest `load`.
+/// How suitable a broker is for a new replica, the best first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Tier {
+    Serving,
+    Isolated,
+    Down,
+    Drained,
+    DrainedAndDown,
+}
+
+impl Tier {
+    fn of(image: &ClusterImage, broker: BrokerId) -> Self {
+        match (image.is_drained(broker), is_eligible(image, broker)) {
+            (false, true) if image.is_isolated(broker) => Self::Isolated,
+            (false, true) => Self::Serving,
+            (false, false) => Self::Down,
+            (true, true) => Self::Drained,
+            (true, false) => Self::DrainedAndDown,
+        }
+    }
+
+    const fn may_lead(self) -> bool {
+        !matches!(self, Self::Down | Self::DrainedAndDown)
+    }
+}
+
+/// One more broker for a partition that `replicas` hold, if there is any that may lead: among the most suitable ones in a rack that
+/// none of them is in, if possible, and then the one with the smallest `load`.
 pub(crate) fn another(
     image: &ClusterImage,
     replicas: &[BrokerId],
@@ -60,7 +86,7 @@ pub(crate) fn another(
     let free = free.filter(|id| !replicas.contains(id) && is_eligible(image, *id));
     free.min_by_key(|id| {
         let shares_rack = rack(id).is_some() && replicas.iter().any(|other| rack(other) == rack(id));
-        (shares_rack, load.get(id).copied().unwrap_or(0), *id)
+        (Tier::of(image, *id), shares_rack, load.get(id).copied().unwrap_or(0), *id)
     })
 }
 

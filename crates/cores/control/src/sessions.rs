@@ -36,6 +36,8 @@ pub(crate) struct Member<Id, Life> {
 struct Session<Life> {
     life: Life,
     last_heard: Duration,
+    /// Whether `last_heard` is the time of a heartbeat, and not the start of a session that was granted.
+    has_heartbeat: bool,
     /// Streams that are open: two for a moment when a node reconnects.
     streams: u32,
     /// When the last of them broke.
@@ -62,6 +64,7 @@ impl<Id: Ord + Copy, Life: Ord + Copy> Sessions<Id, Life> {
         self.sessions.retain(|_, session| session.streams > 0);
         for session in self.sessions.values_mut() {
             session.last_heard = now;
+            session.has_heartbeat = false;
             session.disconnected = None;
         }
     }
@@ -71,6 +74,7 @@ impl<Id: Ord + Copy, Life: Ord + Copy> Sessions<Id, Life> {
         let session = self.entry(id, life, now);
         if session.life == life {
             session.last_heard = session.last_heard.max(now);
+            session.has_heartbeat = true;
         }
     }
 
@@ -91,6 +95,7 @@ impl<Id: Ord + Copy, Life: Ord + Copy> Sessions<Id, Life> {
             session.streams = session.streams.saturating_sub(1);
             if session.streams == 0 {
                 session.disconnected = Some(now);
+                session.has_heartbeat = false;
             }
         }
     }
@@ -98,6 +103,15 @@ impl<Id: Ord + Copy, Life: Ord + Copy> Sessions<Id, Life> {
     /// Whether a node had a stream in this life and has none now.
     pub(crate) fn is_gone(&self, id: Id, life: Life) -> bool {
         self.sessions.get(&id).is_some_and(|session| session.life == life && session.disconnected.is_some())
+    }
+
+    /// Whether a node has sent a heartbeat within half a session, and its stream has not broken since.
+    pub(crate) fn is_heard(&self, id: Id, life: Life, now: Duration) -> bool {
+        self.sessions.get(&id).is_some_and(|session| {
+            session.life == life
+                && session.has_heartbeat
+                && now.saturating_sub(session.last_heard) < self.timeout / 2
+        })
     }
 
     /// Whether a node has a stream now.
@@ -130,7 +144,7 @@ impl<Id: Ord + Copy, Life: Ord + Copy> Sessions<Id, Life> {
     }
 
     fn entry(&mut self, id: Id, life: Life, now: Duration) -> &mut Session<Life> {
-        let fresh = Session { life, last_heard: now, streams: 0, disconnected: None };
+        let fresh = Session { life, last_heard: now, has_heartbeat: false, streams: 0, disconnected: None };
         let session = self.sessions.entry(id).or_insert(fresh);
         if session.life < life {
             *session = fresh;

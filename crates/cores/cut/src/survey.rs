@@ -7,10 +7,10 @@ use semel_model::{BrokerId, TopicId, TopicPartition};
 
 use crate::{CoordinatorCall, LeaderCall, Void};
 
-/// The broker that takes the cuts: the live one with the lowest id. Safety does not rest on there being only one.
+/// The broker that takes the cuts. Safety does not rest on there being only one.
 #[must_use]
 pub fn taker(image: &ClusterImage) -> Option<BrokerId> {
-    image.alive_brokers().map(|broker| broker.id).min()
+    image.duty_broker()
 }
 
 pub(crate) fn coordinators(image: &ClusterImage, attempt: u64) -> Result<Vec<CoordinatorCall>, Void> {

@@ -25,6 +25,9 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// nobody's health check. It is not among [`FEATURES`]: no client sees or sets it, and earlier builds keep its record without using it.
 #[doc(hidden)]
 pub const OPEN_LISTENER_CHECK: &str = "semel.open.listener.check";
+/// Whether replicas are reassigned automatically where no setting says so. Only a new cluster gets it, as [`OPEN_LISTENER_CHECK`].
+#[doc(hidden)]
+pub const AUTO_REASSIGN: &str = "semel.auto.reassign";
 
 /// A feature that this version of Semel knows.
 #[derive(Clone, Debug, PartialEq, Eq)]

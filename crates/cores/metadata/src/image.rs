@@ -17,6 +17,7 @@ use crate::{
     },
     coordinator::Coordination,
     history::History,
+    marks::{self, Marks},
     mirror::Mirrors,
     record::{ConfigResource, Delta, DirectoryId, IncarnationId, PartitionState, Record, RegisterBroker},
     recovery::PartitionRecovery,
@@ -46,6 +47,8 @@ pub struct ClusterImage {
     pub(crate) tally: Tally,
     pub(crate) trash: Trash,
     pub(crate) broker_configs: OrdMap<BrokerId, Configs>,
+    /// Follows from `broker_configs`.
+    pub(crate) marks: Marks,
     pub(crate) cluster_configs: Configs,
     pub(crate) group_configs: OrdMap<Arc<str>, Configs>,
     pub(crate) user_configs: OrdMap<Arc<str>, Configs>,
@@ -229,6 +232,7 @@ impl ClusterImage {
             tally: Tally::default(),
             trash: Trash::default(),
             broker_configs: OrdMap::new(),
+            marks: Marks::default(),
             cluster_configs: Configs::new(),
             group_configs: OrdMap::new(),
             user_configs: OrdMap::new(),
@@ -799,7 +803,12 @@ impl ClusterImage {
                     set(&mut Arc::make_mut(topic).configs, key, value);
                 }
             }
-            ConfigResource::Broker(broker) => set_of(&mut self.broker_configs, broker, key, value),
+            ConfigResource::Broker(broker) => {
+                set_of(&mut self.broker_configs, broker, key, value);
+                if *broker == marks::OWNER {
+                    self.marks.apply(key, value.map(|value| &**value));
+                }
+            }
             ConfigResource::Group(id) => set_of(&mut self.group_configs, id, key, value),
             ConfigResource::User(name) => set_of(&mut self.user_configs, name, key, value),
             ConfigResource::Quota(entity) => set_of(&mut self.quotas, entity, key, value),

@@ -27,7 +27,13 @@ pub mod history;
 pub mod image;
 pub mod listeners;
 #[doc(hidden)]
+pub mod marks;
+#[doc(hidden)]
+pub mod min_isr;
+#[doc(hidden)]
 pub mod mirror;
+#[doc(hidden)]
+pub mod probes;
 pub mod read_index;
 pub mod record;
 #[doc(hidden)]

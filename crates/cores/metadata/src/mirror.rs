@@ -335,6 +335,6 @@ impl ClusterImage {
     /// The broker that copies everything but records, and runs cutovers.
     #[must_use]
     pub fn mirror_supervisor(&self) -> Option<BrokerId> {
-        self.alive_brokers().find(|broker| !broker.shutting_down).map(|broker| broker.id)
+        self.duty_broker().filter(|id| self.broker(*id).is_some_and(|broker| !broker.shutting_down))
     }
 }

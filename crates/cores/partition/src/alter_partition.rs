@@ -21,7 +21,9 @@ pub fn may_join(
     broker: BrokerId,
     broker_epoch: BrokerEpoch,
 ) -> bool {
-    !image.is_offline(id, broker) && eligible_epoch(image, broker) == Some(broker_epoch)
+    !image.is_offline(id, broker)
+        && !image.is_kept_out_of_isr(id, broker)
+        && eligible_epoch(image, broker) == Some(broker_epoch)
 }
 
 /// How often every partition is checked. Nothing else tells of a silent follower, so twice within `replica.lag.time.max.ms`.
@@ -41,7 +43,8 @@ pub fn is_retried(error: ErrorCode) -> bool {
 #[derive(Debug)]
 pub struct AlterPartitionTracker<C> {
     awaiting_metadata: Vec<(MetadataIndex, C)>,
-    eligible_brokers: Vec<(BrokerId, BrokerEpoch)>,
+    /// Each with whether it is isolated.
+    eligible_brokers: Vec<(BrokerId, BrokerEpoch, bool)>,
 }
 
 /// What newly applied metadata means for the ISRs of a broker's partitions.
@@ -87,8 +90,9 @@ impl<C> AlterPartitionTracker<C> {
     pub fn metadata_applied(&mut self, image: &ClusterImage) -> MetadataEffects<C> {
         let settled = self.awaiting_metadata.extract_if(.., |(index, _)| *index <= image.index());
         let settled = settled.map(|(_, change)| change).collect();
-        let eligible =
-            image.brokers().filter_map(|broker| Some((broker.id, eligible_epoch(image, broker.id)?)));
+        let eligible = image.brokers().filter_map(|broker| {
+            Some((broker.id, eligible_epoch(image, broker.id)?, image.is_isolated(broker.id)))
+        });
         let before = std::mem::replace(&mut self.eligible_brokers, eligible.collect());
         MetadataEffects { settled, check_all: before != self.eligible_brokers }
     }

@@ -249,6 +249,16 @@ impl<M: StateMachine, T> Driver<M, T> {
         request: M::Request,
         token: T,
     ) -> (Option<Appending<'_, M>>, Step<M, T>) {
+        self.decide(token, |state| state.handle(ctx, request))
+    }
+
+    /// As [`handle`](Self::handle), for a decision that is none of the machine's requests, or that depends on soft state.
+    #[doc(hidden)]
+    pub fn decide(
+        &mut self,
+        token: T,
+        decision: impl FnOnce(&M) -> Result<Outcome<M>, M::Error>,
+    ) -> (Option<Appending<'_, M>>, Step<M, T>) {
         let mut step = Step::default();
         if self.phase != Phase::Active {
             step.ended.push((token, Ended::NotOwner));
@@ -259,7 +269,7 @@ impl<M: StateMachine, T> Driver<M, T> {
             step.ended.push((token, Ended::Busy(Busy::InFlight)));
             return (None, step);
         }
-        let (records, held) = match self.latest_state().handle(ctx, request) {
+        let (records, held) = match decision(self.latest_state()) {
             Ok(Outcome { records, answer, wake, timers }) => {
                 if matches!(answer, Answer::Park(_)) {
                     if self.parked.len() + self.parking >= self.limits.parked {

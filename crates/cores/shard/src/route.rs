@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use semel_kafka_wire::{ApiKey, ErrorCode};
-use semel_metadata::{ClusterImage, CoordinatorKind, Shard};
+use semel_metadata::{ClusterImage, Coordinator, CoordinatorKind, Shard, probes::Peer};
 use semel_model::{Backoff, CoordinatorEpoch};
 
 /// How long a shard may be without an owner that serves it before the client is told, counted from the first sign.
@@ -87,6 +87,17 @@ impl Owner {
         let lease = image.lease(shard)?;
         let coordinator = image.coordinator(lease.owner?)?;
         Some(Self { lease_epoch: lease.lease_epoch, address: coordinator.grpc_address.clone() })
+    }
+
+    /// Whether the shard was taken from this owner because it is gone or isolated, so that its responses are not worth waiting for. An
+    /// owner that hands a shard over answers every request that it has.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_replaced(&self, image: &ClusterImage, shard: Shard) -> bool {
+        let is_connected = |one: &Coordinator| {
+            one.grpc_address == self.address && !image.is_peer_isolated(Peer::Coordinator(one.id))
+        };
+        Self::of(image, shard).as_ref() != Some(self) && !image.coordinators(shard.kind).any(is_connected)
     }
 }
 

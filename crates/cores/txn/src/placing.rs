@@ -4,6 +4,7 @@
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{ClusterImage, CoordinatorKind, Shard};
 use semel_model::{BrokerId, LeaderEpoch, PartitionIndex, TopicPartition};
+use semel_shard::route::Owner;
 use std::time::Duration;
 
 use crate::transaction::Partition;
@@ -18,6 +19,21 @@ pub enum Writer {
     Broker(BrokerId),
     /// The group coordinator that owns it.
     Group(PartitionIndex),
+}
+
+impl Writer {
+    /// Whether the node that this was by `before` is fenced, gone or newly isolated `now`, so that its response is not worth waiting for.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_lost(self, before: &ClusterImage, now: &ClusterImage) -> bool {
+        match self {
+            Self::Broker(id) => !now.is_alive(id) || now.is_isolated(id) && !before.is_isolated(id),
+            Self::Group(index) => {
+                let shard = Shard { kind: CoordinatorKind::Group, index };
+                Owner::of(before, shard).is_some_and(|owner| owner.is_replaced(now, shard))
+            }
+        }
+    }
 }
 
 /// A partition under one leadership. A marker must not reach the next one: its leader has not heard when the transactions

@@ -10,7 +10,7 @@ use semel_env::RealDisk;
 use semel_log::survey::{KAFKA_METADATA, Repairs, segments};
 use semel_metadata::{
     ClusterImage, CoordinatorKind, PartitionState, Record, Shard, ShardLease,
-    feature::{FEATURES, OPEN_LISTENER_CHECK},
+    feature::{AUTO_REASSIGN, FEATURES, OPEN_LISTENER_CHECK},
 };
 use semel_model::{
     BrokerEpoch, BrokerId, ControllerEpoch, CoordinatorEpoch, LeaderEpoch, MetadataIndex, PartitionEpoch,
@@ -72,7 +72,9 @@ impl Plan {
         }
         if source.is_kafkas() {
             // To Semel this is a new cluster; one that is rebuilt from its logs is not.
-            plan.push(&Record::FeatureLevel { name: OPEN_LISTENER_CHECK.into(), level: 1 });
+            for name in [OPEN_LISTENER_CHECK, AUTO_REASSIGN] {
+                plan.push(&Record::FeatureLevel { name: name.into(), level: 1 });
+            }
             translate::kafkas_metadata(source, &mut plan)?;
         } else {
             plan.losses.extend(repeated::loss(&source.dirs));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use semel_metadata::{
     ClusterImage, Configs, NodeId, NodeVersion,
     config::{FileOwner, broker},
-    version,
+    min_isr, version,
 };
 use semel_model::{ControllerId, MetadataIndex};
 use semel_rsm::Phase;
@@ -14,7 +14,6 @@ use super::{Codec, Moment, Node, NodeError, Token};
 use crate::{
     log_store::LogStore,
     machine::Request,
-    min_isr,
     ops::file_settings::{RecordFile, setting},
 };
 

@@ -95,6 +95,11 @@ fn alter(changes: &mut Changes<'_>, from: BrokerId, change: &IsrChange) -> Resul
     if let Some((broker, _)) = joining().find(|(broker, _)| image.is_offline(id, *broker)) {
         return Err(Error::IneligibleReplica(format!("broker {broker} has an offline replica of {id}")));
     }
+    if let Some((broker, _)) = joining().find(|(broker, _)| image.is_kept_out_of_isr(id, *broker)) {
+        return Err(Error::IneligibleReplica(format!(
+            "broker {broker} is isolated, and the ISR of {id} does not need it"
+        )));
+    }
     // One that has restarted since it was in sync may have lost what it had (KIP-903).
     let is_of_now = |broker: &BrokerId, epoch: &BrokerEpoch| {
         *epoch == BrokerEpoch::NONE || image.broker(*broker).is_some_and(|known| known.epoch == *epoch)

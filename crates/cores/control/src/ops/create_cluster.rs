@@ -2,7 +2,7 @@
 
 use semel_metadata::{
     ClusterImage, Record,
-    feature::{FEATURES, METADATA_VERSION, OPEN_LISTENER_CHECK},
+    feature::{AUTO_REASSIGN, FEATURES, METADATA_VERSION, OPEN_LISTENER_CHECK},
     version,
 };
 use semel_rsm::{Ctx, Outcome};
@@ -33,7 +33,9 @@ impl Control {
                 None => Random::new(ctx.entropy).id().to_string(),
             };
             changes.push(Record::ClusterCreated { cluster_id: cluster_id.into() });
-            changes.push(Record::FeatureLevel { name: OPEN_LISTENER_CHECK.into(), level: 1 });
+            for name in [OPEN_LISTENER_CHECK, AUTO_REASSIGN] {
+                changes.push(Record::FeatureLevel { name: name.into(), level: 1 });
+            }
         }
         if !is_created(changes.image()) {
             for feature in FEATURES {

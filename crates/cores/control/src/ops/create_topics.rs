@@ -12,7 +12,7 @@ use semel_model::{
 use semel_rsm::{Ctx, Outcome};
 
 use crate::{
-    election::is_eligible,
+    election::{Draft, is_eligible, settle_one},
     error::Error,
     machine::{Changes, Control, Reply},
     ops::file_settings::setting,
@@ -198,8 +198,10 @@ pub(crate) fn push_partitions(
         let isr: Arc<[BrokerId]> =
             replicas.iter().copied().filter(|id| is_eligible(changes.image(), *id)).collect();
         let isr = if isr.is_empty() { Arc::clone(&replicas) } else { isr };
+        let id = TopicPartition { topic, partition };
+        let has_isolated = isr.iter().any(|broker| changes.image().is_isolated(*broker));
         changes.push(Record::PartitionState(PartitionState {
-            partition: TopicPartition { topic, partition },
+            partition: id,
             leader: isr.iter().copied().find(|id| is_eligible(changes.image(), *id)),
             isr,
             replicas,
@@ -209,6 +211,9 @@ pub(crate) fn push_partitions(
             removing_replicas: [].into(),
             elr: [].into(),
         }));
+        if has_isolated && let Some(state) = changes.image().partition(id).cloned() {
+            settle_one(changes, id, Draft::of(state));
+        }
     }
 }
 

@@ -77,7 +77,9 @@ pub(crate) fn imbalanced(image: &ClusterImage, percentage: u32) -> Vec<TopicPart
         }
     }
     let is_due = |broker: &BrokerId, count: usize, elsewhere: usize| {
-        is_eligible(image, *broker) && elsewhere * 100 > count * percentage as usize
+        is_eligible(image, *broker)
+            && !image.is_isolated(*broker)
+            && elsewhere * 100 > count * percentage as usize
     };
     let due = of_broker.into_iter().filter(|(broker, (count, ids))| is_due(broker, *count, ids.len()));
     due.flat_map(|(_, (_, ids))| ids).take(BALANCED_MAX).collect()
@@ -108,7 +110,14 @@ fn elect(changes: &mut Changes<'_>, id: TopicPartition, election: Election) -> R
     if !needs(current, election) {
         return Err(Error::ElectionNotNeeded(format!("{id} does not need an election")));
     }
-    let is_damaged = current.replicas.first().is_some_and(|first| changes.image().is_damaged(id, *first));
+    let obstacle = match current.replicas.first() {
+        Some(first) if changes.image().is_damaged(id, *first) => "is damaged",
+        Some(first) if changes.image().is_isolated(*first) => "is on an isolated broker",
+        Some(first) if changes.unheard().contains(first) => {
+            "is on a broker that has sent no recent heartbeat"
+        }
+        Some(_) | None => "is not in sync",
+    };
     let draft = Draft { election, ..Draft::of(current.clone()) };
     match settle_one(changes, id, draft) {
         Some(next) if !needs(&next, election) => Ok(()),
@@ -121,9 +130,6 @@ fn elect(changes: &mut Changes<'_>, id: TopicPartition, election: Election) -> R
                 None => format!("no replica of {id} is online"),
             }))
         }
-        _ => {
-            let why = if is_damaged { "is damaged" } else { "is not in sync" };
-            Err(Error::PreferredLeaderNotAvailable(format!("the preferred replica of {id} {why}")))
-        }
+        _ => Err(Error::PreferredLeaderNotAvailable(format!("the preferred replica of {id} {obstacle}"))),
     }
 }

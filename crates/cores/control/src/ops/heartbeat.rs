@@ -65,6 +65,9 @@ impl Control {
             let (broker, epoch) = (request.broker, request.epoch);
             changes.push(Record::BrokerFence { broker, epoch, fenced, shutting_down });
             reelect_replicas_of(&mut changes, request.broker);
+        } else if shutting_down && !has_nothing_to_move(&self.image, request.broker) {
+            // Those that can take over may not have been heard before.
+            reelect_replicas_of(&mut changes, request.broker);
         }
         let may_shutdown =
             request.want_shutdown && shutting_down && has_nothing_to_move(changes.image(), request.broker);

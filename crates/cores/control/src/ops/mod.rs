@@ -4,6 +4,8 @@ pub mod alter_acls;
 pub mod alter_configs;
 pub mod alter_partition;
 pub mod alter_reassignments;
+#[doc(hidden)]
+pub mod auto_moves;
 mod budget;
 pub mod controllers;
 pub mod coordinators;
@@ -26,6 +28,7 @@ pub mod producer_ids;
 pub mod register_broker;
 #[doc(hidden)]
 pub mod report_logs;
+mod set_marks;
 #[doc(hidden)]
 pub mod tiers;
 pub mod trash;

@@ -1,6 +1,6 @@
 //! A broker is gone for good (KIP-631).
 
-use semel_metadata::Record;
+use semel_metadata::{Record, marks::Mark};
 use semel_model::{BrokerId, MetadataIndex};
 use semel_rsm::{Ctx, Outcome};
 
@@ -45,6 +45,9 @@ impl Control {
         let mut changes = Changes::on(self, ctx);
         if let Some(known) = known {
             changes.push(Record::UnregisterBroker { broker: id, epoch: known.epoch });
+        }
+        if self.image.is_drained(id) {
+            changes.push(Mark::Drained(id, false).record());
         }
         if let Some(mut restore) = restore.cloned() {
             restore.unregistered.insert(id);

@@ -24,7 +24,7 @@ use semel_metadata::{
 use semel_model::{
     BrokerEpoch, BrokerId, ControllerEpoch, MetadataIndex, PartitionIndex, Timestamp, TopicPartition,
 };
-use semel_rsm::{Answer, Ctx, StateMachine};
+use semel_rsm::{Answer, Ctx, Outcome, StateMachine};
 
 use crate::requests;
 
@@ -105,8 +105,15 @@ impl Bench {
     }
 
     pub(crate) fn ask(&mut self, request: Request) -> Result<Reply, Error> {
+        self.decide(|control, ctx| control.handle(ctx, request))
+    }
+
+    pub(crate) fn decide(
+        &mut self,
+        decision: impl FnOnce(&Control, &Ctx) -> Result<Outcome<Control>, Error>,
+    ) -> Result<Reply, Error> {
         let ctx = Ctx { now: self.now, position: self.index + 1, entropy: u128::from(self.index) * 7 + 1 };
-        let outcome = self.control.handle(&ctx, request)?;
+        let outcome = decision(&self.control, &ctx)?;
         if !outcome.records.is_empty() {
             self.index += 1;
         }

@@ -1,6 +1,7 @@
 //! What the controller decides, one operation at a time, on its state machine alone.
 
 mod acls;
+mod availability;
 mod bench;
 mod duties;
 mod elections;

@@ -351,6 +351,17 @@ settings! {
     /// With `log`, requests that ACLs would deny are logged and allowed. Use this while enabling ACLs in a running cluster.
     /// Unauthorized changes to ACLs, users and broker settings are still denied.
     SEMEL_ACL_MODE: String = plain("semel.acl.mode", "enforce").one_of(&["enforce", "log"]).live().decided_by(Controller);
+    /// Whether automatic reassignment also spreads replicas over racks, relieves full disks and evens out the brokers. If this is off,
+    /// it only replaces unavailable replicas and empties drained brokers.
+    SEMEL_AUTO_REASSIGN_BALANCE: bool = plain("semel.auto.reassign.balance", "true").live().decided_by(Controller);
+    /// How long a replica is unavailable before it is replaced. Balancing begins a third of this after the brokers last changed.
+    SEMEL_AUTO_REASSIGN_DELAY_MS: i64 = millis("semel.auto.reassign.delay.ms", "900000").at_least(1000).live().decided_by(Controller);
+    /// How full a disk may be, in percent, before replicas are moved off it. Balancing fills other disks to 10 points below this.
+    SEMEL_AUTO_REASSIGN_DISK_PERCENT: i32 = plain("semel.auto.reassign.disk.percent", "80").within(20, 100).live().decided_by(Controller);
+    /// Whether replicas are reassigned automatically. If unset, they are in clusters that were created by release 0.1.3 or later.
+    SEMEL_AUTO_REASSIGN_ENABLE: Option<bool> = plain("semel.auto.reassign.enable", UNSET).live().decided_by(Controller);
+    /// The rate at which each broker sends existing records for automatic reassignments. Newly produced records are sent in addition.
+    SEMEL_AUTO_REASSIGN_RATE: i64 = bytes_per_second("semel.auto.reassign.rate", "52428800").at_least(1).live().decided_by(Controller);
     /// How often the cluster is backed up to semel.object.store.url. 0 disables backups.
     SEMEL_BACKUP_INTERVAL_MS: i64 = millis("semel.backup.interval.ms", "0").at_least(0).live().decided_by(Controller);
     /// How far back in time a backup can be restored. While backups are enabled, the newest cut is always kept.

@@ -146,6 +146,7 @@ macro_rules! values {
 
 values! {
     bool: Boolean, parse_boolean;
+    Option<bool>: Boolean, |text| Some(parse_boolean(text));
     i32: Int, |text| i64::read(text).map(|number| i32::try_from(number).unwrap_or(if number < 0 { i32::MIN } else { i32::MAX }));
     i64: Long, |text: &str| text.parse().ok();
     Option<i64>: Long, |text| Some(i64::read(text));

@@ -128,6 +128,8 @@ settings! {
         millis("segment.jitter.ms", "0").at_least(0).live().or_broker(&[("log.roll.jitter.ms", 1), ("log.roll.jitter.hours", HOUR)]);
     /// The time after which the log rolls to a new segment, even if the current segment is not full.
     SEGMENT_MS: i64 = millis("segment.ms", "604800000").at_least(1).live().or_broker(&[("log.roll.ms", 1), ("log.roll.hours", HOUR)]);
+    /// Whether this topic's replicas may be reassigned automatically, in a cluster that does so.
+    SEMEL_AUTO_REASSIGN: bool = plain("semel.auto.reassign", "true").live().or_broker(&[]).decided_by(Controller);
     /// Whether compressed batches are decompressed and checked before they are stored. If this is off, a faulty producer can store a
     /// batch that blocks every consumer, and the header `semel-expected-offset` is ignored in compressed batches unless the topic
     /// checks idempotency keys.

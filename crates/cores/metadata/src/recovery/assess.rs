@@ -92,8 +92,16 @@ pub fn assess_state(image: &ClusterImage, id: TopicPartition, state: &Partition)
         online().filter_map(|one| Some((one, one.witnessed()?))).collect();
     // A complete witness proves that whatever another has beyond it was not committed. A damaged one may claim offsets that it never had.
     let is_sound = |log: &ReplicaLog| !log.is_damaged && log.completeness != Completeness::Unsynced;
-    let proof =
-        witnesses.iter().max_by_key(|(one, tip)| (is_sound(&one.report.log), one.is_complete(), order(*tip)));
+    // An isolated leader's uncommitted tail must not make it the only candidate.
+    let is_isolated = |broker: BrokerId| image.is_isolated(broker);
+    let proof = witnesses.iter().max_by_key(|(one, tip)| {
+        (
+            is_sound(&one.report.log),
+            one.is_complete(),
+            one.is_complete() && !is_isolated(one.broker),
+            order(*tip),
+        )
+    });
     let has_proof = |log: &ReplicaLog| proof.is_none_or(|(_, tip)| contains(log, *tip));
     let lost_by = |log: &ReplicaLog| {
         let claims = replicas.iter().filter(|one| !one.is_overruled);
@@ -118,8 +126,16 @@ pub fn assess_state(image: &ClusterImage, id: TopicPartition, state: &Partition)
         // Where the ISR can be believed, it is: an uncommitted tail is not worth a leader from outside it.
         let is_outsider = !one.had_all && (one.is_overruled || is_proven && !is_contested);
         let is_superseded = Some(log.tip().leader_epoch) < latest_committed && lost_by(log) > 0;
-        let rank = (is_superseded, lost_by(log), log.is_damaged, is_outsider, Reverse(order(log.tip())));
-        (!has_proof(log), rank, is_stopping, log.completeness.is_incomplete(), !one.had_all)
+        let is_avoided = is_isolated(one.broker) && is_proven && !is_contested;
+        let rank =
+            (is_superseded, lost_by(log), log.is_damaged, is_avoided, is_outsider, Reverse(order(log.tip())));
+        (
+            !has_proof(log),
+            rank,
+            is_stopping || is_isolated(one.broker),
+            log.completeness.is_incomplete(),
+            !one.had_all,
+        )
     });
     let Some(best) = best else {
         let verdict = if replicas.is_empty() { Verdict::Waiting } else { Verdict::NeedsOperator };
@@ -133,7 +149,14 @@ pub fn assess_state(image: &ClusterImage, id: TopicPartition, state: &Partition)
     let is_about_to_report = |broker: &BrokerId| image.is_online(id, *broker);
     let is_unsynced = |one: &&Reported| one.report.log.completeness == Completeness::Unsynced;
     let intact = witnesses.iter().filter(|(one, _)| !is_unsynced(one)).count();
-    let verdict = if proof.is_none() || !has_proof(log) {
+    let is_connected_witness = |broker: &BrokerId| {
+        is_about_to_report(broker)
+            && !is_isolated(*broker)
+            && (state.isr.contains(broker) || state.elr.contains(broker))
+    };
+    let verdict = if is_isolated(best.broker) && !has_timed_out && awaited.iter().any(is_connected_witness) {
+        Verdict::Waiting
+    } else if proof.is_none() || !has_proof(log) {
         let is_intact = has_all_reports && lost_offsets == 0 && !log.completeness.is_incomplete();
         if is_restored && is_intact {
             Verdict::Lossy

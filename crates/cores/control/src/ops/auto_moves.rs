@@ -1,0 +1,96 @@
+//! Automatic reassignments begin, are cancelled or paused, and brokers are marked as drained.
+//!
+//! A broker plans the moves (`semel_planner::auto`), as that visits every partition and needs the disks' sizes. Each applies only to the
+//! state that it was planned for, and is an ordinary reassignment from then on.
+
+use semel_metadata::{
+    ClusterImage,
+    marks::{AutoMove, Mark},
+};
+use semel_model::{BrokerId, PartitionEpoch, TopicPartition};
+use semel_rsm::{Ctx, Outcome};
+
+use crate::{
+    election::{Draft, is_eligible, settle_one},
+    error::Error,
+    machine::{Changes, Control, Reply},
+    ops::alter_reassignments::moving_to,
+};
+
+/// One atomic change. A move that no longer fits is left out: its planner sees that in the metadata.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ChangeAutoMoves {
+    /// Pauses or resumes. Moves in progress go on.
+    pub paused: Option<bool>,
+    /// Brokers that are to stay empty, or no longer.
+    pub drained: Vec<(BrokerId, bool)>,
+    /// Whether to cancel every automatic move.
+    pub cancel_all: bool,
+    /// Automatic moves to cancel.
+    pub cancel: Vec<TopicPartition>,
+    /// Moves to begin, each with the partition epoch that it was planned for.
+    pub begin: Vec<(TopicPartition, PartitionEpoch, AutoMove)>,
+}
+
+impl Control {
+    /// Errors: [`Error::BrokerIdNotRegistered`].
+    #[doc(hidden)]
+    pub fn change_auto_moves(&self, ctx: &Ctx, request: &ChangeAutoMoves) -> Result<Outcome<Self>, Error> {
+        let mut changes = Changes::on(self, ctx);
+        if let Some(paused) = request.paused.filter(|paused| *paused != self.image.are_auto_moves_paused()) {
+            changes.push(Mark::Paused(paused).record());
+        }
+        for &(broker, is_drained) in &request.drained {
+            if is_drained && self.image.broker(broker).is_none() {
+                return Err(Error::BrokerIdNotRegistered(format!("there is no broker {broker}")));
+            }
+            if changes.image().is_drained(broker) != is_drained {
+                changes.push(Mark::Drained(broker, is_drained).record());
+            }
+        }
+        for (partition, moved) in self.image.auto_moves() {
+            if request.cancel_all || request.cancel.contains(&partition) {
+                cancel(&mut changes, partition, moved);
+            }
+        }
+        for &(partition, epoch, moved) in &request.begin {
+            begin(&mut changes, partition, epoch, moved);
+        }
+        Ok(changes.finish(false, Reply::Done))
+    }
+}
+
+fn begin(changes: &mut Changes<'_>, partition: TopicPartition, epoch: PartitionEpoch, moved: AutoMove) {
+    let (image, AutoMove { from, to, .. }) = (changes.image(), moved);
+    let Some(state) = image.partition(partition).filter(|state| state.partition_epoch == epoch) else {
+        return;
+    };
+    let fits = !state.is_reassigning() && state.replicas.contains(&from) && !state.replicas.contains(&to);
+    if !fits || image.are_auto_moves_paused() || !is_eligible(image, to) || image.is_drained(to) {
+        return;
+    }
+    let target: Vec<BrokerId> = state.replicas.iter().map(|id| if *id == from { to } else { *id }).collect();
+    if image.irreplaceable(partition, &target, &[from]).is_none() {
+        let moving = moving_to(state, &target);
+        tracing::info!(partition = name(image, partition), goal = moved.goal.name(), %from, %to, "automatic reassignment begins");
+        settle_one(changes, partition, Draft::of(moving));
+        changes.push(Mark::Move(partition, Some(moved)).record());
+    }
+}
+
+/// Puts the old replica back in its place, so that the preferred leader is the same as before.
+fn cancel(changes: &mut Changes<'_>, partition: TopicPartition, AutoMove { from, to, .. }: AutoMove) {
+    // A move goes on if only its new replica is in sync.
+    let Some(state) = changes.image().partition(partition).filter(|state| state.isr[..] != [to]) else {
+        return;
+    };
+    let staying = state.replicas.iter().filter(|id| **id != from);
+    let original: Vec<BrokerId> = staying.map(|id| if *id == to { from } else { *id }).collect();
+    let restored = moving_to(state, &original);
+    tracing::info!(partition = name(changes.image(), partition), %from, %to, "automatic reassignment cancelled");
+    settle_one(changes, partition, Draft::of(restored));
+}
+
+fn name(image: &ClusterImage, id: TopicPartition) -> String {
+    image.topic(id.topic).map_or_else(|| id.to_string(), |topic| format!("{}-{}", topic.name, id.partition))
+}
