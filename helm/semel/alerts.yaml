@@ -149,6 +149,22 @@ groups:
           summary: '{{ $labels.instance }} leads partitions that cannot be written or read: {{ $labels.cause }}'
           description: 'For details: semel cluster health.'
           runbook: docs/how-to/runbooks.md#semelpartitionsnotserved
+      - alert: SemelLinkBroken
+        expr: max by (namespace) (semel_health_causes{cause="link_broken"}) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: Two nodes cannot reach each other, and requests that need both fail
+          description: 'For details: semel cluster health.'
+          runbook: docs/how-to/runbooks.md#semellinkbroken
+      - alert: SemelNodeIsolated
+        expr: max by (namespace) (semel_health_causes{cause="node_isolated"}) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $value }} nodes have been isolated for 5 minutes because of a broken link'
+          description: 'For details: semel cluster health.'
+          runbook: docs/how-to/runbooks.md#semelnodeisolated
       - alert: SemelElectionNeeded
         expr: max by (namespace) (semel_health_causes{cause="election_needed"}) > 0
         for: 1m

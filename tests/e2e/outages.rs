@@ -11,6 +11,7 @@ use semel_tests::net::{Fault, Net};
 use semel_tests::node::{Process, binary};
 use semel_tests::wait;
 use semel_tests::wire::{Conn, LIMIT, append_once};
+use serde_json::Value;
 
 /// The minimum is in the brokers' files, as with the Helm chart. No election may depend on the timeout.
 const SETTINGS: [(&str, &str); 2] =
@@ -86,4 +87,57 @@ fn controllers_find_each_other_at_the_new_addresses_in_join() -> Result<()> {
         wait::for_text(address, LIMIT, || Ok(cluster.semel(30, &["cluster", "quorum"])?.stdout))?;
     }
     Ok(())
+}
+
+#[test]
+fn two_of_three_hosts_serve_again_after_all_were_killed() -> Result<()> {
+    // Nor on the end of the dead broker's session.
+    let mut cluster =
+        Cluster::of(3, 3, &[&SETTINGS[..], &[("broker.session.timeout.ms", "3600000")]].concat())?;
+    fill(&cluster)?;
+    (0..3).try_for_each(|index| cluster.kill_controller(index))?;
+    (0..3).try_for_each(|index| cluster.kill_broker(index))?;
+    cluster.start_nodes(&[Node::Controller(0), Node::Controller(1), Node::Broker(1), Node::Broker(0)])?;
+    append(&cluster, "b", 2)
+}
+
+/// The kinds and subjects of the health causes, as broker 1 sees them.
+fn causes(cluster: &Cluster) -> Result<Vec<String>> {
+    let health: Value = serde_json::from_str(&cluster.semel_beside(0, 30, &["cluster", "health"])?.stdout)?;
+    let causes = health["causes"].as_array().into_iter().flatten();
+    Ok(causes
+        .map(|one| {
+            format!("{} {}", one["cause"].as_str().unwrap_or(""), one["subject"].as_str().unwrap_or(""))
+        })
+        .collect())
+}
+
+#[test]
+fn a_broker_that_only_the_controller_reaches_is_isolated_until_its_links_work() -> Result<()> {
+    let net = Net::new();
+    // No follower may be evicted for its lag.
+    let cluster =
+        Cluster::on(&net, 1, 3, &[&SETTINGS[..], &[("replica.lag.time.max.ms", "3600000")]].concat())?;
+    fill(&cluster)?;
+    net.between(&["b3"], &["b1", "b2"], Fault::Silence);
+    cluster.await_in_sync("t", 2)?;
+    append(&cluster, "b", 2)?;
+    assert_eq!(causes(&cluster)?, ["node_isolated broker 3", "partitions_under_replicated cluster"]);
+
+    net.heal();
+    cluster.await_in_sync("t", 3)?;
+    wait::until("no causes", LIMIT, || Ok(causes(&cluster)?.is_empty().then_some(())))?;
+    (0..3).try_for_each(|partition| cluster.await_same_bytes("t", partition))
+}
+
+#[test]
+fn a_controller_that_most_brokers_cannot_reach_is_replaced() -> Result<()> {
+    let net = Net::new();
+    let cluster = Cluster::on(&net, 3, 3, &SETTINGS)?;
+    fill(&cluster)?;
+    let leader = cluster.leader()?;
+    net.between(&[cluster.name(Node::Controller(leader))], &["b1", "b2"], Fault::Cut);
+    wait::until("another leader", LIMIT, || Ok((cluster.leader()? != leader).then_some(())))?;
+    cluster.await_in_sync("t", 3)?;
+    append(&cluster, "b", 2)
 }

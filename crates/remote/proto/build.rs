@@ -14,6 +14,7 @@ const PUBLIC: &[&str] = &[
     "semel/v1/inspection.proto",
     "semel/v1/messaging.proto",
     "semel/recovery/v1/recovery.proto",
+    "semel/reassign/v1/reassign.proto",
     "semel/keys/v1/keys.proto",
     "semel/queue/v1/queue.proto",
     "semel/mirror/v1/mirror.proto",
@@ -35,6 +36,7 @@ const INTERNAL: &[&str] = &[
     "semel/internal/v1/coordinator.proto",
     "semel/internal/v1/replication.proto",
     "semel/internal/v1/authentication.proto",
+    "semel/internal/availability/v1/availability.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

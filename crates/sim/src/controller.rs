@@ -64,6 +64,7 @@ pub(crate) enum Caller {
     Beat(StreamId, Member),
     /// A question of its own.
     Question(NodeId, u64),
+    Nobody,
 }
 
 /// A controller process, or the place of one.
@@ -208,7 +209,16 @@ impl Controller {
             Datagram::Ask(number, request) => {
                 self.request(*request, Caller::Question(from, number), world);
             }
-            Datagram::Answer(..) => {}
+            Datagram::Links(reporter, unreachable) => {
+                let moment = self.moment(world);
+                let Some(running) = &mut self.running else { return };
+                if let Err(error) = running.node.report_links(&moment, reporter, &unreachable, Caller::Nobody)
+                {
+                    world.truth.fail("a controller goes on", None, error.to_string());
+                }
+                self.advance(world);
+            }
+            Datagram::Answer(..) | Datagram::Ping(_) | Datagram::Pong(_) => {}
         }
     }
 
@@ -337,6 +347,7 @@ impl Controller {
         let status = running.node.status();
         let leader = status.leadership.leader.map(node).filter(|leader| *leader != self.me);
         match caller {
+            Caller::Nobody => {}
             Caller::Question(from, number) => {
                 world.cast(self.me, from, Datagram::Answer(number, Box::new(answer), leader));
             }

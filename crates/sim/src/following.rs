@@ -26,6 +26,11 @@ pub(crate) struct Controllers {
     pub(crate) session: Session,
     pub(crate) read_index: ReadIndex,
     watch: Option<(StreamId, NodeId)>,
+    /// When `lead` last answered, or the watch last began or brought news.
+    watch_checked_at: Duration,
+    /// Whether `lead` has answered. Until then the watch tries the controllers in turn.
+    is_answering: bool,
+    watch_turn: u8,
     /// What is committed, and since when it is known that this node lacks it.
     committed: MetadataIndex,
     behind_since: Option<Duration>,
@@ -44,6 +49,9 @@ impl Controllers {
             session: Session::new(),
             read_index: ReadIndex::default(),
             watch: None,
+            watch_checked_at: Duration::ZERO,
+            is_answering: false,
+            watch_turn: 0,
             committed: MetadataIndex::ZERO,
             behind_since: None,
             life: None,
@@ -61,18 +69,20 @@ impl Controllers {
 
     pub(crate) fn learn(&mut self, leader: Option<NodeId>) {
         match leader {
-            Some(leader) => self.lead = leader,
+            Some(leader) => {
+                (self.is_answering, self.lead) = (self.is_answering && self.lead == leader, leader)
+            }
             None => self.forget(),
         }
     }
 
     pub(crate) fn forget(&mut self) {
         self.lead = NodeId((self.lead.0 + 1) % self.count);
+        self.is_answering = false;
     }
 
     pub(crate) fn broken(&mut self, stream: StreamId) {
-        if self.watch.is_some_and(|(watch, _)| watch == stream) {
-            self.watch = None;
+        if self.watch.take_if(|(watch, _)| *watch == stream).is_some_and(|(_, at)| at == self.lead) {
             self.forget();
         }
         if self.life == Some(stream) {
@@ -86,15 +96,22 @@ impl Controllers {
     pub(crate) fn tend(&mut self, world: &mut World) -> bool {
         let now = world.now;
         let is_late = self.behind_since.is_some_and(|since| now - since > SILENCE);
-        let elsewhere = self.watch.filter(|(_, at)| is_late || *at != self.lead);
+        if self.is_answering {
+            self.watch_checked_at = now;
+        }
+        let is_silent = now - self.watch_checked_at > ANSWER_WITHIN;
+        let elsewhere =
+            self.watch.filter(|(_, at)| is_late || is_silent || self.is_answering && *at != self.lead);
         if let Some((stream, _)) = elsewhere {
             world.close(self.me, stream);
             self.watch = None;
             self.behind_since = None;
         }
         if self.watch.is_none() {
-            let stream = world.open(self.me, self.lead);
-            self.watch = Some((stream, self.lead));
+            self.watch_turn = (self.watch_turn + 1) % self.count;
+            let at = if self.is_answering { self.lead } else { NodeId(self.watch_turn) };
+            let stream = world.open(self.me, at);
+            (self.watch, self.watch_checked_at) = (Some((stream, at)), now);
             world.send(self.me, stream, Message::Watch(self.session.subscribe_from()));
         }
         if self.unanswered_since.is_some_and(|since| now - since > ANSWER_WITHIN) {
@@ -128,7 +145,7 @@ impl Controllers {
 
     /// A sign of life was answered.
     pub(crate) fn answered(&mut self, committed: MetadataIndex, now: Duration) {
-        self.unanswered_since = None;
+        (self.unanswered_since, self.is_answering) = (None, true);
         self.read_index.heartbeat_answered(committed);
         self.committed = self.committed.max(committed);
         if self.committed > self.session.subscribe_from() {
@@ -159,6 +176,7 @@ impl Controllers {
         }
         match self.session.receive(message) {
             Ok(changes) => {
+                self.watch_checked_at = world.now;
                 if self.session.subscribe_from() >= self.committed {
                     self.behind_since = None;
                 }

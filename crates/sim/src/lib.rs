@@ -32,6 +32,7 @@ mod message;
 mod mirror;
 mod nemesis;
 mod outage;
+mod probes;
 mod random;
 mod settings;
 mod tasks;

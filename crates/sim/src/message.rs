@@ -11,7 +11,7 @@ use semel_control::{
     },
 };
 use semel_kafka_wire::{ApiKey, ErrorCode};
-use semel_metadata::{self as metadata, ClusterImage};
+use semel_metadata::{self as metadata, ClusterImage, probes::Peer};
 use semel_model::{
     BrokerEpoch, BrokerId, EpochEnd, LeaderEpoch, MetadataIndex, Offset, ProducerId, TopicPartition,
 };
@@ -280,9 +280,17 @@ pub(crate) enum Failure {
 #[derive(Clone, Debug)]
 pub(crate) enum Datagram {
     /// Between controllers.
-    Raft { bytes: Bytes, is_snapshot: bool },
+    Raft {
+        bytes: Bytes,
+        is_snapshot: bool,
+    },
     /// To a controller, answered with the same number.
     Ask(u64, Box<Request>),
     /// A controller's answer; who leads, if it is another.
     Answer(u64, Box<Result<Reply, semel_control::Error>>, Option<NodeId>),
+    /// A probe of that peer.
+    Ping(Peer),
+    Pong(Peer),
+    /// To a controller: a node cannot reach these others.
+    Links(Peer, Vec<Peer>),
 }

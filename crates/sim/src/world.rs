@@ -39,7 +39,7 @@ impl NodeId {
         1 << self.0
     }
 
-    /// Where a coordinator says that it is reached.
+    /// Where a broker or coordinator says that it is reached.
     pub(crate) fn address(self) -> Arc<str> {
         format!("{}:1", self.0).into()
     }

@@ -1,5 +1,6 @@
 //! Decides the causes of ill health from the facts of one check. Pure: no clock, socket or disk.
 
+mod links;
 mod logins;
 mod mirrors;
 pub(crate) mod object_storage;
@@ -108,6 +109,7 @@ pub(crate) fn diagnose(facts: &Facts, thresholds: &Thresholds) -> v1::CheckHealt
     let mut diagnosis = Diagnosis { facts, thresholds, causes: Vec::new() };
     let controllers = diagnosis.controllers();
     facts.image.brokers().for_each(|broker| diagnosis.broker(broker));
+    diagnosis.links();
     diagnosis.partitions();
     diagnosis.recoveries();
     CoordinatorKind::ALL.into_iter().for_each(|kind| diagnosis.coordinators(kind));
@@ -254,6 +256,13 @@ impl Diagnosis<'_> {
             self.add(kind::BROKER_FENCED, subject, message, hosted);
         } else if let Some(why) = unreachable {
             let led = self.partitions_where(|one| one.leader == Some(broker.id));
+            // The isolation explains it, and clients do not depend on this link.
+            let image = &self.facts.image;
+            if image.is_isolated(self.facts.me)
+                || image.is_isolated(broker.id) && led.as_ref().is_none_or(|led| led.count == 0)
+            {
+                return;
+            }
             let message = format!("{why}; it is not fenced, so the partitions that it leads have not moved");
             self.add(kind::BROKER_UNREACHABLE, subject, message, led);
         } else if error.is_some() {

@@ -29,11 +29,15 @@ kinds! {
     CONTROLLER_OUT_OF_SYNC = "controller_out_of_sync", Warning,
         "check its log, and the network between it and the leader";
     BROKER_FENCED = "broker_fenced", Warning,
-        "start it, or check its log; if it is permanently lost: semel cluster drain ID, then semel cluster unregister ID";
+        "start it, or check its log; if it is permanently lost, see whether its replicas are being replaced: semel auto-reassign status, or else: semel cluster drain ID; then: semel cluster unregister ID";
     RETENTION_PAUSED = "retention_paused", Warning,
         "start the broker with all its log directories; if it or one of them is permanently lost, stop it and run: semel cluster unregister ID --force";
     BROKER_UNREACHABLE = "broker_unreachable", Critical,
         "check its process, network and certificates, and whether its disk hangs";
+    NODE_ISOLATED = "node_isolated", Warning,
+        "repair the network between the two nodes, or start the one that hangs again; the isolation then ends by itself";
+    LINK_BROKEN = "link_broken", Critical,
+        "repair the network between the two nodes; or start another coordinator of that kind, or another broker, that can take over";
     BROKER_UNCHECKED = "broker_unchecked", Warning,
         "finish the upgrade; until then see semel cluster log-dirs";
     METADATA_REFUSED = "metadata_refused", Critical,

@@ -11,13 +11,13 @@ use semel_model::{PartitionIndex, TopicId};
 
 use crate::call::Call;
 
-/// The broker that clients are told to ask about a key: any could answer, so the keys are spread over all that live, and
+/// The broker that clients are told to ask about a key: any could answer, so the keys are spread over all that are connected, and
 /// a broker that comes or goes moves only its own share (rendezvous hashing).
 pub(crate) fn broker_of<'a>(image: &'a ClusterImage, key: &str, listener: &str) -> Option<&'a Broker> {
     image
         .alive_brokers()
         .filter(|broker| image.kafka_address(broker, listener).is_some())
-        .max_by_key(|broker| weight(key, broker.id.get()))
+        .max_by_key(|broker| (!image.is_isolated(broker.id), weight(key, broker.id.get())))
 }
 
 /// FNV-1a over key and broker, stirred so that close ids differ in the upper bits too.

@@ -363,7 +363,11 @@ impl Coordinators {
                         let why = "a later request of this client was sent to the coordinator meanwhile";
                         return Err(Failure::new(route.why(), why));
                     }
-                    let answer = self.ask(&owner.address, carried).await;
+                    let answer = tokio::select! {
+                        biased;
+                        answer = self.ask(&owner.address, carried) => answer,
+                        trouble = self.until_futile(&owner, shard) => Err(trouble),
+                    };
                     if let Some(place) = place {
                         place.ended(answer.as_ref().map_or_else(Trouble::may_have_effect, |_| true));
                     }
@@ -392,6 +396,26 @@ impl Coordinators {
                 }
             }
         }
+    }
+
+    /// Ends when a response of `owner` is no longer worth waiting for. Whether the request took effect is unknown then.
+    async fn until_futile(&self, owner: &Owner, shard: Shard) -> Trouble {
+        let (metadata, mut applied) = (&self.membership.metadata, self.membership.metadata.follow());
+        let why = loop {
+            let image = metadata.image();
+            if owner.is_replaced(&image, shard) {
+                break "the coordinator was replaced";
+            }
+            // Its link to that coordinator may be the broken one. The client asks again, and is sent to another broker.
+            if image.is_isolated(self.membership.id) {
+                tokio::time::sleep(PATIENCE).await;
+                break "this broker is isolated";
+            }
+            drop(image);
+            // The sender lives in self.
+            let _ = applied.changed().await;
+        };
+        Trouble { ended: Some(Ended::Unknown), error: v1::Error::new(v1::ErrorCode::NetworkException, why) }
     }
 
     async fn ask(&self, address: &Arc<str>, carried: &Carried) -> Result<Bytes, Trouble> {

@@ -51,8 +51,7 @@ impl Peers {
         F: Future<Output = Result<Response<T>, Status>>,
     {
         let image = self.membership.metadata.image();
-        let calls: Vec<_> =
-            image.brokers().filter(|one| one.is_alive()).map(|one| self.ask(one.id, BRIEF, &call)).collect();
+        let calls: Vec<_> = image.alive_brokers().map(|one| self.ask(one.id, BRIEF, &call)).collect();
         join_all(calls).await.into_iter().flatten().collect()
     }
 

@@ -60,6 +60,13 @@ pub struct PartitionMetrics {
 }
 
 impl PartitionMetrics {
+    /// The bytes that were produced, fetched and replicated.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn bytes_moved(&self) -> u64 {
+        self.bytes_in.get().wrapping_add(self.bytes_out.get()).wrapping_add(self.replicated_bytes.get())
+    }
+
     /// `producers_max` is `semel.producer.state.max.entries`.
     #[must_use]
     pub fn new(registry: &Registry, producers_max: i64) -> Self {

@@ -62,7 +62,7 @@ impl Sweeper {
             self.round < round + ROUNDS_PER_CHECK + pointer.bytes / BYTES_PER_ROUND
         };
         self.swept.retain(|id, (_, round)| image.tier(*id).is_some_and(|pointer| is_recent(pointer, *round)));
-        let is_sweeper = image.alive_brokers().next().is_some_and(|first| first.id == node.membership.id);
+        let is_sweeper = image.duty_broker() == Some(node.membership.id);
         let is_clean = |(id, pointer): (TopicPartition, &TierPointer)| {
             image.topic_or_trashed(id.topic).is_some()
                 && self.swept.get(&id).is_some_and(|(swept, _)| swept == pointer)

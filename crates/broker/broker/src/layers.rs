@@ -9,8 +9,9 @@ use semel_broker_replicas::{
 };
 use semel_broker_replication::{Fetchers, Leader, report_offline_replicas};
 use semel_broker_schemas::{SchemaSource, Validator, ValidatorMetrics};
+use semel_controller_client::probe_peers;
 use semel_env::{Clock, RealClock, RealEntropy};
-use semel_metadata::{ClusterImage, config::broker::SEMEL_PRODUCER_STATE_MAX_ENTRIES};
+use semel_metadata::{ClusterImage, config::broker::SEMEL_PRODUCER_STATE_MAX_ENTRIES, probes::Peer};
 use semel_metrics::Registry;
 use semel_model::BrokerEpoch;
 use semel_runtime::shutdown::ShutdownTracker;
@@ -66,10 +67,20 @@ impl Layers {
         let validator = schemas.map(|source| Validator::new(source, validator_metrics));
         let metrics = PartitionMetrics::new(registry, producers_max)
             .with_schemas(validator.clone().map(|one| one as _));
+        let metrics = Arc::new(metrics);
+        let (member, traffic) = (membership.clone(), metrics.clone());
+        let prober = move || {
+            (
+                (*member.metadata.image()).clone(),
+                Peer::Broker(member.id, member.registration.epoch()),
+                traffic.bytes_moved(),
+            )
+        };
+        let probes = probe_peers(membership.controller.clone(), Box::new(prober));
         let parts = Parts {
             clock: clock.clone(),
             entropy: Arc::new(RealEntropy),
-            metrics: Arc::new(metrics),
+            metrics,
             fetchers: fetchers.clone(),
             directories: dirs.opened,
             unusable: dirs.unusable,
@@ -103,6 +114,7 @@ impl Layers {
         tasks.spawn_critical("inventory", &stop, stop.clone().run_until_cancelled_owned(inventory));
         let reports = checkpoint_reports::report(membership.clone(), partitions.clone());
         tasks.spawn_critical("checkpoint reports", &stop, stop.clone().run_until_cancelled_owned(reports));
+        tasks.spawn_critical("probes", &stop, stop.clone().run_until_cancelled_owned(probes));
         let claim = storage.clone().run();
         tasks.spawn_critical("object store", &stop, stop.clone().run_until_cancelled_owned(claim));
         if let Some(validator) = validator {

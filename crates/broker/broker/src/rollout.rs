@@ -12,7 +12,7 @@ use semel_model::{BrokerId, TopicPartition};
 use semel_runtime::health::Component;
 
 /// A broker is ready once its replicas are in sync, so that whoever restarts brokers one after the other, as each becomes
-/// ready, leaves no partition with too few; and from then on while it isn't fenced.
+/// ready, leaves no partition with too few; and from then on while it is neither fenced nor isolated.
 ///
 /// `controllers_answer`: its heartbeats. When they no longer do, all brokers notice at once. They serve all the same, and
 /// must stay where clients and those who mend the cluster look for them. Only one that starts is not ready then: nobody
@@ -27,6 +27,8 @@ pub(crate) fn readiness(
     let silent = "no controller answers heartbeats".to_owned();
     if !image.is_alive(me) {
         Component::NotReady("fenced by the controller".to_owned())
+    } else if image.is_isolated(me) {
+        Component::NotReady("isolated by the controller, because of a broken link to another node".to_owned())
     } else if !controllers_answer && !has_caught_up {
         Component::NotReady(silent)
     } else if behind > 0 {

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::{BoxFuture, select_all};
 use parking_lot::Mutex;
 use semel_model::{Backoff, ControllerEpoch, MetadataIndex};
 use semel_proto::{
@@ -17,12 +18,14 @@ use semel_transport::grpc::{Channel, ChannelPool, was_not_sent};
 use tokio::{sync::watch, time::Instant};
 use tonic::{Response, Status};
 
-use super::history::Witness;
+use super::{ANSWER_WITHIN, history::Witness, probes::ping};
 
 /// The trailer in which a controller that does not lead names the one that does.
 const LEADER_HINT: &str = "semel-controller-leader";
 /// Between two rounds over all controllers when none leads.
 const BACKOFF: Backoff = Backoff::fixed(Duration::from_millis(40));
+/// How long a controller may be silent before the next one is tried beside it, while the leader is not known.
+const HEDGE_AFTER: Duration = Duration::from_millis(200);
 /// Metadata images and deltas may be large; everything else is small.
 const MAX_MESSAGE_BYTES: usize = 256 << 20;
 
@@ -59,6 +62,8 @@ struct Inner {
     /// Those, and after them the ones that the cluster says it has.
     addresses: Mutex<Arc<[String]>>,
     lead: watch::Sender<Lead>,
+    /// The address of `lead`, once it has answered. One that another controller has only named may be out of this node's reach.
+    answering: watch::Sender<Option<String>>,
     /// The newest metadata index known to be committed.
     committed: watch::Sender<MetadataIndex>,
     /// Where the next round over `addresses` starts.
@@ -77,6 +82,7 @@ impl ControllerClient {
                 addresses: Mutex::new(addresses.clone().into()),
                 configured: addresses,
                 lead: watch::Sender::new(Lead { address: None, epoch: ControllerEpoch(0) }),
+                answering: watch::Sender::new(None),
                 committed: watch::Sender::new(MetadataIndex::ZERO),
                 next: AtomicUsize::new(0),
                 channels: ChannelPool::default(),
@@ -113,14 +119,59 @@ impl ControllerClient {
             let (at, addresses) = (self.inner.next.fetch_add(1, Ordering::Relaxed), self.addresses());
             addresses[at % addresses.len()].clone()
         });
-        let client = self.client(&address)?;
+        let client = client(self.channel(&address)?);
         Ok((address, client))
     }
 
-    fn client(&self, address: &str) -> Result<Client, Error> {
-        Ok(ControllerServiceClient::new(self.channel(address)?)
-            .max_decoding_message_size(MAX_MESSAGE_BYTES)
-            .max_encoding_message_size(MAX_MESSAGE_BYTES))
+    /// As [`candidate`](Self::candidate), but passes over controllers whose hosts are silent.
+    pub(super) async fn next_address(&self) -> String {
+        let known = self.inner.lead.borrow().address.clone();
+        match known {
+            Some(address) => address,
+            None => self.first_not_silent(self.inner.next.fetch_add(1, Ordering::Relaxed)).await,
+        }
+    }
+
+    /// The controller whose `turn` it is, or a later one if that neither responds nor refuses soon. A host that is down would
+    /// otherwise cost a whole connect timeout in every round.
+    pub(super) fn first_not_silent(&self, turn: usize) -> BoxFuture<'_, String> {
+        Box::pin(async move {
+            let addresses = self.addresses();
+            if let [only] = &addresses[..] {
+                return only.clone();
+            }
+            let in_turn = addresses.iter().cycle().skip(turn % addresses.len()).take(addresses.len());
+            let attempts: Vec<_> = (0..)
+                .zip(in_turn)
+                .map(|(place, address)| {
+                    Box::pin(async move {
+                        tokio::time::sleep(HEDGE_AFTER * place).await;
+                        ping(self.channel(address).ok(), ANSWER_WITHIN).await;
+                        address.clone()
+                    })
+                })
+                .collect();
+            select_all(attempts).await.0
+        })
+    }
+
+    /// The leader that has last answered this node, unless it has failed or been replaced since.
+    pub(super) fn answering(&self) -> watch::Receiver<Option<String>> {
+        self.inner.answering.subscribe()
+    }
+
+    /// Ends when a controller other than the one at `address` has answered as the leader.
+    pub(super) async fn until_another_answers(&self, address: &str) {
+        // The sender lives in self.
+        let _ =
+            self.answering().wait_for(|leader| leader.as_ref().is_some_and(|leader| leader != address)).await;
+    }
+
+    fn answered(&self, address: &str) {
+        self.learned_leader(address.to_owned());
+        self.inner
+            .answering
+            .send_if_modified(|known| known.replace(address.to_owned()).as_deref() != Some(address));
     }
 
     pub(super) fn witness(&self) -> &Mutex<Witness> {
@@ -148,6 +199,7 @@ impl ControllerClient {
 
     /// Whoever is at `address` is not asked first again.
     pub fn forget(&self, address: &str) {
+        self.inner.answering.send_if_modified(|known| known.take_if(|known| known == address).is_some());
         self.inner.lead.send_if_modified(|lead| {
             let led = lead.address.as_deref() == Some(address);
             if led {
@@ -159,6 +211,7 @@ impl ControllerClient {
 
     /// `address` answered as the leader, or was named as it.
     pub fn learned_leader(&self, address: String) {
+        self.inner.answering.send_if_modified(|known| known.take_if(|known| *known != address).is_some());
         self.inner.lead.send_if_modified(|lead| {
             let news = lead.address.as_ref() != Some(&address);
             lead.address = Some(address);
@@ -182,7 +235,7 @@ impl ControllerClient {
             ));
         }
         self.observe(epoch);
-        self.learned_leader(address.to_owned());
+        self.answered(address);
         Ok(())
     }
 
@@ -234,8 +287,18 @@ impl ControllerClient {
         F: Fn(Client) -> Fut,
         Fut: Future<Output = Result<Response<T>, Status>>,
     {
+        self.call_on(within, repeat, |channel| call(client(channel))).await
+    }
+
+    /// As [`call`](Self::call), to any service of the leader.
+    #[doc(hidden)]
+    pub async fn call_on<T, F, Fut>(&self, within: Duration, repeat: Repeat, call: F) -> Result<T, Error>
+    where
+        F: Fn(Channel) -> Fut,
+        Fut: Future<Output = Result<Response<T>, Status>>,
+    {
         self.call_as(within, repeat, call, |address, _| {
-            self.learned_leader(address.to_owned());
+            self.answered(address);
             Ok(())
         })
         .await
@@ -253,8 +316,13 @@ impl ControllerClient {
         F: Fn(Client) -> Fut,
         Fut: Future<Output = Result<Response<T>, Status>>,
     {
-        self.call_as(within, Repeat::Safe, call, |address, answer| self.heard(address, epoch_of(answer)))
-            .await
+        self.call_as(
+            within,
+            Repeat::Safe,
+            |channel| call(client(channel)),
+            |address, answer| self.heard(address, epoch_of(answer)),
+        )
+        .await
     }
 
     /// Asks what any controller can answer: that one does answer says nothing about who leads.
@@ -263,7 +331,7 @@ impl ControllerClient {
         F: Fn(Client) -> Fut,
         Fut: Future<Output = Result<Response<T>, Status>>,
     {
-        self.call_as(within, Repeat::Safe, call, |_, _| Ok(())).await
+        self.call_as(within, Repeat::Safe, |channel| call(client(channel)), |_, _| Ok(())).await
     }
 
     async fn call_as<T, F, Fut>(
@@ -274,40 +342,45 @@ impl ControllerClient {
         accept: impl Fn(&str, &T) -> Result<(), Error>,
     ) -> Result<T, Error>
     where
-        F: Fn(Client) -> Fut,
+        F: Fn(Channel) -> Fut,
         Fut: Future<Output = Result<Response<T>, Status>>,
     {
         let (began, mut retries) = (Instant::now(), BACKOFF.for_at_most(within));
         let mut failures = 0_usize;
         loop {
-            let (address, client) = self.candidate()?;
-            let (error, again) = match tokio::time::timeout_at(began + within, call(client)).await {
-                Ok(Ok(response)) => {
-                    let answer = response.into_inner();
-                    match accept(&address, &answer) {
-                        Ok(()) => return Ok(answer),
-                        Err(error) => (error, repeat == Repeat::Safe),
-                    }
-                }
-                Ok(Err(status)) => {
-                    self.learn(&address, &status);
-                    let error = Error::from_status(&status);
-                    let again = match error.error_code() {
-                        ErrorCode::NotController => true,
-                        ErrorCode::NetworkException => repeat == Repeat::Safe || was_not_sent(&status),
-                        _ => return Err(error),
-                    };
-                    (error, again)
-                }
-                Err(_) => {
-                    // It may be one that hangs: the next call asks another.
-                    self.forget(&address);
-                    return Err(Error::new(
-                        ErrorCode::RequestTimedOut,
-                        format!("controller {address} did not respond within {within:?}"),
-                    ));
-                }
+            let Ok(address) = tokio::time::timeout_at(began + within, self.next_address()).await else {
+                let what =
+                    format!("none of the controllers {:?} responded within {within:?}", self.addresses());
+                return Err(Error::new(ErrorCode::RequestTimedOut, what));
             };
+            let (error, again) =
+                match tokio::time::timeout_at(began + within, call(self.channel(&address)?)).await {
+                    Ok(Ok(response)) => {
+                        let answer = response.into_inner();
+                        match accept(&address, &answer) {
+                            Ok(()) => return Ok(answer),
+                            Err(error) => (error, repeat == Repeat::Safe),
+                        }
+                    }
+                    Ok(Err(status)) => {
+                        self.learn(&address, &status);
+                        let error = Error::from_status(&status);
+                        let again = match error.error_code() {
+                            ErrorCode::NotController => true,
+                            ErrorCode::NetworkException => repeat == Repeat::Safe || was_not_sent(&status),
+                            _ => return Err(error),
+                        };
+                        (error, again)
+                    }
+                    Err(_) => {
+                        // It may be one that hangs: the next call asks another.
+                        self.forget(&address);
+                        return Err(Error::new(
+                            ErrorCode::RequestTimedOut,
+                            format!("controller {address} did not respond within {within:?}"),
+                        ));
+                    }
+                };
             if !again {
                 return Err(error);
             }
@@ -328,6 +401,12 @@ impl ControllerClient {
             }
         }
     }
+}
+
+pub(super) fn client(channel: Channel) -> Client {
+    ControllerServiceClient::new(channel)
+        .max_decoding_message_size(MAX_MESSAGE_BYTES)
+        .max_encoding_message_size(MAX_MESSAGE_BYTES)
 }
 
 #[cfg(test)]

@@ -55,7 +55,7 @@ impl ControllerClient {
     pub async fn lineage(&self) -> Result<Lineage, Error> {
         let mut others = self.addresses().len();
         loop {
-            match self.lineage_at(&self.candidate()?.0).await {
+            match self.lineage_at(&self.next_address().await).await {
                 Err(_) if others > 0 => others -= 1,
                 answer => return answer,
             }
@@ -105,7 +105,7 @@ impl ControllerClient {
     /// Errors: it did not answer, does not lead, or refused.
     #[doc(hidden)]
     pub async fn report_inventory(&self, request: ReportInventoryRequest) -> Result<(), Error> {
-        let (address, _) = self.candidate()?;
+        let address = self.next_address().await;
         let mut client = HistoryServiceClient::new(self.channel(&address)?);
         self.once(&address, client.report_inventory(request)).await.map(drop)
     }
@@ -115,7 +115,7 @@ impl ControllerClient {
     /// Errors: as [`report_inventory`](Self::report_inventory).
     #[doc(hidden)]
     pub async fn report_checkpoints(&self, stored: &Checkpoints) -> Result<(), Error> {
-        let (address, _) = self.candidate()?;
+        let address = self.next_address().await;
         let mut client = HistoryServiceClient::new(self.channel(&address)?);
         let request = ReportCheckpointsRequest { checkpoints: Some(stored.into()) };
         self.once(&address, client.report_checkpoints(request)).await.map(drop)

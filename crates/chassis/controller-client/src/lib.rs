@@ -6,12 +6,15 @@
 mod client;
 mod history;
 mod life;
+mod probes;
 mod producer_ids;
 mod proofs;
 mod watcher;
 
 pub use client::{Client, ControllerClient, Lead, Repeat};
 pub use life::{Life, live};
+#[doc(hidden)]
+pub use probes::{Prober, probe_peers};
 #[doc(hidden)]
 pub use producer_ids::{ProducerIdError, ProducerIds};
 pub use proofs::{Proofs, Prover};

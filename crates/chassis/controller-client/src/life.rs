@@ -8,7 +8,7 @@ use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status, Streaming};
 
-use super::{ANSWER_WITHIN, Client, ControllerClient};
+use super::{ANSWER_WITHIN, Client, ControllerClient, client::client};
 
 /// A kind of node: what its signs of life say, and what it learns from the answers.
 pub trait Life: Send {
@@ -46,7 +46,8 @@ pub async fn live<L: Life>(
     interval: Duration,
     life: &mut L,
 ) -> Result<(), Error> {
-    let (address, client) = controllers.candidate()?;
+    let address = controllers.next_address().await;
+    let client = client(controllers.channel(&address)?);
     controllers.check_history(&address).await?;
     let (sender, receiver) = mpsc::channel(4);
     let failed = |status: Status| {
@@ -69,6 +70,7 @@ pub async fn live<L: Life>(
     regular.tick().await;
     // A beat says everything, so one that finds the queue full is sent later, with what is true then.
     let mut due = false;
+    let mut replaced = std::pin::pin!(controllers.until_another_answers(&address));
     loop {
         tokio::select! {
             answer = answers.message() => {
@@ -82,6 +84,7 @@ pub async fn live<L: Life>(
                 unanswered = unanswered.saturating_sub(1);
                 answer_due = Instant::now() + ANSWER_WITHIN;
             }
+            () = &mut replaced => return Err(silent()),
             // One that doesn't read doesn't answer either.
             () = tokio::time::sleep_until(answer_due), if unanswered > 0 => return Err(silent()),
             room = sender.reserve(), if due => {

@@ -10,11 +10,10 @@ use semel_proto::{
     metadata::watch_message,
     v1::{Error, ErrorCode},
 };
-use tokio::sync::watch;
 use tonic::Streaming;
 use tracing::{debug, warn};
 
-use super::{ANSWER_WITHIN, ControllerClient, Lead, RECONNECT_PAUSE};
+use super::{ANSWER_WITHIN, ControllerClient, RECONNECT_PAUSE, client::client};
 
 const LOG_TARGET: &str = "semel_service::controllers::watcher";
 
@@ -29,20 +28,21 @@ pub struct MetadataWatcher {
     stream: Option<Stream>,
     /// Streams that were abandoned as silent since the last message.
     silent_streams: u32,
+    /// Counts the controllers that were tried while no leader answered.
+    turn: usize,
 }
 
 /// A stream, from the index the session is at to the stream's end, or until it is no longer to be trusted.
 struct Stream {
     address: String,
     messages: Streaming<WatchMetadataResponse>,
-    lead: watch::Receiver<Lead>,
 }
 
 impl MetadataWatcher {
     /// Of a node that knows nothing yet.
     #[must_use]
     pub fn new(controllers: ControllerClient) -> Self {
-        Self { controllers, session: Session::new(), stream: None, silent_streams: 0 }
+        Self { controllers, session: Session::new(), stream: None, silent_streams: 0, turn: 0 }
     }
 
     /// The next image; waits for it as long as it takes, and looks for another controller where one fails.
@@ -66,18 +66,24 @@ impl MetadataWatcher {
     fn receive(&mut self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
             if self.stream.is_none() {
-                self.stream = Some(self.open().await?);
+                let address = self.next_address().await;
+                self.stream = Some(tokio::select! {
+                    opened = self.open(address.clone()) => opened?,
+                    () = self.controllers.until_another_answers(&address) => return Err(ended("another controller is the leader")),
+                });
             }
-            let Some(Stream { address, messages, lead }) = &mut self.stream else {
+            let Some(Stream { address, messages }) = &mut self.stream else {
                 return Err(ended("the stream is not open"));
             };
             let silence = SILENCE.delay(self.silent_streams + 1);
             let message = tokio::select! {
                 message = messages.message() => message,
                 // Any controller serves this, but one that was cut off from the others sends nothing, and does not know
-                // that it should: we are where the leader is, once one is known.
-                _ = lead.wait_for(|lead| lead.address.as_ref().is_some_and(|leader| leader != address)) => {
-                    return Err(ended("another controller is the leader"));
+                // that it should: we are where the leader is, if we reach it, and otherwise try the others in turn.
+                () = self.controllers.until_another_answers(address) => return Err(ended("another controller is the leader")),
+                () = without_leader(&self.controllers, silence.max(ANSWER_WITHIN)) => {
+                    self.silent_streams += 1;
+                    return Err(ended(&format!("{address} sends nothing, and no leader answers")));
                 }
                 committed = committed_past(&self.controllers, self.session.subscribe_from(), silence) => {
                     self.silent_streams += 1;
@@ -132,14 +138,20 @@ impl MetadataWatcher {
         })
     }
 
-    async fn open(&self) -> Result<Stream, Error> {
-        let (address, mut client) = self.controllers.candidate()?;
+    async fn next_address(&mut self) -> String {
+        if let Some(leader) = self.controllers.answering().borrow().clone() {
+            return leader;
+        }
+        self.turn += 1;
+        self.controllers.first_not_silent(self.turn - 1).await
+    }
+
+    async fn open(&self, address: String) -> Result<Stream, Error> {
+        let mut client = client(self.controllers.channel(&address)?);
         self.controllers.check_history(&address).await?;
         let request = WatchMetadataRequest { after_index: self.session.subscribe_from().get() };
         match tokio::time::timeout(ANSWER_WITHIN, client.watch_metadata(request)).await {
-            Ok(Ok(response)) => {
-                Ok(Stream { address, messages: response.into_inner(), lead: self.controllers.lead() })
-            }
+            Ok(Ok(response)) => Ok(Stream { address, messages: response.into_inner() }),
             Ok(Err(status)) => {
                 self.controllers.learn(&address, &status);
                 Err(Error::from_status(&status))
@@ -154,6 +166,18 @@ impl MetadataWatcher {
 
 fn ended(why: &str) -> Error {
     Error::new(ErrorCode::NetworkException, why)
+}
+
+/// Ends when no leader has answered this node for `span`.
+async fn without_leader(controllers: &ControllerClient, span: Duration) {
+    let mut answering = controllers.answering();
+    loop {
+        // The sender lives in the client.
+        let _ = answering.wait_for(Option::is_none).await.is_ok();
+        if tokio::time::timeout(span, answering.wait_for(Option::is_some)).await.is_err() {
+            return;
+        }
+    }
 }
 
 /// Ends when something after `applied` is known to be committed and has had time to arrive; says what. To be dropped

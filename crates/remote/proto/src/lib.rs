@@ -8,6 +8,8 @@
 
 #[cfg(feature = "internal")]
 pub mod acl;
+#[cfg(feature = "internal")]
+mod availability;
 pub mod error;
 #[cfg(feature = "internal")]
 pub mod files;
@@ -61,6 +63,11 @@ mod generated {
                 tonic::include_proto!("semel.queue.v1");
             }
         }
+        pub mod reassign {
+            pub mod v1 {
+                tonic::include_proto!("semel.reassign.v1");
+            }
+        }
         pub mod recovery {
             pub mod v1 {
                 tonic::include_proto!("semel.recovery.v1");
@@ -73,6 +80,11 @@ mod generated {
         }
         #[cfg(feature = "internal")]
         pub mod internal {
+            pub mod availability {
+                pub mod v1 {
+                    tonic::include_proto!("semel.internal.availability.v1");
+                }
+            }
             pub mod v1 {
                 tonic::include_proto!("semel.internal.v1");
             }
@@ -83,6 +95,10 @@ mod generated {
 /// The public package `semel.diagnosis.v1`.
 #[doc(hidden)]
 pub use generated::semel::diagnosis::v1 as diagnosis_v1;
+/// The package `semel.internal.availability.v1`, between Semel's own nodes.
+#[cfg(feature = "internal")]
+#[doc(hidden)]
+pub use generated::semel::internal::availability::v1 as availability_v1;
 /// The public package `semel.keys.v1`, which the client does not re-export.
 #[doc(hidden)]
 pub use generated::semel::keys::v1 as keys_v1;
@@ -92,6 +108,9 @@ pub use generated::semel::mirror::v1 as mirror_v1;
 /// The public package `semel.queue.v1`.
 #[doc(hidden)]
 pub use generated::semel::queue::v1 as queue_v1;
+/// The public package `semel.reassign.v1`.
+#[doc(hidden)]
+pub use generated::semel::reassign::v1 as reassign_v1;
 /// The public package `semel.recovery.v1`, which the client does not re-export.
 #[doc(hidden)]
 pub use generated::semel::recovery::v1 as recovery_v1;

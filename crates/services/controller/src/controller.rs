@@ -11,6 +11,7 @@ use semel_env::{Clock, Entropy, RealClock, RealEntropy};
 use semel_metadata::config::StaticConfigs;
 use semel_metrics::Registry;
 use semel_model::{ControllerEpoch, ControllerId, MetadataIndex, causes};
+use semel_proto::availability_v1::availability_service_server::AvailabilityServiceServer;
 use semel_proto::internal::v1::{
     controller_service_server::ControllerServiceServer, history_service_server::HistoryServiceServer,
     raft_service_server::RaftServiceServer,
@@ -216,13 +217,14 @@ impl Controller {
         }
     }
 
-    /// [`grpc_services`](Self::grpc_services) and the service by which nodes recognise restored metadata, added to `server`.
+    /// [`grpc_services`](Self::grpc_services) and the services that later releases brought, added to `server`.
     #[must_use]
     pub fn serve_on(&self, server: grpc::Server) -> grpc::Server {
         let (raft, controller) = self.grpc_services();
         let history =
             HistoryServiceServer::new(self.rpc()).max_decoding_message_size(grpc::MESSAGE_BYTES_MAX);
-        server.add_service(raft).add_service(controller).add_service(history)
+        let availability = AvailabilityServiceServer::new(self.rpc());
+        server.add_service(raft).add_service(controller).add_service(history).add_service(availability)
     }
 
     /// Waits until there is a leader and the cluster has its id, so that brokers can register. Also ends when the

@@ -10,9 +10,10 @@ use semel_budget::Permit;
 use semel_control::{
     Codec, Error, Node, NodeError, Output, Reply, Request,
     node::{Leadership, Member, Moment, Replica, Status, VoterChange},
+    ops::auto_moves::ChangeAutoMoves,
 };
 use semel_env::{Clock, Entropy};
-use semel_metadata::{ClusterImage, Configs, Message, NodeVersion, Record};
+use semel_metadata::{ClusterImage, Configs, Message, NodeVersion, Record, probes::Peer};
 use semel_model::{ControllerEpoch, ControllerId, MetadataIndex};
 use semel_proto::metadata::{MalformedMetadata, decode_batch, decode_image, encode_batch, encode_image};
 use tokio::sync::{oneshot, watch};
@@ -73,6 +74,10 @@ pub(crate) enum Event {
     Call(Request, Caller),
     /// The registration or heartbeat of a node, with its build and the cluster-wide settings in its file.
     CallFrom(NodeVersion, Configs, Request, Caller),
+    /// A node cannot reach these others.
+    ReportLinks(Peer, Vec<Peer>, Caller),
+    /// A change of automatic reassignments.
+    ChangeAutoMoves(Box<ChangeAutoMoves>, Caller),
     /// The stream of a node that shows its life begins.
     StreamOpened(Member),
     /// It is over.
@@ -217,6 +222,14 @@ impl EventLoop {
             Event::CallFrom(version, file, request, caller) => {
                 let moment = self.moment();
                 self.node.request_from(&moment, version, file, request, caller)?;
+            }
+            Event::ReportLinks(from, unreachable, caller) => {
+                let moment = self.moment();
+                self.node.report_links(&moment, from, &unreachable, caller)?;
+            }
+            Event::ChangeAutoMoves(change, caller) => {
+                let moment = self.moment();
+                self.node.change_auto_moves(&moment, &change, caller)?;
             }
             Event::StreamOpened(member) => {
                 let moment = self.moment();

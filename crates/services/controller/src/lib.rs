@@ -14,6 +14,7 @@
 //!
 //! Start with [`Controller`], then [`event_loop`].
 
+mod availability;
 mod clients;
 mod config;
 mod controller;

@@ -64,7 +64,7 @@ impl ControllerRpc {
         self.ask_with(None, |caller| Event::Call(request, caller)).await
     }
 
-    async fn ask_with(
+    pub(crate) async fn ask_with(
         &self,
         permit: Option<Permit>,
         event: impl FnOnce(Caller) -> Event,

@@ -4,9 +4,9 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::RwLock;
 use semel_budget::{Budget, Permit};
-use semel_controller_client::{ControllerClient, MetadataWatcher, Proofs};
+use semel_controller_client::{ControllerClient, MetadataWatcher, Proofs, probe_peers};
 use semel_env::{Clock, Entropy};
-use semel_metadata::{ClusterImage, CoordinatorId, CoordinatorKind, Shard as ShardId};
+use semel_metadata::{ClusterImage, CoordinatorId, CoordinatorKind, Shard as ShardId, probes::Peer};
 use semel_model::{CoordinatorEpoch, PartitionIndex, Timestamp};
 use semel_proto::internal::v1::{
     group_probe_service_server::GroupProbeServiceServer,
@@ -159,6 +159,10 @@ impl<R: Role> Host<R> {
             metrics: Metrics::new(&surroundings.registry, kind),
         };
         let stop = inner.stop.clone();
+        let (image, me, requests) =
+            (inner.image.subscribe(), Peer::Coordinator(inner.id), supervisor.metrics.requests.clone());
+        let probes = probe_peers(controllers, Box::new(move || (image.borrow().clone(), me, requests.get())));
+        inner.tasks.spawn("probes", stop.clone().run_until_cancelled_owned(critical::task("probes", probes)));
         inner.tasks.spawn(
             "coordinator metadata",
             stop.clone().run_until_cancelled_owned(critical::task("coordinator metadata", supervisor.run())),

@@ -54,7 +54,7 @@ impl ShardLog {
     /// Appends at the leader.
     ///
     /// Errors: the leader's own; any other means that nobody knows whether it was appended.
-    pub(crate) fn append(mut self, append: Append) -> BoxFuture<'static, Result<Appended, AppendError>> {
+    pub(crate) fn append(self, append: Append) -> BoxFuture<'static, Result<Appended, AppendError>> {
         Box::pin(async move {
             let Append { pause, lease, place, batches } = append;
             self.pause(pause).await;
@@ -87,7 +87,7 @@ impl ShardLog {
 
     /// After `pause`, reads from the last checkpoint or the start on, without end; looks for another leader where one fails.
     pub(crate) fn read(
-        mut self,
+        self,
         pause: Duration,
         trusts_checkpoint: bool,
         to: mpsc::Sender<Read>,
@@ -97,9 +97,10 @@ impl ShardLog {
             let origin = self.origin();
             let recalled =
                 tokio::time::timeout(RECALL_TIMEOUT, self.recall(origin.filter(|_| trusts_checkpoint)));
-            let (mut position, checkpoint) = recalled
+            let (mut position, checkpoint) = self
+                .while_leader_stays(recalled)
                 .await
-                .ok()
+                .and_then(Result::ok)
                 .flatten()
                 .map_or((Offset::ZERO, Vec::new()), |one| (one.position, one.batches));
             if to.send(Read::From { position, checkpoint, origin }).await.is_err() {
@@ -107,11 +108,15 @@ impl ShardLog {
             }
             loop {
                 let mut pause = PAUSE;
-                match self.read_on(&mut position, &to).await {
+                match self.while_leader_stays(self.read_on(&mut position, &to)).await.unwrap_or(Ok(())) {
                     Ok(()) => {}
                     Err(error) if error.error_code() == ErrorCode::OffsetOutOfRange => {
                         tracing::info!(%error, shard = %self.shard.index, "reading the log from its start");
-                        match self.log_start().await {
+                        match self
+                            .while_leader_stays(self.log_start())
+                            .await
+                            .unwrap_or_else(|| Err(self.no_leader()))
+                        {
                             Ok(start) => {
                                 position = start;
                                 let from =
@@ -148,7 +153,7 @@ impl ShardLog {
     }
 
     /// Waits so long, or until the partition has another leader.
-    async fn pause(&mut self, pause: Duration) {
+    async fn pause(&self, pause: Duration) {
         if !pause.is_zero() {
             let leader = self.leader();
             let _ = tokio::time::timeout(pause, self.not_led_by(leader)).await;
@@ -192,9 +197,8 @@ impl ShardLog {
     }
 
     /// Reads at one leader: first to the end of the moment, then as the log grows.
-    async fn read_on(&mut self, position: &mut Offset, to: &mpsc::Sender<Read>) -> Result<(), Error> {
-        let leader = self.leader();
-        let broker = leader.ok_or_else(|| self.no_leader())?;
+    async fn read_on(&self, position: &mut Offset, to: &mpsc::Sender<Read>) -> Result<(), Error> {
+        let broker = self.leader().ok_or_else(|| self.no_leader())?;
         let mut client = {
             let image = self.image.borrow();
             self.nodes.log(&image, broker)?
@@ -203,17 +207,13 @@ impl ShardLog {
             let request = self.fetch_request(*position, stop_at_end);
             let mut stream =
                 client.fetch(request).await.map_err(|status| Error::from_status(&status))?.into_inner();
-            loop {
-                let message = tokio::select! {
-                    message = stream.message() => message.map_err(|status| Error::from_status(&status))?,
-                    () = self.not_led_by(leader) => return Ok(()),
-                };
-                let Some(message) = message else { break };
-                *position = Offset(message.next_offset);
+            while let Some(message) = stream.message().await.map_err(|status| Error::from_status(&status))? {
                 let high_watermark = Offset(message.high_watermark);
                 if to.send(Read::Batches { batches: message.batches, high_watermark }).await.is_err() {
                     return Ok(());
                 }
+                // Only now, as the wait for room may be abandoned.
+                *position = Offset(message.next_offset);
             }
             if stop_at_end && to.send(Read::End(*position)).await.is_err() {
                 return Ok(());
@@ -266,11 +266,20 @@ impl ShardLog {
         leader(&self.image.borrow(), self.shard)
     }
 
+    /// `None` if the leader changes first: the old one may never respond.
+    async fn while_leader_stays<T>(&self, call: impl Future<Output = T>) -> Option<T> {
+        let leader = self.leader();
+        tokio::select! {
+            result = call => Some(result),
+            () = self.not_led_by(leader) => None,
+        }
+    }
+
     /// Waits until somebody else leads, or nobody.
-    async fn not_led_by(&mut self, known: Option<BrokerId>) {
+    async fn not_led_by(&self, known: Option<BrokerId>) {
         let shard = self.shard;
         // The sender lives as long as the host: without it nobody waits for this either.
-        let _ = self.image.wait_for(|image| leader(image, shard) != known).await;
+        let _ = self.image.clone().wait_for(|image| leader(image, shard) != known).await;
     }
 
     fn no_leader(&self) -> Error {

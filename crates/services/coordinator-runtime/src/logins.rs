@@ -53,7 +53,7 @@ impl LoginVerifier for BrokerLogins {
             });
         }
         let image = self.image.borrow().clone();
-        let mut brokers: Vec<_> = image.brokers().filter(|one| one.is_alive()).map(|one| one.id).collect();
+        let mut brokers: Vec<_> = image.connected_brokers().map(|one| one.id).collect();
         let first = self.turn.fetch_add(1, Ordering::Relaxed).checked_rem(brokers.len()).unwrap_or(0);
         brokers.rotate_left(first);
         for broker in brokers.into_iter().take(ATTEMPTS_MAX) {

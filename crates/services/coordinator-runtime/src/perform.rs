@@ -31,6 +31,20 @@ impl Tenure {
         membership::proven(self.proofs.clone(), self.images.clone()).await;
         self.images.borrow().clone()
     }
+
+    /// Ends when the metadata has changed so that `is_so` holds.
+    #[doc(hidden)]
+    pub async fn until(&self, is_so: &(dyn Fn(&ClusterImage) -> bool + Sync)) {
+        if self
+            .images
+            .clone()
+            .wait_for(|image| image.index() > self.image.index() && is_so(image))
+            .await
+            .is_err()
+        {
+            std::future::pending().await
+        }
+    }
 }
 
 /// Does what committed state calls for, outside the shard's loop.

@@ -8,7 +8,7 @@ use std::{
 };
 
 use futures::future::{BoxFuture, join_all, join3};
-use semel_coordinator_runtime::{Nodes, Perform, Tenure};
+use semel_coordinator_runtime::{Perform, Tenure};
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::ClusterImage;
 use semel_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, TopicPartition};
@@ -89,7 +89,7 @@ async fn write(tenure: Tenure, owed: Vec<Marker>, metrics: Metrics) -> Vec<Reque
         async move {
             let started = Instant::now();
             let request = request_of(&markers, tenure.lease_epoch.0);
-            match send(&tenure.nodes, &tenure.image, writer, request).await {
+            match send(tenure, writer, request).await {
                 Ok(response) => {
                     metrics.marker_seconds.observe(started.elapsed().as_secs_f64());
                     standing(markers, &response)
@@ -123,7 +123,7 @@ async fn confirmed(
         Sending::from([((marker.producer.id.0, at.partition), (marker.deferred_at(at), at.leader_epoch))]);
     for broker in brokers {
         let request = request_of(&sending, tenure.lease_epoch.0);
-        let response = send(&tenure.nodes, &tenure.image, Writer::Broker(broker), request).await.ok()?;
+        let response = send(tenure, Writer::Broker(broker), request).await.ok()?;
         if !confirms(ErrorCode::from_code(response.results.first()?.error_code.try_into().ok()?)?) {
             return None;
         }
@@ -191,17 +191,21 @@ fn request_of(markers: &Sending, coordinator_epoch: i32) -> WriteMarkersRequest 
 }
 
 async fn send(
-    nodes: &Nodes,
-    image: &ClusterImage,
+    tenure: &Tenure,
     writer: Writer,
     request: WriteMarkersRequest,
 ) -> Result<WriteMarkersResponse, Error> {
     let markers = match writer {
-        Writer::Broker(broker) => nodes.broker_markers(image, broker)?,
-        Writer::Group(shard) => nodes.group_markers(image, shard)?,
+        Writer::Broker(broker) => tenure.nodes.broker_markers(&tenure.image, broker)?,
+        Writer::Group(shard) => tenure.nodes.group_markers(&tenure.image, shard)?,
     };
     let late = |_| Error::new(WireCode::RequestTimedOut, format!("no answer within {WRITE_TIMEOUT:?}"));
-    Ok(tokio::time::timeout(WRITE_TIMEOUT, markers.call(&request)).await.map_err(late)??)
+    let is_lost = |image: &ClusterImage| writer.is_lost(&tenure.image, image);
+    tokio::select! {
+        biased;
+        response = tokio::time::timeout(WRITE_TIMEOUT, markers.call(&request)) => Ok(response.map_err(late)??),
+        () = tenure.until(&is_lost) => Err(Error::new(WireCode::NetworkException, "the node was fenced or isolated")),
+    }
 }
 
 /// Those that stand in their partitions.

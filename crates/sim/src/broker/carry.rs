@@ -6,7 +6,7 @@ use semel_kafka_wire::ErrorCode;
 use semel_metadata::{Shard, shard_of};
 use semel_model::{Regression, TopicPartition};
 use semel_shard::{
-    route::{Ended, Next, Owner, Route, Rules, client_error},
+    route::{Ended, Next, Owner, PATIENCE, Route, Rules, client_error},
     sent::Connections,
 };
 use semel_store::produced::Asked;
@@ -190,10 +190,14 @@ impl Running {
         }
     }
 
-    /// Requests that are out for too long are given up.
+    /// Requests that are out for too long, or at a coordinator that was replaced, are given up.
     pub(super) fn tend_carrying(&mut self, world: &mut World) {
+        let image = self.controllers.session.image();
+        let limit = if image.is_isolated(self.id) { PATIENCE } else { ANSWER_WITHIN };
         let is_late = |carried: &Carried| {
-            carried.out.as_ref().is_some_and(|(_, asked, _)| world.now - *asked > ANSWER_WITHIN)
+            carried.out.as_ref().is_some_and(|(owner, asked, _)| {
+                world.now - *asked > limit || owner.is_replaced(image, carried.shard)
+            })
         };
         let late = self.carrying.calls.iter().filter(|(_, carried)| is_late(carried));
         let late: Vec<u64> = late.map(|(call, _)| *call).collect();

@@ -10,7 +10,7 @@ use semel_control::{
         register_broker::{RegisterBroker, Registered},
     },
 };
-use semel_metadata::{self as metadata, Change, DirectoryId};
+use semel_metadata::{self as metadata, Change, DirectoryId, probes::Peer};
 use semel_model::{BrokerEpoch, MetadataIndex};
 use semel_partition::assignment::{Step, steps};
 
@@ -45,6 +45,11 @@ impl Running {
         if self.controllers.tend(world) {
             self.beat(world);
         }
+        self.probing.tend(
+            (self.me, Peer::Broker(self.id, self.registration.epoch)),
+            &self.controllers,
+            world,
+        );
     }
 
     fn register(&mut self, world: &mut World) {
@@ -59,7 +64,7 @@ impl Running {
             incarnation: self.incarnation,
             kafka_host: Arc::from("h"),
             kafka_port: 1,
-            grpc_address: Arc::from("h:2"),
+            grpc_address: self.me.address(),
             rack: None,
             directories: [DirectoryId(self.dir.meta().directory_id.to_bytes())].into(),
         };

@@ -39,6 +39,7 @@ use self::{
 use crate::{
     following::Controllers,
     message::{Datagram, Message},
+    probes::Probing,
     world::{NodeId, StreamId, Timer, World},
 };
 
@@ -80,6 +81,7 @@ pub(crate) struct Running {
     /// The earlier life that ended the directory in order.
     ended_by: BrokerEpoch,
     controllers: Controllers,
+    probing: Probing,
     registration: Registration,
     /// Whether it has applied metadata that knows this start of it.
     is_current: bool,
@@ -160,6 +162,7 @@ impl Broker {
             dir,
             ended_by: opened.broker_epoch.unwrap_or(BrokerEpoch::NONE),
             controllers: Controllers::new(self.me, world),
+            probing: Probing::default(),
             registration: Registration::default(),
             is_current: false,
             carrying: Carrying::default(),
@@ -272,8 +275,10 @@ impl Broker {
 
     pub(crate) fn datagram(&mut self, body: Datagram, world: &mut World) {
         let Some(running) = self.running_at(world) else { return };
-        if let Datagram::Answer(number, answer, leader) = body {
-            running.answered(number, *answer, leader, world);
+        match body {
+            Datagram::Answer(number, answer, leader) => running.answered(number, *answer, leader, world),
+            Datagram::Pong(peer) => running.probing.responded(peer),
+            _ => {}
         }
     }
 

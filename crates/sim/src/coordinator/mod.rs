@@ -15,7 +15,9 @@ use bytes::Bytes;
 use semel_control::ops::coordinators::{CoordinatorAnswer, CoordinatorBeat, LeasedShard};
 use semel_group::GroupRole;
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::{self as metadata, CoordinatorId, CoordinatorKind, ReadIndexRequest, Shard as ShardId};
+use semel_metadata::{
+    self as metadata, CoordinatorId, CoordinatorKind, ReadIndexRequest, Shard as ShardId, probes::Peer,
+};
 use semel_model::{CoordinatorEpoch, MetadataIndex, Offset, PartitionIndex, TopicPartition};
 use semel_shard::{
     Action, Answer, Effect, Limits, Moment, Phase, Request, Role, Shard, Standing,
@@ -30,6 +32,7 @@ use crate::{
     Flaw,
     following::Controllers,
     message::{self, Datagram, Message, Question},
+    probes::Probing,
     world::{NodeId, StreamId, Timer, World},
 };
 
@@ -122,6 +125,7 @@ pub(crate) struct Hosting<R: Serve> {
     id: CoordinatorId,
     role: Arc<R>,
     controllers: Controllers,
+    probing: Probing,
     /// The loops by number: one that drains may live beside the next of its shard.
     workers: BTreeMap<u64, Worker<R>>,
     by_shard: BTreeMap<PartitionIndex, u64>,
@@ -233,8 +237,12 @@ impl Coordinator {
 
     pub(crate) fn datagram(&mut self, body: Datagram, world: &mut World) {
         let Some(running) = &mut self.running else { return };
-        if let Datagram::Answer(number, answer, leader) = body {
-            hosting!(running, hosting => hosting.hear(number, Heard::Controllers(answer, leader), world));
+        match body {
+            Datagram::Answer(number, answer, leader) => {
+                hosting!(running, hosting => hosting.hear(number, Heard::Controllers(answer, leader), world));
+            }
+            Datagram::Pong(peer) => hosting!(running, hosting => hosting.probing.responded(peer)),
+            _ => {}
         }
         self.settle(world);
     }
@@ -259,6 +267,7 @@ impl<R: Serve> Hosting<R> {
             id,
             role: Arc::new(role),
             controllers: Controllers::new(me, world),
+            probing: Probing::default(),
             workers: BTreeMap::new(),
             by_shard: BTreeMap::new(),
             woken: BTreeSet::new(),
@@ -291,6 +300,7 @@ impl<R: Serve> Hosting<R> {
         if self.controllers.tend(world) || has_news {
             self.beat(said, world);
         }
+        self.probing.tend((self.me, Peer::Coordinator(self.id)), &self.controllers, world);
         R::tend(self, None, world);
         if self.stops_at.is_some_and(|at| world.now >= at) {
             self.leave_all(world);

@@ -1,14 +1,18 @@
 //! What a transaction coordinator does besides holding shards: producer ids, and markers (the shell's `front`, `producer_ids`
 //! and `markers`).
 
-use std::{collections::BTreeMap, ops::Range, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    time::Duration,
+};
 
 use semel_control::{
     Reply as ControlReply, Request as ControlRequest,
     ops::producer_ids::{AllocateProducerIds, ProducerIds},
 };
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::{CoordinatorKind, Shard as ShardId, shard_of};
+use semel_metadata::{ClusterImage, CoordinatorKind, Shard as ShardId, shard_of};
 use semel_model::{PartitionIndex, ProducerId, Timestamp};
 use semel_record::{EndTransactionMarker, Outcome};
 use semel_shard::{Answer, CallError, Unavailable};
@@ -56,6 +60,9 @@ struct Marking {
     left: usize,
     results: MarkerResults,
     until: Duration,
+    /// Who was asked, by which metadata.
+    writers: BTreeSet<Writer>,
+    image: ClusterImage,
 }
 
 impl Serve for TransactionRole {
@@ -100,7 +107,14 @@ impl Serve for TransactionRole {
         let image = hosting.controllers.session.image().clone();
         let number = world.number();
         let until = world.now + WRITE_TIMEOUT;
-        let mut marking = Marking { errand, left: 0, results: MarkerResults::default(), until };
+        let mut marking = Marking {
+            errand,
+            left: 0,
+            results: MarkerResults::default(),
+            until,
+            writers: BTreeSet::new(),
+            image: image.clone(),
+        };
         // In place of the shell's question to the controllers.
         let is_current = world.images.values().all(|other| other.index() <= image.index());
         for marker in owed {
@@ -143,6 +157,7 @@ impl Serve for TransactionRole {
             let (stream, call) = (hosting.stream(to, world), world.number());
             hosting.own.marks.insert(call, (number, marker, stream));
             marking.left += 1;
+            marking.writers.insert(writer);
             world.send(hosting.me, stream, Message::Mark(call, address.partition, Box::new(ending)));
         }
         hosting.own.errands.insert(number, marking);
@@ -199,8 +214,12 @@ impl Serve for TransactionRole {
             }
         }
         let errands = &mut hosting.own.errands;
-        let late =
-            errands.iter().filter(|(_, marking)| marking.until <= world.now).map(|(number, _)| *number);
+        let image = hosting.controllers.session.image();
+        let is_over = |marking: &Marking| {
+            marking.until <= world.now
+                || marking.writers.iter().any(|writer| writer.is_lost(&marking.image, image))
+        };
+        let late = errands.iter().filter(|(_, marking)| is_over(marking)).map(|(number, _)| *number);
         for number in late.collect::<Vec<_>>() {
             hosting.own.marks.retain(|_, (errand, ..)| *errand != number);
             if let Some(marking) = hosting.own.errands.get_mut(&number) {

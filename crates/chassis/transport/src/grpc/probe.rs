@@ -1,8 +1,9 @@
-//! `ProcessProbeService`: every process tells a health check that it runs, and when its certificates expire.
+//! Every process tells other nodes that it runs, and a health check when its certificates expire.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use semel_identity::tls::{self, Tls};
+use semel_proto::availability_v1::{PingRequest, PingResponse, ping_service_server::PingService};
 use semel_proto::internal::v1::{
     ProbeProcessRequest, ProbeProcessResponse, probe_process_response::Certificate,
     process_probe_service_server::ProcessProbeService,
@@ -32,6 +33,13 @@ impl ProcessProbeService for ProcessProbe {
             response.metadata_mut().insert(OPEN_NODE_HEADER, MetadataValue::from_static("true"));
         }
         Ok(response)
+    }
+}
+
+#[tonic::async_trait]
+impl PingService for ProcessProbe {
+    async fn ping(&self, _: Request<PingRequest>) -> Result<Response<PingResponse>, Status> {
+        Ok(Response::new(PingResponse {}))
     }
 }
 

@@ -14,7 +14,10 @@ use semel_metadata::{
 };
 use semel_metrics::Registry;
 use semel_model::BrokerId;
-use semel_proto::internal::v1::process_probe_service_server::ProcessProbeServiceServer;
+use semel_proto::{
+    availability_v1::ping_service_server::PingServiceServer,
+    internal::v1::process_probe_service_server::ProcessProbeServiceServer,
+};
 use semel_runtime::health::Health;
 use tokio::net::TcpListener;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -159,6 +162,7 @@ impl Server {
             let (reporter, health_service) = tonic_health::server::health_reporter();
             routes.add_service(health_service.max_decoding_message_size(PUBLIC_MESSAGE_BYTES_MAX));
             routes.add_service(ProcessProbeServiceServer::new(super::probe::ProcessProbe));
+            routes.add_service(PingServiceServer::new(super::probe::ProcessProbe));
             super::reflection::add_to(&mut routes, PUBLIC_MESSAGE_BYTES_MAX);
 
             let calls = Budget::new("grpc_calls", config.in_flight_max.div_ceil(4));

@@ -26,6 +26,7 @@ impl Audience {
         } else if [
             "/semel.v1.",
             "/semel.recovery.v1.",
+            "/semel.reassign.v1.",
             "/semel.keys.v1.",
             "/semel.queue.v1.",
             "/semel.mirror.v1.",

@@ -1,0 +1,88 @@
+//! Sends a node's [probes](semel_metadata::probes), and tells the controller who does not answer.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use futures::{
+    FutureExt as _, StreamExt as _,
+    future::{BoxFuture, Fuse},
+    stream::FuturesUnordered,
+};
+use semel_metadata::{
+    ClusterImage,
+    probes::{Peer, Probes, ROUNDS_PER_SESSION, Serving, interval},
+};
+use semel_proto::availability_v1::{
+    PingRequest, ReportLinksRequest, availability_service_client::AvailabilityServiceClient,
+    ping_service_client::PingServiceClient,
+};
+use semel_transport::grpc::{Channel, ChannelPool};
+use tokio::time::{Instant, sleep_until, timeout};
+use tonic::Code;
+
+use super::{ControllerClient, Repeat};
+
+/// A node as it is now: its metadata, its identity, and a count that changes while it serves clients.
+pub type Prober = Box<dyn Fn() -> (ClusterImage, Peer, u64) + Send>;
+
+/// Probes until it is dropped.
+#[must_use]
+pub fn probe_peers(controllers: ControllerClient, prober: Prober) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        // Of its own, so that a probe does not queue behind records.
+        let (channels, mut probes) = (ChannelPool::default(), Probes::default());
+        let mut pings = FuturesUnordered::new();
+        let mut reporting = Box::pin(Fuse::terminated());
+        let mut next_round = Instant::now();
+        loop {
+            tokio::select! {
+                biased;
+                Some((peer, address, has_response)) = pings.next() => {
+                    let address: Arc<str> = address;
+                    probes.ended(peer, has_response);
+                    // A connection that has lost packets backs off, and would hide that the link works again.
+                    if !has_response {
+                        channels.retain(|other| other != &*address);
+                    }
+                }
+                () = &mut reporting => {}
+                () = sleep_until(next_round) => {
+                    let (image, me, traffic) = prober();
+                    let (round, interval) = (probes.round(&image, me, traffic), interval(&image));
+                    next_round = Instant::now() + interval;
+                    let addresses: BTreeSet<&str> = Serving::all(&image).map(|one| &**one.address).collect();
+                    channels.retain(|address| addresses.contains(address));
+                    for (peer, address) in round.probes {
+                        let response = ping(channels.get(&address).ok(), interval * ROUNDS_PER_SESSION);
+                        pings.push(response.map(move |has_response| (peer, address, has_response)));
+                    }
+                    if let Some(unreachable) = round.report {
+                        reporting.set(report(&controllers, me, unreachable, interval * 9 / 10).fuse());
+                    }
+                }
+            }
+        }
+    })
+}
+
+/// Whether the node behind `channel` responds.
+pub(super) async fn ping(channel: Option<Channel>, within: Duration) -> bool {
+    let Some(channel) = channel else { return false };
+    match timeout(within, PingServiceClient::new(channel).ping(PingRequest {})).await {
+        Ok(Ok(_)) => true,
+        // An earlier release.
+        Ok(Err(status)) => status.code() == Code::Unimplemented,
+        Err(_) => false,
+    }
+}
+
+async fn report(controllers: &ControllerClient, me: Peer, unreachable: Vec<Peer>, within: Duration) {
+    let request = &ReportLinksRequest {
+        reporter: Some(me.into()),
+        unreachable: unreachable.into_iter().map(Into::into).collect(),
+    };
+    let call =
+        |channel| async { AvailabilityServiceClient::new(channel).report_links(request.clone()).await };
+    if let Err(error) = controllers.call_on(within, Repeat::Safe, call).await {
+        tracing::debug!(%error, "cannot report unreachable nodes");
+    }
+}
