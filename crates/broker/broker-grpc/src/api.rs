@@ -5,12 +5,14 @@ use std::sync::Arc;
 use semel_broker_ops::Operations;
 use semel_budget::Budget;
 use semel_proto::{
+    availability_v1::disk_service_server::DiskServiceServer,
     diagnosis_v1::diagnosis_service_server::DiagnosisServiceServer,
     internal::v1::{
         broker_probe_service_server::BrokerProbeServiceServer, once_service_server::OnceServiceServer,
         shard_log_service_server::ShardLogServiceServer,
     },
     keys_v1::key_service_server::KeyServiceServer,
+    reassign_v1::auto_reassign_service_server::AutoReassignServiceServer,
     recovery_v1::recovery_service_server::RecoveryServiceServer,
     v1::{
         acl_service_server::AclServiceServer, admin_service_server::AdminServiceServer,
@@ -25,6 +27,7 @@ use crate::{
     acls::AclApi,
     admin::AdminApi,
     admission::Admission,
+    auto_reassign::AutoReassignApi,
     cluster::ClusterApi,
     gate::{Gate, OperationsGate},
     health::HealthApi,
@@ -98,6 +101,8 @@ impl GrpcApi {
             .add_service(
                 RecoveryServiceServer::new(RecoveryApi::new(gate())).max_decoding_message_size(bytes_max),
             )
+            .add_service(AutoReassignServiceServer::new(AutoReassignApi::new(gate())))
+            .add_service(DiskServiceServer::new(AutoReassignApi::new(gate())))
             .add_service(AclServiceServer::new(AclApi { gate: gate() }).max_decoding_message_size(bytes_max))
             .add_service(
                 ShardLogServiceServer::new(ShardLogApi { gate: gate() })

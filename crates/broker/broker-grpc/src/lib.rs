@@ -8,6 +8,7 @@ mod admin;
 mod admission;
 mod api;
 mod authentication;
+mod auto_reassign;
 mod cluster;
 mod compat;
 mod context;

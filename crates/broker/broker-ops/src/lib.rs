@@ -9,6 +9,7 @@
 mod access;
 mod activity;
 mod admin;
+mod auto_reassign;
 mod client_metrics;
 mod cluster;
 mod context;
@@ -37,6 +38,8 @@ pub use admin::{
     replicas::{Named, Outcome},
     within,
 };
+#[doc(hidden)]
+pub use auto_reassign::AutoReassign;
 pub use client_metrics::{ClientMetrics, ClientSubscription, Push, Software};
 pub use cluster::{Cluster, ids, offline};
 pub use context::{Origin, RequestContext};

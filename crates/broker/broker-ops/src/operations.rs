@@ -74,8 +74,16 @@ impl Operations {
             clock.clone(),
             activity.clone(),
         );
-        let admin =
-            Arc::new(Admin::new(membership.clone(), access.clone(), quotas.clone(), records.peers.clone()));
+        let log_dirs =
+            Arc::new(LogDirAdmin { access: access.clone(), partitions: partitions.clone(), relocations });
+        let auto_reassign = crate::AutoReassign::new(membership.clone(), log_dirs.clone(), clock.clone());
+        let admin = Arc::new(Admin::new(
+            membership.clone(),
+            access.clone(),
+            quotas.clone(),
+            records.peers.clone(),
+            auto_reassign,
+        ));
         let dead_letters = DeadLetters::new(
             membership.clone(),
             access.clone(),
@@ -99,11 +107,7 @@ impl Operations {
             cluster: Arc::new(Cluster::new(membership.clone())),
             admin,
             records: records.clone(),
-            log_dirs: Arc::new(LogDirAdmin {
-                access: access.clone(),
-                partitions: partitions.clone(),
-                relocations,
-            }),
+            log_dirs,
             shares: shares.clone(),
             client_metrics: Arc::new(ClientMetrics::new(membership.clone(), registry)),
             health: Arc::new(Diagnostics { access: access.clone(), check: health }),

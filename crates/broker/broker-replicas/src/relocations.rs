@@ -48,6 +48,8 @@ pub struct Relocations {
 struct Move {
     name: PartitionName,
     to: Arc<Directory>,
+    /// In bytes a second, beside the broker's own limit.
+    rate_max: u64,
 }
 
 impl Relocations {
@@ -75,6 +77,25 @@ impl Relocations {
         partition: i32,
         path: &Path,
     ) -> Result<(), Failure> {
+        self.relocate_at(partitions, topic, partition, path, u64::MAX)
+    }
+
+    /// Whether any replica is to move.
+    #[doc(hidden)]
+    pub fn is_moving_any(&self) -> bool {
+        !self.wanted.lock().is_empty()
+    }
+
+    /// As [`relocate`](Self::relocate), with at most `rate_max` bytes a second until the broker restarts.
+    #[doc(hidden)]
+    pub fn relocate_at(
+        &self,
+        partitions: &Partitions,
+        topic: &str,
+        partition: i32,
+        path: &Path,
+        rate_max: u64,
+    ) -> Result<(), Failure> {
         let failed = || Failure::new(ErrorCode::KafkaStorageError, "the log directory has failed");
         let Some(to) = partitions.directories().iter().find(|directory| directory.dir.path() == path) else {
             let unknown =
@@ -96,7 +117,7 @@ impl Relocations {
         if partition.is_offline() {
             return Err(Failure::new(ErrorCode::KafkaStorageError, "the replica is offline"));
         }
-        blocking(|| self.want(&partition, to))
+        blocking(|| self.want(&partition, to, rate_max))
             .map_err(|error| Failure::new(ErrorCode::KafkaStorageError, one_line(&error)))?;
         self.attention.call(Call::Relocate);
         Ok(())
@@ -109,19 +130,19 @@ impl Relocations {
                 let resumed = self.relocate(partitions, name.topic.as_str(), name.partition.0, to.dir.path());
                 if let Err(failure) = resumed {
                     tracing::warn!(partition = %name, to = %to.dir.path().display(), error = failure.message, "cannot move log");
-                    forget(&Move { name, to: to.clone() });
+                    forget(&Move { name, to: to.clone(), rate_max: u64::MAX });
                 }
             }
         }
     }
 
-    fn want(&self, partition: &Partition, to: &Arc<Directory>) -> Result<(), StorageError> {
+    fn want(&self, partition: &Partition, to: &Arc<Directory>, rate_max: u64) -> Result<(), StorageError> {
         let (_noting, name) = (self.noting.lock(), partition.log_name());
         if !Arc::ptr_eq(to, &partition.directory()) {
             Relocation::new(&to.dir, name.clone()).check()?;
             to.dir.await_log(&name)?;
         }
-        let earlier = self.wanted.lock().insert(partition.id, Move { name, to: to.clone() });
+        let earlier = self.wanted.lock().insert(partition.id, Move { name, to: to.clone(), rate_max });
         earlier.filter(|earlier| !Arc::ptr_eq(&earlier.to, to)).inspect(forget);
         Ok(())
     }
@@ -136,7 +157,7 @@ impl Relocations {
     }
 }
 
-fn forget(Move { name, to }: &Move) {
+fn forget(Move { name, to, .. }: &Move) {
     if !to.dir.has_failed()
         && let Err(error) = to.dir.stop_awaiting(name)
     {
@@ -172,8 +193,11 @@ pub(crate) fn relocate_one(
                     meanwhile();
                     others_at = partitions.clock.monotonic() + MEANWHILE;
                 }
-                let rate =
-                    partitions.settings.value(REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND).unsigned_abs();
+                let rate = partitions
+                    .settings
+                    .value(REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND)
+                    .unsigned_abs()
+                    .min(wanted.rate_max);
                 if quota.room(rate, partitions.clock.monotonic()) > 0 {
                     return true;
                 }

@@ -122,6 +122,9 @@ struct Flow {
     /// Bytes of batches sent in this flow, and how many the follower takes; `None`: no limit.
     sent: u64,
     take_max: Option<u64>,
+    /// Under a throttle that spares new records: the log's last size, and the bytes by which it has grown that are yet to be spared.
+    size: Option<u64>,
+    produced: u64,
     /// The snapshot of idempotency keys that is sent in place of batches.
     export: Option<Arc<Mutex<KeyExport>>>,
     /// For the first part: the producers of deleted batches.
@@ -237,6 +240,8 @@ impl Feed {
             subscription: subscription.clone(),
             sent: 0,
             take_max,
+            size: None,
+            produced: 0,
             export: None,
             producers,
         };
@@ -344,10 +349,7 @@ impl Feed {
     /// Whether this broker holds the follower's copy of a partition back.
     fn is_throttled(&self, id: TopicPartition) -> bool {
         let partition = self.flows.lock().get(&id).map(|flow| flow.partition.clone());
-        let rate = |one: Arc<Partition>| {
-            self.leader.sending.rate(&self.leader.membership.metadata.image(), &one, self.follower)
-        };
-        partition.and_then(rate).is_some()
+        partition.is_some_and(|one| self.leader.throttle(&one, self.follower).is_some())
     }
 
     /// What the follower gets of a partition now. With `patient`, watermarks alone are worth no message yet.
@@ -364,10 +366,12 @@ impl Feed {
             None => return Ok(Due::Nothing),
         };
         let feed::Flow { number, leader_epoch, next_offset: next, .. } = core;
-        let throttled =
-            self.leader.sending.rate(&self.leader.membership.metadata.image(), &partition, self.follower);
+        let throttled = self.leader.throttle(&partition, self.follower);
+        let size = throttled
+            .filter(|(throttle, _)| throttle.spares_new_records())
+            .map(|_| partition.size_in_bytes());
         let sendable =
-            match throttled.map(|rate| self.leader.sending.room(rate, self.leader.clock.monotonic())) {
+            match throttled.map(|(throttle, rate)| throttle.room(rate, self.leader.clock.monotonic())) {
                 None => u64::MAX,
                 Some(Ok(room)) => room,
                 Some(Err(wait)) => return Ok(Due::Later(pause(wait))),
@@ -380,10 +384,7 @@ impl Feed {
             return Ok(Due::Nothing);
         }
         let bytes_max = PART_BYTES.min(u32::try_from(taken.min(sendable)).unwrap_or(u32::MAX));
-        let keys = |export| {
-            let (partition, is_throttled) = (partition.clone(), throttled.is_some());
-            Ok(Due::Keys(KeysDue { core, partition, export, bytes_max, is_throttled }))
-        };
+        let keys = |export| Ok(Due::Keys(KeysDue { core, partition: partition.clone(), export, bytes_max }));
         if let Some(export) = export {
             return keys(export);
         }
@@ -425,8 +426,13 @@ impl Feed {
         };
         flow.core.sent(next, offsets);
         flow.sent += batches.len() as u64;
-        if throttled.is_some() {
-            self.leader.sending.take(batches.len() as u64);
+        if let Some((throttle, _)) = throttled {
+            flow.produced += size
+                .zip(std::mem::replace(&mut flow.size, size))
+                .map_or(0, |(now, before)| now.saturating_sub(before));
+            let spared = flow.produced.min(batches.len() as u64);
+            flow.produced -= spared;
+            throttle.take(batches.len() as u64 - spared);
         }
         if next < log_end_offset {
             flow.subscription.tell();
@@ -446,7 +452,7 @@ impl Feed {
 
     /// The next chunk of a snapshot of idempotency keys. After the last one, or an error, the flow ends.
     async fn keys_part(&self, id: TopicPartition, due: KeysDue) -> Option<ReplicaPart> {
-        let KeysDue { core, partition, export, bytes_max, is_throttled } = due;
+        let KeysDue { core, partition, export, bytes_max } = due;
         let (read_from, now) = (export.clone(), self.leader.clock.now());
         let read =
             move || partition.read_keys(core.leader_epoch, &mut read_from.lock(), bytes_max as usize, now);
@@ -463,8 +469,8 @@ impl Feed {
         };
         flow.export = Some(export);
         flow.sent += keys.len() as u64;
-        if is_throttled {
-            self.leader.sending.take(keys.len() as u64);
+        if let Some((throttle, _)) = self.leader.throttle(&flow.partition, self.follower) {
+            throttle.take(keys.len() as u64);
         }
         flow.subscription.tell();
         Some(ReplicaPart {
@@ -535,7 +541,6 @@ struct KeysDue {
     partition: Arc<Partition>,
     export: Arc<Mutex<KeyExport>>,
     bytes_max: u32,
-    is_throttled: bool,
 }
 
 /// The next in a round of turns.

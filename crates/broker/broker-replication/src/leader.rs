@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use semel_broker_membership::Membership;
-use semel_broker_replicas::Partitions;
+use semel_broker_replicas::{Partition, Partitions};
 use semel_env::Clock;
 use semel_metadata::config::broker::REPLICA_LAG_TIME_MAX_MS;
+use semel_model::BrokerId;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -20,7 +21,8 @@ pub struct Leader {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) isr: AlterPartitionManager,
     /// What is sent to replicas that are being filled.
-    pub(crate) sending: Throttle,
+    sending: Throttle,
+    auto_moves: Throttle,
 }
 
 impl Leader {
@@ -28,7 +30,17 @@ impl Leader {
     #[must_use]
     pub fn new(membership: Arc<Membership>, partitions: Arc<Partitions>, clock: Arc<dyn Clock>) -> Self {
         let isr = AlterPartitionManager::new(membership.settings.now().all.millis(REPLICA_LAG_TIME_MAX_MS));
-        Self { sending: Throttle::new(membership.id, Side::Leader), isr, membership, partitions, clock }
+        let [sending, auto_moves] =
+            [Side::Leader, Side::AutoMoves].map(|side| Throttle::new(membership.id, side));
+        Self { sending, auto_moves, isr, membership, partitions, clock }
+    }
+
+    /// What holds back the copy of `partition` on `follower`, with its rate.
+    pub(crate) fn throttle(&self, partition: &Partition, follower: BrokerId) -> Option<(&Throttle, u64)> {
+        let image = self.membership.metadata.image();
+        [&self.auto_moves, &self.sending]
+            .into_iter()
+            .find_map(|one| Some((one, one.rate(&image, partition, follower)?)))
     }
 
     /// Asks the controller for the changes of in-sync replicas that are due, until `stop`.

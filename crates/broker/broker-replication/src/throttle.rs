@@ -1,4 +1,4 @@
-//! One of this broker's two rates for replicas that are being filled (KIP-73): what it sends them, and what it takes for them.
+//! One of this broker's rates for replicas that are being filled (KIP-73): what it sends them, and what it takes for them.
 
 use std::time::Duration;
 
@@ -6,7 +6,10 @@ use parking_lot::Mutex;
 use semel_broker_replicas::Partition;
 use semel_metadata::{
     ClusterImage,
-    config::{FOLLOWER_RATE, LEADER_RATE, throttled_rate},
+    config::{
+        FOLLOWER_RATE, FileOwner, LEADER_RATE, broker::SEMEL_AUTO_REASSIGN_RATE, resolve::given,
+        throttled_rate,
+    },
 };
 use semel_model::{BrokerId, Millis};
 use semel_partition::throttle::Quota;
@@ -16,6 +19,8 @@ use semel_partition::throttle::Quota;
 pub(crate) enum Side {
     Leader,
     Follower,
+    /// The leader's, for automatic reassignments. They have a rate of their own.
+    AutoMoves,
 }
 
 /// A rate, shared by all partitions that are throttled on that side.
@@ -37,25 +42,29 @@ impl Throttle {
         partition: &Partition,
         follower: BrokerId,
     ) -> Option<u64> {
-        let setting = match self.side {
-            Side::Leader => LEADER_RATE,
-            Side::Follower => FOLLOWER_RATE,
-        };
-        // Hardly ever set, so it is looked at first.
-        let rate = throttled_rate(image, self.me, setting)?;
-        let settings = partition.settings();
-        let throttled = match self.side {
-            Side::Leader => &settings.throttled_as_leader,
-            Side::Follower => &settings.throttled_as_follower,
-        };
-        let is_waited_for = || match self.side {
-            // Before the metadata says that it is in sync.
-            Side::Leader => partition.waits_for(follower),
-            Side::Follower => {
-                image.partition(partition.id).is_some_and(|state| state.isr.contains(&follower))
+        // Each is hardly ever set, so it is looked at first.
+        match self.side {
+            Side::Leader => throttled_rate(image, self.me, LEADER_RATE).filter(|_| {
+                // Before the metadata says that it is in sync.
+                partition.settings().throttled_as_leader.contains(partition.id.partition, self.me)
+                    && !partition.waits_for(follower)
+            }),
+            Side::Follower => throttled_rate(image, self.me, FOLLOWER_RATE).filter(|_| {
+                partition.settings().throttled_as_follower.contains(partition.id.partition, self.me)
+                    && !image.partition(partition.id).is_some_and(|state| state.isr.contains(&follower))
+            }),
+            Side::AutoMoves => {
+                image
+                    .auto_move(partition.id)
+                    .filter(|moved| moved.to == follower && !partition.waits_for(follower))?;
+                let key = SEMEL_AUTO_REASSIGN_RATE;
+                Some(
+                    given(image, FileOwner::Controller, None, key)
+                        .unwrap_or_else(|| key.default_value())
+                        .unsigned_abs(),
+                )
             }
-        };
-        (throttled.contains(partition.id.partition, self.me) && !is_waited_for()).then_some(rate)
+        }
     }
 
     /// Bytes that may go now, or how long there is no room.
@@ -65,6 +74,11 @@ impl Throttle {
             0 => Err(quota.wait(rate)),
             room => Ok(room),
         }
+    }
+
+    /// Whether records that are produced during a copy are sent on top of the rate, so that every copy ends.
+    pub(crate) fn spares_new_records(&self) -> bool {
+        self.side == Side::AutoMoves
     }
 
     pub(crate) fn take(&self, bytes: u64) {

@@ -173,6 +173,12 @@ impl Broker {
             &layers.stop,
             layers.stop.clone().run_until_cancelled_owned(resuming),
         );
+        let reassigning = operations.admin.auto_reassign.clone().run();
+        tasks.spawn_critical(
+            "automatic reassignment",
+            &layers.stop,
+            layers.stop.clone().run_until_cancelled_owned(reassigning),
+        );
         let mirrors = Mirrors::new(
             membership.clone(),
             partitions.clone(),

@@ -30,6 +30,8 @@
 //!
 //! Among moves that help equally the one with the least data is taken.
 
+#[doc(hidden)]
+pub mod auto;
 mod spread;
 #[cfg(test)]
 mod tests;

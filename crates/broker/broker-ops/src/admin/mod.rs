@@ -22,7 +22,7 @@ use semel_transport::grpc::forwarded;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-use crate::{access::Access, context::RequestContext, peers::Peers, quotas::Quotas};
+use crate::{AutoReassign, access::Access, context::RequestContext, peers::Peers, quotas::Quotas};
 
 /// After a change is committed, how long to wait for it to be in force on this broker too.
 const APPLY_WAIT: Duration = Duration::from_secs(5);
@@ -31,6 +31,9 @@ const FORWARDED_MAX: usize = 32;
 
 /// Changes topics, settings and the cluster.
 pub struct Admin {
+    /// Automatic repair and balancing.
+    #[doc(hidden)]
+    pub auto_reassign: Arc<AutoReassign>,
     membership: Arc<Membership>,
     access: Arc<Access>,
     quotas: Arc<Quotas>,
@@ -44,8 +47,10 @@ impl Admin {
         access: Arc<Access>,
         quotas: Arc<Quotas>,
         peers: Arc<Peers>,
+        auto_reassign: AutoReassign,
     ) -> Self {
         Self {
+            auto_reassign: Arc::new(auto_reassign),
             membership,
             access,
             quotas,
