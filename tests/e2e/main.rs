@@ -6,6 +6,7 @@
 
 mod acls;
 mod admin;
+mod auto_reassign;
 mod backup_restore;
 mod bad_copy;
 mod bad_input;

@@ -22,6 +22,7 @@
 mod acls;
 mod admin;
 mod appender;
+mod auto_reassign;
 mod channel;
 mod cluster;
 mod config;
@@ -100,9 +101,9 @@ pub use semel_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp};
 pub use semel_proto::diagnosis_v1;
 #[doc(hidden)]
 pub use semel_proto::mirror_v1;
-#[doc(hidden)]
-pub use semel_proto::storage_v1;
 pub use semel_proto::v1;
+#[doc(hidden)]
+pub use semel_proto::{reassign_v1, storage_v1};
 pub use semel_record::Codec;
 pub use semel_sasl::Unacceptable;
 pub use semel_tls::{Error as TlsError, Settings as TlsSettings, Tls};

@@ -6,6 +6,7 @@ use semel_planner::{Move, TooFewBrokers};
 use serde_json::json;
 
 use crate::{
+    auto_reassign,
     failure::{Failure, none_on},
     moves::{self, Pace},
     output::{Io, list, many},
@@ -18,6 +19,9 @@ const KEEP_LAST_COPIES: &str =
     "restore it and drain again, or delete it permanently: semel topic purge TOPIC";
 
 pub(crate) async fn rebalance(cluster: &Cluster, pace: Pace, io: &mut Io) -> Result<(), Failure> {
+    if !pace.dry_run {
+        auto_reassign::mark(cluster, &[], &auto_reassign::drained(cluster).await?).await?;
+    }
     let layout = moves::layout(cluster).await?;
     let planned = layout.rebalance();
     if !io.is_json && planned.is_empty() {
@@ -97,7 +101,12 @@ pub(crate) async fn empty(
         if !layout.brokers.iter().any(|one| one.id == broker) {
             return Err(unknown(broker));
         }
-        let planned = layout.drain(broker).map_err(|error| not_drained(broker, &error))?;
+        let planned =
+            moves::sparing_drained(cluster, &layout, pace, &|layout| layout.drain(broker), io).await?;
+        let planned = planned.map_err(|error| not_drained(broker, &error))?;
+        if round == 0 && !pace.dry_run {
+            auto_reassign::mark(cluster, &[broker], &[]).await?;
+        }
         // The layout shows targets: what an earlier command began may still be on its way.
         if planned.is_empty() && round > 0 {
             break;
@@ -190,6 +199,6 @@ pub(crate) async fn check_unregister(cluster: &Cluster, broker: i32, force: bool
     Ok(held)
 }
 
-fn unknown(broker: i32) -> Failure {
+pub(crate) fn unknown(broker: i32) -> Failure {
     Failure::advised(format!("there is no broker {broker}"), "list the brokers: semel cluster brokers")
 }

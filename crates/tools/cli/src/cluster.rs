@@ -68,7 +68,7 @@ pub enum ClusterCommand {
         #[command(flatten)]
         pace: Pace,
     },
-    /// Reassign all replicas of a broker to other brokers
+    /// Reassign all replicas of a broker to other brokers, and keep it empty
     Drain {
         /// The broker's id
         broker: i32,

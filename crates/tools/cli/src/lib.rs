@@ -16,6 +16,7 @@
 
 mod acl;
 mod apply;
+mod auto_reassign;
 mod balance;
 mod bench;
 mod cluster;
@@ -84,6 +85,8 @@ use semel_client::{Cluster, Config, Connector, Tls, TlsSettings};
 
 pub use acl::{AclCommand, AclResources, ExplainArgs, GrantArgs};
 pub use apply::ApplyArgs;
+#[doc(hidden)]
+pub use auto_reassign::AutoReassignArgs;
 pub use bench::BenchCommand;
 pub use cluster::ClusterCommand;
 pub use compat::{run, run_with_options};
@@ -247,6 +250,9 @@ pub enum AnyCommand {
     /// Copy topics from a running Kafka cluster with the same offsets, cut over to them, and roll back
     #[command(arg_required_else_help = true)]
     Mirror(Box<MirrorArgs>),
+    /// Show, pause and resume the reassignments by which the cluster repairs and balances itself
+    #[command(arg_required_else_help = true)]
+    AutoReassign(AutoReassignArgs),
 }
 
 /// [`Cli`] with all subcommands.
@@ -314,6 +320,7 @@ async fn run_with(command: AnyCommand, mut global: Global, mut io: Io) -> u8 {
         match command {
             AnyCommand::Schema(args) => Box::pin(schema::run(*args, &global, &mut io)).await?,
             AnyCommand::Mirror(args) => Box::pin(mirror::run(*args, &global, &mut io)).await?,
+            AnyCommand::AutoReassign(args) => Box::pin(auto_reassign::run(args, &global, &mut io)).await?,
             AnyCommand::Released(command) => {
                 if confirm::clear(&command, &global, &mut io).await? {
                     Box::pin(dispatch(*command, &global, &mut io)).await?;

@@ -6,10 +6,11 @@ use clap::Args;
 use indicatif::ProgressBar;
 use semel_client::{Cluster, v1};
 use semel_model::BrokerId;
-use semel_planner::{Broker, Layout, Load, Move, Partition};
+use semel_planner::{Broker, Layout, Load, Move, Partition, TooFewBrokers};
 use serde_json::{Value, json};
 
 use crate::{
+    auto_reassign,
     failure::Failure,
     flags,
     output::{Io, Table, list, many, progress_bar, size},
@@ -73,6 +74,29 @@ pub(crate) async fn layout(cluster: &Cluster) -> Result<Layout, Failure> {
         live: !one.fenced && !one.shutting_down,
     };
     Ok(Layout { brokers: brokers.into_iter().map(broker).collect(), partitions })
+}
+
+/// What `plan` makes of `layout` without the drained brokers. If it needs some of them, those are no longer drained.
+pub(crate) async fn sparing_drained(
+    cluster: &Cluster,
+    layout: &Layout,
+    pace: Pace,
+    plan: &(dyn Fn(&Layout) -> Result<Vec<Move>, TooFewBrokers> + Sync),
+    io: &mut Io,
+) -> Result<Result<Vec<Move>, TooFewBrokers>, Failure> {
+    let mut drained = auto_reassign::drained(cluster).await?;
+    let planned = plan(&layout.clone().without(&drained)).or_else(|_| plan(layout));
+    drained.retain(|id| planned.iter().flatten().any(|one| one.to.contains(id) && !one.from.contains(id)));
+    if !drained.is_empty() {
+        io.tell_line(&format!(
+            "note: too few brokers are left without drained broker {}, so it is used again",
+            list(&drained)
+        ));
+        if !pace.dry_run {
+            auto_reassign::mark(cluster, &[], &drained).await?;
+        }
+    }
+    Ok(planned)
 }
 
 /// Who holds the partition when what is under way has ended.

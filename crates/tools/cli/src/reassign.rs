@@ -120,9 +120,15 @@ pub(crate) async fn give_replicas(
     // Of one topic: each new replica reads from another leader.
     let pace = Pace { dry_run, at_once: 20, throttle: None };
     let layout = moves::layout(cluster).await?;
-    let planned = layout
-        .resize(topic, usize::from(factor))
-        .map_err(|error| Failure::advised(error.to_string(), "list the brokers: semel cluster brokers"))?;
+    let planned = moves::sparing_drained(
+        cluster,
+        &layout,
+        pace,
+        &|layout| layout.resize(topic, usize::from(factor)),
+        io,
+    )
+    .await?
+    .map_err(|error| Failure::advised(error.to_string(), "list the brokers: semel cluster brokers"))?;
     if !dry_run {
         moves::carry_out(cluster, &planned, pace, io).await?;
     }

@@ -12,6 +12,8 @@ export interface Get {
   /** The paging applies to `replicas`, which has only topics that the user may describe. */
   "/api/broker/disks": { query: { id: string } & Paging<"name" | "size">; response: { directories: LogDirectory[]; replicas: Page<BrokerReplica> } };
   "/api/broker/settings": { query: { id: string }; response: { settings: Setting[] } };
+  /** Null for a cluster of an earlier release. */
+  "/api/auto-reassign": { query: {}; response: AutoReassign | null };
   /** Takes up to 2 s while a node is down. */
   "/api/health": { query: {}; response: Health };
   "/api/shards": { query: {}; response: Shards };
@@ -93,6 +95,7 @@ export interface Post {
   "/api/subject/register": { body: NewSchema; response: Verdict };
 
   /** `producerEpoch` and `startedAt` are those that were shown. If another transaction is open by now: 409 TRANSACTION_CHANGED. */
+  "/api/auto-reassign/pause": { body: { paused: boolean }; response: {} };
   "/api/transaction/abort": { body: { id: string; confirm: string; producerEpoch: number; startedAt: number | null }; response: { aborted: boolean } };
 
   "/api/group/reset": { body: Reset; response: { changes: ResetChange[]; applied: boolean } };
@@ -139,6 +142,15 @@ export interface Cluster {
   partitions: number;
   brokers: { id: number; kafkaAddress: string; grpcAddress: string; rack: string | null; state: "serving" | "fenced" | "stopping"; release: string | null; leaders: number; replicas: number }[];
   controllers: { id: number; address: string; role: "leader" | "voter" | "observer"; matchIndex: number; release: string | null }[];
+}
+
+export interface AutoReassign {
+  state: string;
+  reasons: string[];
+  balances: boolean;
+  bytesPerSecond: number;
+  drainedBrokers: number[];
+  moves: { topic: string; partition: number; goal: string; from: number; to: number }[];
 }
 
 /** `totalBytes` and `freeBytes` describe the file system. A failed directory has an `error` and no figures. */

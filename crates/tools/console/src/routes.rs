@@ -11,8 +11,8 @@ use axum::{
 
 use crate::{
     api::{
-        brokers, cluster, dead_letters, groups, mirrors, reset, security, storage, topic_changes, topics,
-        traffic, transactions,
+        auto_reassign, brokers, cluster, dead_letters, groups, mirrors, reset, security, storage,
+        topic_changes, topics, traffic, transactions,
     },
     assets, auth, guard,
     records::{browse, export, follow, produce, search},
@@ -33,6 +33,8 @@ pub(crate) fn router(shared: &Arc<Shared>) -> Router {
         .route("/auth/login", get(auth::begin))
         .route(auth::CALLBACK_PATH, get(auth::callback))
         .route("/api/cluster", get(cluster::describe))
+        .route("/api/auto-reassign", get(auto_reassign::describe))
+        .route("/api/auto-reassign/pause", post(auto_reassign::pause))
         .route("/api/broker/disks", get(brokers::disks))
         .route("/api/broker/settings", get(brokers::settings))
         .route("/api/health", get(cluster::health))

@@ -11,6 +11,7 @@ import { brokerLink, topicLink } from "../ui/links.js";
 import { live } from "../ui/live.js";
 import { badge, card, empty, figures, heading, mono, muted, tabs } from "../ui/parts.js";
 import { listing, pagedTable, table } from "../ui/table.js";
+import { autoReassignCard } from "./auto-reassign.js";
 import { settingsTable } from "./settings.js";
 
 /** @import { BrokerReplica, Cluster, LogDirectory } from "../api.js" */
@@ -19,7 +20,14 @@ const TONES = /** @type {const} */ ({ serving: "good", stopping: "warn", fenced:
 
 /** @param {AbortSignal} view */
 export function brokersView(view) {
-  return [heading("Brokers"), live(view, 3000, async (signal) => card(null, brokerTable(await get("/api/cluster", {}, signal))))];
+  return [
+    heading("Brokers"),
+    live(view, 3000, async (signal) => {
+      const brokers = card(null, brokerTable(await get("/api/cluster", {}, signal)));
+      const reassigning = await get("/api/auto-reassign", {}, signal).catch(ignoreDenial);
+      return [brokers, reassigning && autoReassignCard(reassigning)];
+    }),
+  ];
 }
 
 /** @param {Cluster} cluster */

@@ -1,5 +1,6 @@
 //! The handlers of all but records and logins: each calls the cluster as the caller, and shapes one page of the result.
 
+pub(crate) mod auto_reassign;
 pub(crate) mod brokers;
 pub(crate) mod cluster;
 pub(crate) mod dead_letters;

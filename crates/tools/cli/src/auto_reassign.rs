@@ -1,0 +1,127 @@
+//! `semel auto-reassign …`, and the marks of drained brokers.
+
+use clap::{Args, Subcommand};
+use semel_client::{
+    Cluster, Error,
+    reassign_v1::{AlterAutoReassignRequest, AutoMove, DescribeAutoReassignResponse},
+    v1::ErrorCode,
+};
+use serde_json::{Value, json};
+
+use crate::{
+    Global,
+    failure::Failure,
+    output::{Io, Table, list, size},
+};
+
+/// The arguments of `semel auto-reassign`.
+#[derive(Args, Debug)]
+#[doc(hidden)]
+pub struct AutoReassignArgs {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand, Debug)]
+enum Command {
+    /// Show whether replicas are being moved, which ones, and what holds others up
+    Status,
+    /// Begin no further moves until `resume`
+    Pause {
+        /// Also cancel the moves in progress, and discard what they have copied
+        #[arg(long)]
+        cancel: bool,
+    },
+    /// End a pause
+    Resume,
+    /// Let a drained broker get replicas again
+    Undrain {
+        /// The broker's id
+        broker: i32,
+    },
+}
+
+pub(crate) async fn run(args: AutoReassignArgs, global: &Global, io: &mut Io) -> Result<(), Failure> {
+    let admin = global.connect().await?.admin();
+    let unchanged = AlterAutoReassignRequest::default();
+    let change = match args.command {
+        Command::Status => None,
+        Command::Pause { cancel } => {
+            Some(AlterAutoReassignRequest { paused: Some(true), cancel_moves: cancel, ..unchanged })
+        }
+        Command::Resume => Some(AlterAutoReassignRequest { paused: Some(false), ..unchanged }),
+        Command::Undrain { broker } => {
+            if admin.describe_cluster().await?.brokers.iter().all(|one| one.id != broker) {
+                return Err(crate::balance::unknown(broker));
+            }
+            Some(AlterAutoReassignRequest { undrain: vec![broker], ..unchanged })
+        }
+    };
+    if let Some(change) = change {
+        admin.alter_auto_reassign(&change).await?;
+    }
+    show(&admin.describe_auto_reassign().await?, io)
+}
+
+fn show(described: &DescribeAutoReassignResponse, io: &mut Io) -> Result<(), Failure> {
+    let DescribeAutoReassignResponse { state, reasons, moves, drained_brokers, balances, rate } = described;
+    if io.is_json {
+        let one = |AutoMove { topic, partition, goal, from, to }: &AutoMove| json!({"topic": topic, "partition": partition, "goal": goal, "from": from, "to": to});
+        return io.json(&json!({
+            "state": state,
+            "reasons": reasons,
+            "balances": balances,
+            "rate": rate,
+            "drained_brokers": drained_brokers,
+            "moves": moves.iter().map(one).collect::<Value>(),
+        }));
+    }
+    let hint = match state.as_str() {
+        "off" => "; to turn it on: semel config set --cluster semel.auto.reassign.enable=true",
+        "paused" => "; to continue: semel auto-reassign resume",
+        _ => "",
+    };
+    let goals = if *balances { "repair, drain, rack, disk, balance" } else { "repair, drain" };
+    let drained = if drained_brokers.is_empty() { "none".to_owned() } else { list(drained_brokers) };
+    let rate = size(i64::try_from(*rate).unwrap_or(i64::MAX));
+    io.print(&format!("state            {state}{hint}\n"))?;
+    reasons.iter().try_for_each(|reason| io.print(&format!("                 {reason}\n")))?;
+    io.print(&format!(
+        "goals            {goals}\nrate             {rate}/s from each broker\ndrained brokers  {drained}\n"
+    ))?;
+    if moves.is_empty() {
+        return Ok(());
+    }
+    let mut table = Table::new(&["PARTITION", "GOAL", ">FROM", ">TO"]);
+    for AutoMove { topic, partition, goal, from, to } in moves {
+        table.row([format!("{topic}-{partition}"), goal.clone(), from.to_string(), to.to_string()]);
+    }
+    io.print(&format!("\n{}", table.render()))
+}
+
+/// The brokers that are marked as drained.
+pub(crate) async fn drained(cluster: &Cluster) -> Result<Vec<i32>, Failure> {
+    Ok(unless_unknown(cluster.admin().describe_auto_reassign().await)?.drained_brokers)
+}
+
+/// Marks brokers as drained, and removes the marks of others.
+pub(crate) async fn mark(cluster: &Cluster, drain: &[i32], undrain: &[i32]) -> Result<(), Failure> {
+    if drain.is_empty() && undrain.is_empty() {
+        return Ok(());
+    }
+    let change =
+        AlterAutoReassignRequest { drain: drain.to_vec(), undrain: undrain.to_vec(), ..Default::default() };
+    unless_unknown(cluster.admin().alter_auto_reassign(&change).await)
+}
+
+/// An earlier release has no marks. With authentication it refuses the call; a real denial comes again with the next request.
+fn unless_unknown<T: Default>(result: Result<T, Error>) -> Result<T, Failure> {
+    let is_unknown = |error: &Error| {
+        error.is_unauthenticated()
+            || matches!(
+                error.code(),
+                Some(ErrorCode::UnsupportedVersion | ErrorCode::ClusterAuthorizationFailed)
+            )
+    };
+    result.or_else(|error| if is_unknown(&error) { Ok(T::default()) } else { Err(error.into()) })
+}

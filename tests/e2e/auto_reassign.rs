@@ -1,0 +1,102 @@
+//! The cluster repairs and balances itself.
+
+use anyhow::{Result, ensure};
+use semel_tests::cluster::Cluster;
+use semel_tests::wait;
+use semel_tests::wire::{LIMIT, append_once};
+use serde_json::{Value, json};
+
+const PARTITIONS: usize = 8;
+
+/// Four brokers that wait a second before they move anything, and a topic with three replicas and a large record in each partition.
+fn cluster() -> Result<Cluster> {
+    let cluster = Cluster::of(1, 4, &[("semel.auto.reassign.delay.ms", "1000")])?;
+    cluster.create_topic("t", PARTITIONS as i32, 3)?;
+    cluster.await_in_sync("t", 3)?;
+    for partition in 0..PARTITIONS {
+        let leader = || Ok(cluster.kafka_of(cluster.leader_of("t", partition)?));
+        for _ in 0..2 {
+            append_once(leader, "t", partition.try_into()?, &"x".repeat(20_000))?;
+        }
+    }
+    Ok(cluster)
+}
+
+fn status(cluster: &Cluster) -> Result<Value> {
+    cluster.json(&["auto-reassign", "status"])
+}
+
+fn await_state(cluster: &Cluster, state: &str) -> Result<Value> {
+    wait::until(format!("the state {state}"), LIMIT, || {
+        Ok(Some(status(cluster)?).filter(|now| now["state"] == state))
+    })
+}
+
+/// Waits until nothing moves, and the brokers have so many replicas of `t` in sync.
+fn await_counts(cluster: &Cluster, counts: [usize; 4]) -> Result<()> {
+    wait::until(format!("{counts:?} replicas"), LIMIT, || {
+        let partitions = cluster.partitions("t")?;
+        let on = |id: usize| {
+            partitions.iter().filter(|one| one["isr"].as_array().unwrap().contains(&json!(id))).count()
+        };
+        Ok(([1, 2, 3, 4].map(on) == counts && status(cluster)?["state"] == "idle").then_some(()))
+    })
+}
+
+#[test]
+fn a_lost_brokers_replicas_are_replaced_and_it_fills_again() -> Result<()> {
+    let mut cluster = cluster()?;
+    cluster.semel(30, &["config", "set", "--cluster", "semel.auto.reassign.rate=1"])?.ok()?;
+    cluster.kill_broker(3)?;
+    let moving = await_state(&cluster, "moving")?;
+    ensure!(moving["moves"][0]["goal"] == "repair" && moving["moves"][0]["from"] == 4, "{moving}");
+
+    // Each leader may send one batch beyond the rate, and every partition has two.
+    let paused = cluster.json(&["auto-reassign", "pause", "--cancel"])?;
+    ensure!(paused["state"] == "paused" && paused["moves"] == json!([]), "{paused}");
+    let on_4 = |one: &&Value| one["replicas"].as_array().unwrap().contains(&json!(4));
+    assert_eq!(cluster.partitions("t")?.iter().filter(on_4).count(), 6);
+
+    cluster.semel(30, &["config", "set", "--cluster", "semel.auto.reassign.rate=10MB"])?.ok()?;
+    cluster.json(&["auto-reassign", "resume"])?;
+    await_counts(&cluster, [8, 8, 8, 0])?;
+    cluster.start_broker(3)?;
+    await_counts(&cluster, [6; 4])?;
+    (0..PARTITIONS).try_for_each(|partition| cluster.await_same_bytes("t", partition))
+}
+
+#[test]
+fn a_drained_broker_stays_empty_until_it_is_undrained() -> Result<()> {
+    let cluster = cluster()?;
+    cluster.semel(60, &["cluster", "drain", "2"])?.ok()?;
+    cluster.create_topic("later", 4, 3)?;
+    ensure!(
+        cluster
+            .partitions("later")?
+            .iter()
+            .all(|one| !one["replicas"].as_array().unwrap().contains(&json!(2)))
+    );
+    assert_eq!(status(&cluster)?["drained_brokers"], json!([2]));
+    // What needs all four gets it, and keeps it.
+    cluster.create_topic("everywhere", 1, 4)?;
+    let blocked = await_state(&cluster, "blocked")?;
+    ensure!(
+        blocked["reasons"].to_string().contains("no other broker can take 1 of the replicas of broker 2"),
+        "{blocked}"
+    );
+    await_moved_off(&cluster)?;
+
+    ["later", "everywhere"]
+        .iter()
+        .try_for_each(|topic| cluster.semel(30, &["topic", "delete", topic, "--yes"])?.ok().map(drop))?;
+    cluster.json(&["auto-reassign", "undrain", "2"])?;
+    await_counts(&cluster, [6; 4])
+}
+
+/// A replica that somebody puts on the drained broker 2 leaves it again.
+fn await_moved_off(cluster: &Cluster) -> Result<()> {
+    cluster.semel(30, &["topic", "reassign", "t", "--partition", "0", "--replicas", "1,2,3"])?.ok()?;
+    wait::until("t-0 off broker 2", LIMIT, || {
+        Ok((!cluster.partitions("t")?[0]["replicas"].as_array().unwrap().contains(&json!(2))).then_some(()))
+    })
+}
