@@ -462,7 +462,16 @@ impl Diagnosis<'_> {
     fn certificates(&mut self) {
         let Facts { processes, now, .. } = self.facts;
         for (address, node) in self.facts.nodes() {
-            let Some(Ok(process)) = processes.get(address) else { continue };
+            let process = match processes.get(address) {
+                Some(Ok(process)) => process,
+                // The node cannot report this itself, as the probe refuses its certificate.
+                Some(Err(error)) if error.message.contains("certificate expired") => {
+                    let message = format!("new TLS connections fail: {}", error.message);
+                    self.add(kind::CERTIFICATE_EXPIRED, node, message, None);
+                    continue;
+                }
+                Some(Err(_)) | None => continue,
+            };
             if !process.certificate_error.is_empty() {
                 let message = format!(
                     "{}; it continues to use the certificates that it loaded earlier",

@@ -47,7 +47,9 @@ fn percent(text: &str) -> Result<u32, &'static str> {
 pub(crate) async fn run(args: HealthArgs, global: &Global, io: &mut Io) -> Result<(), Failure> {
     let (causes, checked_by) = match check(&args, global).await {
         Ok(health) => (health.causes, Some(health.broker_id)),
-        Err(Failure::Client(Error::Unreachable { tried })) => (tried.iter().map(unreachable).collect(), None),
+        Err(Failure::Client(Error::Unreachable { tried })) => {
+            (tried.iter().filter_map(expired).chain(tried.iter().map(unreachable)).collect(), None)
+        }
         Err(Failure::Client(error)) if error.code() == Some(ErrorCode::UnsupportedVersion) => {
             return Err(Failure::advised(
                 format!("{error}: this broker does not support health checks"),
@@ -98,7 +100,17 @@ async fn check(args: &HealthArgs, global: &Global) -> Result<v1::CheckHealthResp
     Ok(global.connector(config)?.check_health(&global.servers()?, request).await?)
 }
 
-/// The one cause that no broker can report.
+/// A broker cannot report its own expired certificate, as the client refuses the connection.
+fn expired(tried: &semel_client::Tried) -> Option<v1::HealthCause> {
+    tried.reason.contains("certificate expired").then(|| v1::HealthCause {
+        kind: "certificate_expired".to_owned(),
+        message: format!("new TLS connections fail: {}", tried.reason),
+        remedy: "replace the file; no restart is needed".to_owned(),
+        ..unreachable(tried)
+    })
+}
+
+/// The cause when no broker responds.
 fn unreachable(tried: &semel_client::Tried) -> v1::HealthCause {
     v1::HealthCause {
         kind: "broker_unreachable".to_owned(),
