@@ -33,23 +33,23 @@ kinds! {
     RETENTION_PAUSED = "retention_paused", Warning,
         "start the broker with all its log directories; if it or one of them is permanently lost, stop it and run: semel cluster unregister ID --force";
     BROKER_UNREACHABLE = "broker_unreachable", Critical,
-        "check its process, network and certificates, and whether its disk hangs";
+        "restart it if it hangs; otherwise check the network, and its log for a stalled disk or too many open files";
     NODE_ISOLATED = "node_isolated", Warning,
-        "repair the network between the two nodes, or start the one that hangs again; the isolation then ends by itself";
+        "repair the network between the two nodes, or restart the one that hangs; the isolation then ends by itself";
     LINK_BROKEN = "link_broken", Critical,
         "repair the network between the two nodes; or start another coordinator of that kind, or another broker, that can take over";
     BROKER_UNCHECKED = "broker_unchecked", Warning,
         "finish the upgrade; until then see semel cluster log-dirs";
     METADATA_REFUSED = "metadata_refused", Critical,
-        "see docs/how-to/recovery.md";
+        "stop the controllers, and recover them from the newest copy of the metadata as in docs/how-to/recovery.md; if the broker cannot read the metadata, upgrade it";
     METADATA_STALE = "metadata_stale", Critical,
         "wait while it opens many logs; otherwise check its disks and its network to the controllers, or restart it";
     PARTITIONS_NOT_SERVED = "partitions_not_served", Critical,
         "the broker's log has the error; if it lasts, restart the broker so that other replicas become leaders";
     PARTITIONS_STALLED = "partitions_stalled", Critical,
-        "check the disks and the network of the brokers that it waits for; stop a broker that hangs, so that it leaves the ISR";
+        "check the disks and the network of the brokers that it waits for; restart one that hangs, with SIGKILL if necessary";
     CLIENTS_REFUSED = "clients_refused", Critical,
-        "raise the limit, or find the client that uses up the connections, producers or keys; for a topic that cannot be created, start more brokers or lower its replication factor";
+        "raise the limit, or find the client that uses up the connections, producers or keys; for a topic that cannot be created, start more brokers, or lower its replication factor in the brokers' files and restart them";
     SCHEMA_REGISTRY_UNAVAILABLE = "schema_registry_unavailable", Critical,
         "start the schema registry, or check this broker's semel.schema.registry settings and its network to the registry; producers retry automatically";
     PARTITIONS_OFFLINE = "partitions_offline", Critical,
@@ -77,7 +77,7 @@ kinds! {
     DISK_NEARLY_FULL = "disk_nearly_full", Warning,
         "grow the volume, add brokers, or shorten retention";
     DISK_STALLED = "disk_stalled", Critical,
-        "check the device; stop the broker to move its leaderships to other replicas";
+        "repair the device; until then, stop the broker, and lower min.insync.replicas where too few other replicas are in sync";
     DISK_SLOW = "disk_slow", Warning,
         "check the device, its I/O limits, and what else uses it";
     LOGS_DAMAGED = "logs_damaged", Critical,
@@ -87,7 +87,7 @@ kinds! {
     SHARDS_WITHOUT_OWNER = "shards_without_owner", Critical,
         "start a coordinator of that kind, and check that it reaches the controllers";
     COORDINATOR_UNREACHABLE = "coordinator_unreachable", Critical,
-        "check its process and network; its shards move when the controllers stop receiving its heartbeats";
+        "restart it if it hangs; otherwise let the brokers reach its grpc.advertised address, or replace it with another coordinator";
     SHARDS_NOT_SERVED = "shards_not_served", Critical,
         "the coordinator retries automatically; repair the shard's partition, or let it reach the leader; if no copy is intact, see SemelShardsNotServed in docs/how-to/runbooks.md";
     TRANSACTION_OPEN_TOO_LONG = "transaction_open_too_long", Warning,
@@ -105,7 +105,7 @@ kinds! {
     OBJECT_STORE_SLOW = "object_store_slow", Warning,
         "check the store's load and request limits, and the network between it and the broker";
     OBJECT_STORE_MISMATCH = "object_store_mismatch", Critical,
-        "give every broker the same semel.object.store.url, and mount a file:// directory on all of them; see \"Claims\" in docs/reference/object-stores.md";
+        "restart the brokers that differ with the same semel.object.store.url, and mount a file:// directory on all of them; see \"Claims\" in docs/reference/object-stores.md";
     OBJECT_STORE_CONFLICT = "object_store_conflict", Critical,
         "stop the copy of this cluster, or move it to a copy of the bucket; see \"Claims\" in docs/reference/object-stores.md";
     TIERED_UPLOAD_FAILING = "tiered_upload_failing", Warning,

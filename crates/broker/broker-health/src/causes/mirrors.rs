@@ -12,7 +12,7 @@ impl Diagnosis<'_> {
     pub(super) fn mirrors(&mut self) {
         let image = &self.facts.image;
         for (name, mirror) in image.mirrors() {
-            let subject = format!("mirror {name}");
+            let (subject, first_cause) = (format!("mirror {name}"), self.causes.len());
             let mut stopped: Vec<_> = image
                 .topics_of_mirror(name)
                 .filter_map(|(topic, mirrored)| Some((&topic.name, mirrored.stopped.as_ref()?)))
@@ -40,6 +40,9 @@ impl Diagnosis<'_> {
             }
             if let Some(alarm) = &mirror.alarm {
                 self.add(kind::MIRROR_SOURCE_WRITTEN, &subject, alarm.clone(), None);
+            }
+            for cause in &mut self.causes[first_cause..] {
+                cause.remedy = cause.remedy.replace("NAME", name);
             }
         }
     }
