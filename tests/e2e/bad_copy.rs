@@ -12,6 +12,9 @@ use semel_tests::programs::Programs;
 use semel_tests::typed::Client;
 use semel_tests::wire::{Conn, LIMIT, append_once, code};
 use semel_tests::{clock, wait};
+use serde_json::Value;
+
+use crate::health::remedies::{produce_again, reads, rehearse, run_printed};
 
 /// A crash then leaves no high watermark to notice a loss by.
 const NO_CHECKPOINTS: (&str, &str) = ("replica.high.watermark.checkpoint.interval.ms", "3600000");
@@ -76,9 +79,8 @@ fn set_aside(cluster: &Cluster, directory: &str) -> Result<String> {
         .flatten()
         .map(|entry| entry.path().to_string_lossy().into_owned());
     let aside = entries.find(|path| path.ends_with("-truncated")).context("nothing was set aside")?;
-    let value = |line| {
-        Ok(serde_json::from_str::<serde_json::Value>(line)?["value"].as_str().context("a value")?.to_owned())
-    };
+    let value =
+        |line| Ok(serde_json::from_str::<Value>(line)?["value"].as_str().context("a value")?.to_owned());
     cluster.semel(30, &["log", "read", &aside, "--json"])?.ok()?.lines().map(value).collect()
 }
 
@@ -104,8 +106,9 @@ fn the_last_broker_does_not_lead_with_a_log_that_is_gone() -> Result<()> {
 #[test]
 fn a_replica_that_crashed_waits_to_be_compared() -> Result<()> {
     let mut cluster = with_silent_loss(("semel.unclean.recovery.timeout.ms", "3600000"))?;
-    await_cause(&cluster, "partitions_recovering")?;
-    cluster.start_broker(1)?;
+    let server = cluster.grpc_of(0);
+    let client = || reads(server, "t --format %s", "abcdef");
+    rehearse("partitions_recovering", &server, "start the brokers", client, |_| cluster.start_broker(1))?;
     cluster.await_in_sync("t", 2)?;
     assert_eq!(values(&cluster)?, "abcdef");
     Ok(())
@@ -135,12 +138,15 @@ fn a_follower_gives_up_committed_records_only_for_an_operator_and_keeps_them() -
     let lowered = cluster.semel(30, &["topic", "reassign", "t", "--partition", "0", "--replicas", "1"])?;
     ensure!(lowered.stderr.contains("has some committed records"), "{}{}", lowered.stdout, lowered.stderr);
 
-    cluster.semel(30, &["topic", "elect-leaders", "t", "--unclean"])?.ok()?;
-    cluster.await_in_sync("t", 2)?;
-    cluster.await_same_bytes("t", 0)?;
-    assert_eq!(values(&cluster)?, "abcxy");
-    assert_eq!(set_aside(&cluster, "b2")?, "def");
-    Ok(())
+    let server = cluster.grpc_of(0);
+    let remedy = |cause: &Value| {
+        run_printed(server, cause)?;
+        cluster.await_in_sync("t", 2)?;
+        produce_again(server, &cluster.path("b2"), "-truncated", "t").map(drop)
+    };
+    let client = || reads(server, "t --format %s", "abcxydef");
+    rehearse("truncation_refused", &server, "let the followers set those records aside", client, remedy)?;
+    cluster.await_same_bytes("t", 0)
 }
 
 #[test]
@@ -399,8 +405,7 @@ fn a_leader_whose_clock_is_a_year_ahead_deletes_only_what_has_expired() -> Resul
     cluster.start_broker(0)?;
     cluster.semel(30, &["topic", "alter", "t", "--set", "retention.ms=7d", "--yes"])?.ok()?;
     wait::until("the old segment to go", LIMIT, || Ok((!segment(&cluster).exists()).then_some(())))?;
-    let left: serde_json::Value =
-        serde_json::from_str(&cluster.semel(30, &["consume", "t", "--exit-at-end"])?.ok()?)?;
+    let left: Value = serde_json::from_str(&cluster.semel(30, &["consume", "t", "--exit-at-end"])?.ok()?)?;
     assert_eq!(left["value"], "new");
     Ok(())
 }

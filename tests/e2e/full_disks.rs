@@ -11,6 +11,8 @@ use semel_tests::programs::Programs;
 use semel_tests::wire::{Conn, LIMIT, code};
 use semel_tests::{clock, http, programs, wait};
 
+use crate::health::remedies::rehearse;
+
 const KAFKA_STORAGE_ERROR: i16 = 56;
 const DAY_MS: i64 = 86_400_000;
 const SHARDS: [(&str, &str); 2] =
@@ -86,8 +88,14 @@ fn one_process(kind: FileSystem) -> Result<()> {
         let read = semel(grpc, &format!("consume kept --group g{round} --exit-at-end"))?;
         ensure!(read.lines().count() == kept, "{} of {kept} records", read.lines().count());
 
-        apply(grpc, remedy, &bulk)?;
-        await_code(kafka, "kept", 0, 1, code::NONE).with_context(|| format!("after {remedy:?}"))?;
+        let client = || {
+            let answer = produce(kafka, "kept", 0, 1)?;
+            ensure!(answer == code::NONE, "error code {answer}");
+            Ok(())
+        };
+        rehearse("disk_full", &grpc, remedy[0].trim_end_matches(" --yes"), client, |_| {
+            apply(grpc, remedy, &bulk)
+        })?;
         kept += 1;
         disk.relieve()?;
     }

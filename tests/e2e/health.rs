@@ -1,6 +1,8 @@
 //! Each cause of ill health, brought about on real processes: `semel cluster health` names it, and the other views agree.
+//! The remedies of critical causes are [rehearsed](remedies::rehearse).
 
 mod claims;
+pub(crate) mod remedies;
 mod store_settings;
 
 use std::fs;
@@ -23,11 +25,15 @@ use semel_tests::wire::{Conn, LIMIT, code};
 use semel_tests::{clock, http, wait};
 use serde_json::{Value, json};
 
+use self::remedies::{appends, commits, creates_topic, produce_again, reads, rehearse, run_printed, runs};
+
 /// How soon a cause must be named.
 const NAMED_WITHIN: Duration = Duration::from_secs(10);
 /// Few shards start sooner.
 const SHARDS: [(&str, &str); 2] =
     [("offsets.topic.num.partitions", "2"), ("transaction.state.log.num.partitions", "2")];
+/// A node that hangs is not fenced during a test.
+const LONG_SESSION: (&str, &str) = ("broker.session.timeout.ms", "60000");
 
 /// The command line, with one broker to ask and further flags.
 struct Cli(SocketAddr, String);
@@ -110,6 +116,12 @@ fn await_logged(cluster: &Cluster, node: Node, level: &str, kind: &str) -> Resul
     })
 }
 
+/// The remedy for a node that hangs.
+fn restart(cluster: &mut Cluster, node: Node) -> Result<()> {
+    cluster.kill_node(node)?;
+    cluster.start_node(node)
+}
+
 /// The error code of one batch with acks=all.
 fn produce(address: SocketAddr, topic: &str, bytes: usize) -> Result<i16> {
     let mut conn = Conn::open(address)?;
@@ -150,7 +162,8 @@ fn controllers_that_hang_die_or_lose_their_disk() -> Result<()> {
     cluster.start_controller(first)?;
     cli.names("controller_refilling", &subject(first))?;
     ensure!(await_logged(&cluster, broker, "ERROR", "no_quorum")? == 1);
-    cluster.start_controller(second)?;
+    let start = |_: &Value| cluster.start_controller(second);
+    rehearse("no_quorum", &cli, "start a majority of the voters", || creates_topic(cli.0), start)?;
     cli.await_healthy()?;
     for node in [broker, Node::Controller(leader)] {
         await_logged(&cluster, node, "INFO", "no_quorum")?;
@@ -165,8 +178,8 @@ fn controllers_that_hang_die_or_lose_their_disk() -> Result<()> {
 
 #[test]
 fn a_broker_that_hangs_and_dies() -> Result<()> {
-    let mut cluster = Cluster::of(1, 2, &[])?;
-    let cli = Cli::of(&cluster);
+    let mut cluster = Cluster::of(1, 2, &[LONG_SESSION])?;
+    let (cli, brokers) = (Cli::of(&cluster), cluster.addresses());
     cli.text("topic create pair --assign 0=1,2 --set min.insync.replicas=2")?;
     cli.text("topic create alone --assign 0=2")?;
     cli.await_healthy()?;
@@ -178,6 +191,9 @@ fn a_broker_that_hangs_and_dies() -> Result<()> {
     // One that responds is enough, wherever it stands in the list.
     let said = hung.run(&format!("cluster health --output json --server={}", cli.0))?;
     ensure!(said.code == Some(1) && said.stdout.contains("\"checked_by_broker\": 1"), "{said:?}");
+    let remedy = |_: &Value| restart(&mut cluster, Node::Broker(1));
+    rehearse("broker_unreachable", &cli, "restart it if it hangs", || appends(&brokers, "alone"), remedy)?;
+    cli.await_healthy()?;
 
     cluster.kill_broker(1)?;
     ensure!(cli.names("broker_fenced", "broker 2")?["affected_count"] == 2);
@@ -192,6 +208,23 @@ fn a_broker_that_hangs_and_dies() -> Result<()> {
         ensure!(cli.names(kind, subject)?["affected"] == json!([partition]), "{kind}");
     }
     await_logged(&cluster, Node::Broker(0), "ERROR", "partitions_offline")?;
+    let start = |_: &Value| cluster.start_broker(1);
+    rehearse("partitions_offline", &cli, "bring back a broker", || appends(&brokers, "alone"), start)?;
+    cli.await_healthy()?;
+
+    cluster.kill_broker(1)?;
+    let start = |_: &Value| cluster.start_broker(1);
+    rehearse(
+        "partitions_under_min_isr",
+        &cli,
+        "bring back the brokers",
+        || appends(&brokers, "pair"),
+        start,
+    )?;
+    cluster.kill_broker(1)?;
+    let command = "topic alter TOPIC --set min.insync.replicas=1";
+    let lower = |_: &Value| cli.text(&command.replace("TOPIC", "pair")).map(drop);
+    rehearse("partitions_under_min_isr", &cli, command, || appends(&brokers, "pair"), lower)?;
     cluster.start_broker(1)?;
     cli.await_healthy()?;
     ensure!(cli.text("cluster health --min-free-disk 0")? == "healthy\n");
@@ -203,7 +236,7 @@ fn a_disk_that_fills_up_and_fails() -> Result<()> {
     let mut cluster = Cluster::start(1)?;
     let Some(disk) = SmallDisk::mount(&cluster.path("b2"), 48)? else { return Ok(()) };
     cluster.add_broker()?;
-    let (cli, broker) = (Cli::of(&cluster), Node::Broker(1));
+    let (cli, broker, brokers) = (Cli::of(&cluster), Node::Broker(1), cluster.addresses());
     cli.text("topic create t --assign 0=2")?;
     ensure!(produce(cluster.kafka_of(1), "t", 10)? == code::NONE);
     let said = cli.run("cluster health --min-free-disk 100")?;
@@ -214,7 +247,7 @@ fn a_disk_that_fills_up_and_fails() -> Result<()> {
     ensure!(cli.text("cluster status")?.contains("critical: disk_full"));
     ensure!(cli.text("cluster log-dirs -b 2")?.contains("disk_full"));
     await_page(&cluster, broker, "/readyz", "disk_full")?;
-    disk.relieve()?;
+    rehearse("disk_full", &cli, "remove unrelated files", || appends(&brokers, "t"), |_| disk.relieve())?;
     cli.await_healthy()?;
     await_logged(&cluster, broker, "INFO", "disk_full")?;
     ensure!(await_logged(&cluster, broker, "ERROR", "disk_full")? == 1);
@@ -225,6 +258,13 @@ fn a_disk_that_fills_up_and_fails() -> Result<()> {
         let batch = Batch::of(clock::unix_ms(), &[(None, Some(b"x"))]).encode();
         ensure!(Conn::open(cluster.kafka_of(1))?.produce("t", 0, &batch)?.code != code::NONE);
         cli.names("disk_failed", "broker 2")?;
+        let repair = |_: &Value| {
+            // With any exit code: it cannot close its logs.
+            cluster.broker(1)?.stop()?;
+            disk.restore_power()?;
+            cluster.start_broker(1)
+        };
+        rehearse("disk_failed", &cli, "then restart the broker", || appends(&brokers, "t"), repair)?;
     }
     cluster.kill_broker(1)
 }
@@ -249,7 +289,11 @@ fn a_sync_that_does_not_return() -> Result<()> {
     cli.names("disk_slow", "broker 2")?;
     await_logged(&cluster, Node::Broker(1), "ERROR", "disk_stalled")?;
     ensure!(cli.names("disk_stalled", "broker 2")?["affected"] == json!(["t-0"]));
-    drop(frozen);
+    let repair = |_: &Value| {
+        drop(frozen);
+        Ok(())
+    };
+    rehearse("disk_stalled", &cli, "repair the device", || appends(&cluster.addresses(), "t"), repair)?;
     await_logged(&cluster, Node::Broker(1), "INFO", "disk_stalled")?;
     cluster.halt()
 }
@@ -290,25 +334,59 @@ fn logs_that_are_damaged_or_set_aside() -> Result<()> {
     fs::write(unknown.join("partition.metadata"), "version: 0\ntopic_id: BwcHBwcHBwcHBwcHBwcHBw")?;
     cluster.start_broker(0)?;
     cli.names("logs_set_aside", "broker 1")?;
+    cli.text("topic create found")?;
+    let export =
+        |_: &Value| Ok(fs::remove_dir_all(produce_again(cli.0, &cluster.path("b1"), "-stray", "found")?)?);
+    let client = || reads(cli.0, "found --format %S\\n", "600000\n");
+    rehearse("logs_set_aside", &cli, "delete the *-stray directories", client, export)?;
 
-    fs::File::options().write(true).open(cluster.path("b1/t-0").join(segment))?.write_all_at(b"rot", 5000)?;
-    ensure!(cli.names("logs_damaged", "broker 1")?["affected"] == json!(["t-0"]));
+    let segment = cluster.path("b1/t-0").join(segment);
+    let intact = fs::read(&segment)?;
+    let damage = || {
+        fs::File::options().write(true).open(&segment)?.write_all_at(b"rot", 5000)?;
+        ensure!(cli.names("logs_damaged", "broker 1")?["affected"] == json!(["t-0"]));
+        Ok(())
+    };
+    damage()?;
+    let put_back = |_: &Value| {
+        cluster.stop_broker(0)?;
+        fs::write(&segment, &intact)?;
+        cluster.start_broker(0)
+    };
+    rehearse(
+        "logs_damaged",
+        &cli,
+        "restore the segment",
+        || reads(cli.0, "t --format %o\\n", "0\n1\n2\n"),
+        put_back,
+    )?;
+    damage()?;
+    let advice = "topic delete-records TOPIC --partition N --before OFFSET";
+    let give_up = |_: &Value| cli.text("topic delete-records t --partition 0 --before 1").map(drop);
+    rehearse("logs_damaged", &cli, advice, || reads(cli.0, "t --format %o\\n", "1\n2\n"), give_up)?;
     cluster.stop()
 }
 
 #[test]
 fn a_coordinator_that_hangs_and_dies() -> Result<()> {
-    let mut cluster = Cluster::start_with(1, &SHARDS)?;
+    let mut cluster = Cluster::start_with(1, &[SHARDS[0], LONG_SESSION])?;
     let (cli, number) = (Cli::of(&cluster), cluster.add(Kind::Group)?);
+    cli.text("topic create t")?;
     Client::open(cluster.kafka())?.find_group("g")?;
     cluster.await_spread(Kind::Group, 2)?;
     cli.await_healthy()?;
     let shards = json!(["__consumer_offsets-0", "__consumer_offsets-1"]);
     cluster.process(Node::Coordinator(number))?.pause()?;
-    ensure!(cli.names("coordinator_unreachable", "group coordinator")?["affected"] == shards);
+    let remedy = |_: &Value| restart(&mut cluster, Node::Coordinator(number));
+    let cause =
+        rehearse("coordinator_unreachable", &cli, "restart it if it hangs", || commits(&cli), remedy)?;
+    let subject = cause["subject"].as_str().context("a subject")?;
+    ensure!(subject.starts_with("group coordinator") && cause["affected"] == shards, "{cause}");
     cluster.kill(number)?;
     ensure!(cli.names("shards_without_owner", "group coordinators")?["affected"] == shards);
-    cluster.revive(number)?;
+    // A new one, as it needs no data.
+    let start = |_: &Value| cluster.add(Kind::Group).map(drop);
+    rehearse("shards_without_owner", &cli, "start a coordinator of that kind", || commits(&cli), start)?;
     cli.await_healthy()?;
     cluster.stop()
 }
@@ -334,7 +412,12 @@ fn a_shard_that_cannot_be_loaded_is_named_until_its_damaged_offsets_are_given_up
     })?;
     await_page(&cluster, Node::Broker(0), "/metrics", "semel_health_causes{cause=\"shards_not_served\"} 1")?;
 
-    cli.text("topic alter __consumer_offsets --set semel.coordinator.skip.damaged=0:1-2")?;
+    let command = "topic alter __consumer_offsets --set semel.coordinator.skip.damaged";
+    let skip = |cause: &Value| {
+        ensure!(cause["message"].to_string().contains("offsets 1 to 2"), "{cause}");
+        cli.text(&format!("{command}=0:1-2")).map(drop)
+    };
+    rehearse("shards_not_served", &cli, command, || commits(&cli), skip)?;
     cli.await_causes("only the damage", LIMIT, |causes| {
         causes.iter().all(|one| one["cause"] == "logs_damaged").then_some(())
     })?;
@@ -345,57 +428,57 @@ fn a_shard_that_cannot_be_loaded_is_named_until_its_damaged_offsets_are_given_up
 
 #[test]
 fn a_coordinators_topic_that_cannot_be_created() -> Result<()> {
-    let cluster = Cluster::of(1, 1, &[("offsets.topic.replication.factor", "3")])?;
-    let mut client = semel_tests::typed::Client::open(cluster.kafka())?;
-    wait::until("health to name the topic", LIMIT, || {
-        client.ask(
-            3,
-            semel_kafka_wire::messages::FindCoordinatorRequest { key: "g".into(), ..Default::default() },
-        )?;
-        Ok(cluster
-            .semel(30, &["cluster", "health"])?
-            .stdout
-            .contains("__consumer_offsets cannot be created")
-            .then_some(()))
-    })
+    let (broker, factor) = (Node::Broker(0), "offsets.topic.replication.factor");
+    for adds_broker in [true, false] {
+        let mut cluster = Cluster::planned(Programs::default(), [1, 1, 0], &SHARDS)?;
+        cluster.set_file(broker, &[(factor, "2")]);
+        cluster.start_nodes(&cluster.nodes())?;
+        cluster.add(Kind::Group)?;
+        let cli = Cli::of(&cluster);
+        cli.text("topic create t")?;
+        let remedy = |cause: &Value| {
+            ensure!(cause["message"].to_string().contains("__consumer_offsets cannot be created"), "{cause}");
+            if adds_broker {
+                return cluster.add_broker().map(drop);
+            }
+            cluster.set_file(broker, &[(factor, "1")]);
+            cluster.stop_node(broker)?;
+            cluster.start_node(broker)
+        };
+        let advice = if adds_broker { "start more brokers" } else { "lower its replication factor" };
+        rehearse("clients_refused", &cli, advice, || commits(&cli), remedy)?;
+    }
+    Ok(())
 }
 
 #[test]
 fn limits_that_turn_new_clients_away() -> Result<()> {
     let cluster = Cluster::of(1, 1, &[("semel.producer.state.max.entries", "1")])?;
     cluster.create_topic("t", 1, 1)?;
-    let await_health = |text: &str, is_there: bool| {
-        wait::until(text, LIMIT, || {
-            Ok((cluster.semel(30, &["cluster", "health"])?.stdout.contains(text) == is_there).then_some(()))
-        })
-    };
     let mut conn = Conn::open(cluster.kafka())?;
     conn.await_topic("t", 1)?;
-    for (limit, is_reached) in [("max.connections=1", true), ("max.connections=100", false)] {
-        cluster.semel(30, &["config", "set", limit])?.ok()?;
-        await_health("clients_refused", is_reached)?;
-    }
+    let cli = Cli::of(&cluster);
+    cli.text("config set max.connections=1")?;
+    let raise = |_: &Value| cli.text("config set max.connections=100").map(drop);
+    rehearse("clients_refused", &cli, "raise the limit", || appends(&cluster.addresses(), "t"), raise)?;
     for _ in 0..2 {
         let batch = Batch::of(clock::unix_ms(), &[(None, Some(b"x"))]).by(conn.init_producer_id()?, 0);
         conn.produce("t", 0, &batch.encode())?;
     }
-    await_health("semel.producer.state.max.entries", true)
+    wait::for_text("semel.producer.state.max.entries", LIMIT, || Ok(cli.run("cluster health")?.stdout))
 }
 
 #[test]
 fn appends_that_wait_for_a_follower() -> Result<()> {
-    let mut cluster = Cluster::of(1, 2, &[("broker.session.timeout.ms", "60000")])?;
-    let cli = Cli::of(&cluster);
-    cli.text("topic create t --assign 0=1,2")?;
+    let mut cluster = Cluster::of(1, 2, &[LONG_SESSION])?;
+    let (cli, brokers) = (Cli::of(&cluster), cluster.addresses());
+    cli.text("topic create t --assign 0=1,2 --set min.insync.replicas=2")?;
     ensure!(produce(cluster.kafka(), "t", 10)? == code::NONE);
     cluster.broker(1)?.pause()?;
-    let batch = Batch::of(clock::unix_ms(), &[(None, Some(b"x"))]);
-    Client::open(cluster.kafka())?.produce_acked(9, 1, None, "t", 0, &batch)?;
-    let cause = cli.await_causes("the stall", LIMIT, |causes| {
-        causes.iter().find(|one| one["cause"] == "partitions_stalled").cloned()
-    })?;
+    let remedy = |_: &Value| restart(&mut cluster, Node::Broker(1));
+    let cause =
+        rehearse("partitions_stalled", &cli, "restart one that hangs", || appends(&brokers, "t"), remedy)?;
     ensure!(cause["message"].as_str().is_some_and(|text| text.ends_with("waits for broker 2")), "{cause}");
-    cluster.broker(1)?.resume()?;
     cli.await_healthy()?;
     cluster.stop()
 }
@@ -432,17 +515,19 @@ fn an_unclean_election_is_shown_first_and_what_it_cuts_off_is_produced_again() -
         shown.starts_with("would elect broker 2 as leader of t-0, which loses an unknown number"),
         "{shown}"
     );
-    let done = cli.text("topic elect-leaders t --unclean")?;
-    ensure!(done == format!("{}1 partition got another leader\n", &shown["would ".len()..]), "{done}");
+    let elect = |cause: &Value| {
+        let done = run_printed(cli.0, cause)?;
+        ensure!(done == format!("{}1 partition got another leader\n", &shown["would ".len()..]), "{done}");
+        Ok(())
+    };
+    rehearse("election_needed", &cli, "accept it", || reads(cli.0, "t", &"early\n".repeat(100)), elect)?;
 
     cluster.start_broker(2)?;
     cli.await_healthy()?;
     let directories = cli.json("cluster log-dirs -b 3")?;
     let kept = directories[0]["truncated"][0].as_str().with_context(|| directories.to_string())?;
     ensure!(cli.text("cluster log-dirs")?.contains(kept));
-    let file = cluster.path("kept.jsonl");
-    fs::write(&file, cli.text(&format!("log read {kept} --json"))?)?;
-    cli.text(&format!("produce t --json --file {}", file.display()))?;
+    produce_again(cli.0, &cluster.path("b3"), kept, "t")?;
     ensure!(cli.text("consume t --exit-at-end")? == "early\n".repeat(100) + &"late\n".repeat(5));
     cluster.stop()
 }
@@ -521,8 +606,8 @@ fn certificates_that_expire_or_do_not_fit() -> Result<()> {
         own.not_after = in_days(days);
         Ok(own.signed_by(&key, &ca)?.pem())
     };
-    let [node_dir, client_dir] = ["node", "client"].map(|name| dir.path().join(name));
-    for folder in [&node_dir, &client_dir] {
+    let [node_dir, client_dir, own_dir] = ["node", "client", "own"].map(|name| dir.path().join(name));
+    for folder in [&node_dir, &client_dir, &own_dir] {
         fs::create_dir(folder)?;
         for (name, pem) in [("ca.crt", ca.pem()), ("tls.crt", issue(60)?), ("tls.key", key.serialize_pem())] {
             fs::write(folder.join(name), pem)?;
@@ -545,11 +630,13 @@ fn certificates_that_expire_or_do_not_fit() -> Result<()> {
 
     let mut expired = CertificateParams::new(["127.0.0.1".to_owned()])?;
     expired.not_after = date_time_ymd(2020, 1, 1);
-    fs::write(node_dir.join("tls.crt"), expired.signed_by(&key, &ca)?.pem())?;
+    let expired = expired.signed_by(&key, &ca)?.pem();
+    fs::write(node_dir.join("tls.crt"), &expired)?;
     let cause = cli.names("broker_unreachable", "127.0.0.1")?;
     ensure!(cause["message"].as_str().is_some_and(|text| text.contains("expired")), "{cause}");
     wait::for_text("certificate_expired", LIMIT, || Ok(http::get(node.addresses().http, "/readyz")?.1))?;
-    fs::write(node_dir.join("tls.crt"), issue(60)?)?;
+    let renew = |_: &Value| Ok(fs::write(node_dir.join("tls.crt"), issue(60)?)?);
+    rehearse("certificate_expired", &cli, "replace the file", || runs(&cli, "topic list").map(drop), renew)?;
     cli.await_healthy()?;
     node.stop()?;
 
@@ -562,5 +649,11 @@ fn certificates_that_expire_or_do_not_fit() -> Result<()> {
     for role in ["broker", "controller", "transaction coordinator", "group coordinator"] {
         cli.names("certificate_expiring", role)?;
     }
+
+    // A node with an expired certificate cannot report it.
+    cluster.use_programs(Programs::default().with_tls(&own_dir));
+    restart(&mut cluster, Node::Coordinator(1))?;
+    fs::write(own_dir.join("tls.crt"), expired)?;
+    cli.names("certificate_expired", "group coordinator")?;
     cluster.halt()
 }

@@ -17,6 +17,8 @@ use semel_tests::typed::{Client, READ_COMMITTED};
 use semel_tests::wire::{Conn, LIMIT, code};
 use semel_tests::{clock, http, tools, wait};
 
+use crate::health::remedies::{creates_topic, rehearse};
+
 const BROKER: Node = Node::Broker(0);
 
 fn write(cluster: &Cluster, topic: &str) -> Result<()> {
@@ -148,9 +150,13 @@ fn a_running_broker_refuses_older_metadata() -> Result<()> {
         cluster.start_node(Node::Controller(0))?;
         await_http(&cluster, "/readyz", "does not follow them")?;
 
-        restore(&mut cluster, &new)?;
-        recover(&cluster, 1, &["--accept-loss"])?.ok()?;
-        cluster.start_node(Node::Controller(0))?;
+        let (server, advice) = (cluster.grpc_of(0), "recover them from the newest copy");
+        let remedy = |_: &serde_json::Value| {
+            restore(&mut cluster, &new)?;
+            recover(&cluster, 1, &["--accept-loss"])?.ok()?;
+            cluster.start_node(Node::Controller(0))
+        };
+        rehearse("metadata_refused", &server, advice, || creates_topic(server), remedy)?;
         cluster.create_topic("after", 1, 1)?;
         write(&cluster, "after")?;
         ensure!(folders(&cluster, "t9")? == ["0"]);

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::console::browser::{Browser, each};
+use crate::health::remedies::{reads, rehearse};
 use crate::rights::secured::{ADMIN, Secured};
 
 fn json(node: &Dev, line: &str) -> Result<Value> {
@@ -63,9 +64,9 @@ fn no_tool_takes_a_download_or_an_outage_for_the_end_of_a_partition() -> Result<
     })?;
     assert_eq!(json(&node, "explain topic plain")?["findings"], json!([]));
     console.until("storage", |store| store["listError"].is_string() && store["problems"] != json!([]))?;
-    fs::rename(&away, &store)?;
-    assert_eq!(node.semel(&consume(2))?.ok()?, "a\nb\n");
-    Ok(())
+    let server = node.addresses().grpc;
+    let (client, advice) = (|| reads(server, "cold --partition 2", "a\nb\n"), "restore access to the store");
+    rehearse("tiered_read_failing", &server, advice, client, |_| Ok(fs::rename(&away, &store)?)).map(drop)
 }
 
 #[test]

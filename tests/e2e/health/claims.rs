@@ -5,6 +5,8 @@ use std::path::Path;
 use super::*;
 
 const MISMATCH: &str = "object_store_mismatch";
+const CREATE: &str =
+    "topic create t --assign 0=1 --set remote.storage.enable=true --set local.retention.ms=1";
 const CLAIMED: &str = "semel_broker_object_store_claimed 1";
 const UNCLAIMED: &str = "semel_broker_object_store_claimed 0";
 
@@ -28,6 +30,16 @@ fn await_metric(cluster: &Cluster, line: &str) -> Result<()> {
     await_page(cluster, Node::Broker(0), "/metrics", line)
 }
 
+/// Appends a record to the tiered topic `t` on broker 1, and returns a client that finds it in the store.
+fn uploads<'a>(cluster: &Cluster, cli: &'a Cli) -> Result<impl Fn() -> Result<()> + use<'a>> {
+    let offset = semel_tests::wire::append_once(|| Ok(cluster.kafka()), "t", 0, "x")?;
+    Ok(move || {
+        let tiered = &cli.json("topic describe t")?[0]["partitions"][0]["tiered"];
+        ensure!(tiered["end_offset"].as_i64() > Some(offset), "{tiered}");
+        Ok(())
+    })
+}
+
 #[test]
 fn a_store_that_is_not_shared_or_is_unmounted() -> Result<()> {
     let dir = tempfile::tempdir()?;
@@ -39,6 +51,14 @@ fn a_store_that_is_not_shared_or_is_unmounted() -> Result<()> {
     cli.names(MISMATCH, "broker 1")?;
     cli.names(MISMATCH, "broker 2")?;
     await_metric(&cluster, UNCLAIMED)?;
+    cli.text(CREATE)?;
+    let client = uploads(&cluster, &cli)?;
+    rehearse("object_store_mismatch", &cli, "the same semel.object.store.url", client, |_| {
+        let url = format!("file://{}", first.display());
+        cluster.set_file(Node::Broker(1), &[("semel.object.store.url", &url)]);
+        cluster.stop_broker(1)?;
+        cluster.start_broker(1)
+    })?;
     cluster.stop_broker(1)?;
     await_metric(&cluster, CLAIMED)?;
 
@@ -48,7 +68,9 @@ fn a_store_that_is_not_shared_or_is_unmounted() -> Result<()> {
     cli.names(MISMATCH, "broker 1")?;
     await_metric(&cluster, UNCLAIMED)?;
     await_page(&cluster, Node::Broker(0), "/readyz", "")?;
-    fs::rename(&away, &first).context("the broker must not write into the mount point")?;
+    let mount =
+        |_: &Value| fs::rename(&away, &first).context("the broker must not write into the mount point");
+    rehearse("object_store_mismatch", &cli, "mount a file:// directory", uploads(&cluster, &cli)?, mount)?;
     await_metric(&cluster, CLAIMED)
 }
 
@@ -71,7 +93,8 @@ fn a_copy_of_a_cluster_under_the_same_prefix() -> Result<()> {
         cli.names("object_store_conflict", "broker 1")?;
         await_metric(cluster, UNCLAIMED)?;
     }
-    copy.stop()?;
+    first.text(CREATE)?;
+    rehearse("object_store_conflict", &first, "stop the copy", uploads(&original, &first)?, |_| copy.stop())?;
     await_metric(&original, CLAIMED)?;
     first.await_healthy()
 }

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 use semel_tests::cluster::{Cluster, Node};
 use semel_tests::node::Dev;
-use semel_tests::typed::Client;
 use semel_tests::wire::{Conn, LIMIT};
 use semel_tests::{disk, http, wait};
 
 use super::{KEYS_ON, start, writer::Writer};
+use crate::health::remedies::rehearse;
 
 fn words(keys: Range<u32>) -> String {
     keys.map(|key| format!("{key}=v")).collect::<Vec<_>>().join(" ")
@@ -63,8 +63,14 @@ fn semel_refuses_new_keys_rather_than_forget_one() -> Result<()> {
     ensure!(writer.message.contains("semel.idempotency.disk.bytes of 65536"), "{}", writer.message);
     wait::for_text("clients_refused", LIMIT, || Ok(http::get(node.addresses().http, "/readyz")?.1))?;
     assert_eq!((writer.send("7=v")?.as_str(), writer.send("=v")?.as_str()), ("7", "1400"));
-    Client::open(node.kafka())?.set_configs(4, "", &[("semel.idempotency.disk.bytes", "1000000")])?;
-    wait::until("room for a new key", LIMIT, || Ok((writer.send("new=v")? == "1401").then_some(())))?;
+    let client = || {
+        let answer = writer.send("new=v")?;
+        ensure!(answer == "1401", "{answer}");
+        Ok(())
+    };
+    rehearse("clients_refused", &node.addresses().grpc, "raise the limit", client, |_| {
+        node.semel("config set semel.idempotency.disk.bytes=1000000")?.ok().map(drop)
+    })?;
     node.stop()
 }
 

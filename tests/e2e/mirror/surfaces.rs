@@ -8,6 +8,7 @@ use semel_tests::wire::{Conn, code};
 
 use super::{Clusters, LIMIT, json, semel};
 use crate::console::browser::Browser;
+use crate::health::remedies::{reads, rehearse, run_printed};
 
 /// Whether a record was accepted.
 fn produce(node: &Dev) -> Result<bool> {
@@ -56,5 +57,20 @@ fn every_tool_shows_a_mirror_from_its_creation_to_an_alarm() -> Result<()> {
         Ok(semel_tests::http::get(http, "/metrics")?.1)
     })?;
     ensure!(semel_tests::http::get(http, "/readyz")?.0 == 200);
+
+    let server = target.addresses().grpc;
+    let client = || reads(server, "orders", "x\nx\n");
+    rehearse("mirror_source_written", &server, "produce its records again here", client, |cause| {
+        let from =
+            &json(target, &["mirror", "describe", "old"])?["evidence"]["topics"][0]["source_end_offsets"][0];
+        let file = target.scratch().join("written.jsonl");
+        std::fs::write(
+            &file,
+            source.semel(&format!("consume orders --from {from} --exit-at-end --json"))?.ok()?,
+        )?;
+        target.semel(&format!("produce orders --json --file {}", file.display()))?.ok()?;
+        run_printed(server, cause).map(drop)
+    })?;
+    ensure!(produce(target)?);
     Ok(())
 }

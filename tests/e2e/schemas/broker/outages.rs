@@ -12,6 +12,7 @@ use semel_tests::typed::Client;
 use semel_tests::wire::{Conn, LIMIT};
 
 use super::{AVRO, BY_ID, GUID_FRAME, UNAVAILABLE, framed, receive, request, start};
+use crate::health::remedies::rehearse;
 use crate::keys::writer::{Grpc, Writer, batch};
 
 #[test]
@@ -54,6 +55,31 @@ fn semel_returns_a_retriable_error_and_keeps_its_cache_while_the_registry_fails(
     writer.sequence = 0;
     assert_eq!([writer.send(&framed("#1 #2"))?, writer.send(&framed("#1"))?], ["8", "10"]);
     node.stop()
+}
+
+/// It is slow because the cause lasts for 15 s after the last refusal.
+#[test]
+fn long_semel_accepts_writes_once_the_registry_is_back_or_validation_is_off() -> Result<()> {
+    for is_repaired in [true, false] {
+        let (node, registry) = start(&[], &[BY_ID])?;
+        registry.with(|state| state.failure = Some((503, "")));
+        let mut writer = Writer::idempotent(node.kafka(), "t")?;
+        let client = || {
+            let answer = writer.send(&framed("#1"))?;
+            ensure!(answer == "0", "{answer}");
+            Ok(())
+        };
+        let advice =
+            if is_repaired { "start the schema registry" } else { "accept records without validation" };
+        rehearse("schema_registry_unavailable", &node.addresses().grpc, advice, client, |_| {
+            if is_repaired {
+                registry.with(|state| state.failure = None);
+                return Ok(());
+            }
+            node.semel("topic alter t --set semel.value.schema.validation=none")?.ok().map(drop)
+        })?;
+    }
+    Ok(())
 }
 
 #[test]
