@@ -17,6 +17,7 @@ use semel_kafka_wire::ErrorCode;
 use semel_tests::batch::Batch;
 use semel_tests::cluster::{Cluster, Kind, Node};
 use semel_tests::disk::SmallDisk;
+use semel_tests::net::{Fault, Net};
 use semel_tests::node::{Dev, binary};
 use semel_tests::programs::Programs;
 use semel_tests::tools::{self, Output};
@@ -364,6 +365,22 @@ fn logs_that_are_damaged_or_set_aside() -> Result<()> {
     let advice = "topic delete-records TOPIC --partition N --before OFFSET";
     let give_up = |_: &Value| cli.text("topic delete-records t --partition 0 --before 1").map(drop);
     rehearse("logs_damaged", &cli, advice, || reads(cli.0, "t --format %o\\n", "1\n2\n"), give_up)?;
+    cluster.stop()
+}
+
+#[test]
+fn a_broken_link_to_the_only_coordinator() -> Result<()> {
+    let net = Net::new();
+    let mut cluster = Cluster::on(&net, 1, 1, &[SHARDS[0]])?;
+    let (cli, number) = (Cli::of(&cluster), cluster.add(Kind::Group)?);
+    cli.text("topic create t")?;
+    Client::open(cluster.kafka())?.find_group("g")?;
+    cluster.await_spread(Kind::Group, 2)?;
+    net.between(&["b1"], &[cluster.name(Node::Coordinator(number))], Fault::Cut);
+    let start = |_: &Value| cluster.add(Kind::Group).map(drop);
+    rehearse("link_broken", &cli, "start another coordinator of that kind", || commits(&cli), start)?;
+    net.heal();
+    cli.await_healthy()?;
     cluster.stop()
 }
 

@@ -4,7 +4,7 @@ use std::{cell::RefCell, collections::BTreeMap, convert::Infallible, path::Path,
 
 use bytes::Bytes;
 use semel_control::{
-    Codec, Config, Node, NodeConfig, Output, Reply, Request,
+    Codec, Config, Node, NodeConfig, NodeError, Output, Reply, Request,
     log_store::Key,
     node::{Member, Moment},
     recovery::Recovery,
@@ -80,8 +80,10 @@ pub(crate) struct Controller {
     running: Option<Running>,
 }
 
+type SimNode = Node<RaftStore<SimDisk>, Arena, Caller>;
+
 struct Running {
-    node: Node<RaftStore<SimDisk>, Arena, Caller>,
+    node: SimNode,
     /// Streams by which members show that they live.
     members: BTreeMap<StreamId, Member>,
     /// Streams that watch, with the next change each is to get.
@@ -210,13 +212,12 @@ impl Controller {
                 self.request(*request, Caller::Question(from, number), world);
             }
             Datagram::Links(reporter, unreachable) => {
-                let moment = self.moment(world);
-                let Some(running) = &mut self.running else { return };
-                if let Err(error) = running.node.report_links(&moment, reporter, &unreachable, Caller::Nobody)
-                {
-                    world.truth.fail("a controller goes on", None, error.to_string());
-                }
-                self.advance(world);
+                self.call(world, |node, moment| {
+                    node.report_links(moment, reporter, &unreachable, Caller::Nobody)
+                });
+            }
+            Datagram::Moves(change) => {
+                self.call(world, |node, moment| node.change_auto_moves(moment, &change, Caller::Nobody))
             }
             Datagram::Answer(..) | Datagram::Ping(_) | Datagram::Pong(_) => {}
         }
@@ -230,16 +231,20 @@ impl Controller {
     }
 
     fn request(&mut self, request: Request, caller: Caller, world: &mut World) {
-        let moment = self.moment(world);
-        let Some(running) = &mut self.running else { return };
-        let taken = match (&request, world.settings.min_isr_of_files()) {
+        let minimum = world.settings.min_isr_of_files();
+        self.call(world, |node, moment| match (&request, minimum) {
             (Request::Heartbeat(_), Some(minimum)) => {
                 let file = Configs::unit("min.insync.replicas".into(), minimum.to_string().into());
-                running.node.request_from(&moment, NodeVersion::own(), file, request, caller)
+                node.request_from(moment, NodeVersion::own(), file, request, caller)
             }
-            _ => running.node.request(&moment, request, caller),
-        };
-        if let Err(error) = taken {
+            _ => node.request(moment, request, caller),
+        });
+    }
+
+    fn call(&mut self, world: &mut World, call: impl FnOnce(&mut SimNode, &Moment) -> Result<(), NodeError>) {
+        let moment = self.moment(world);
+        let Some(running) = &mut self.running else { return };
+        if let Err(error) = call(&mut running.node, &moment) {
             world.truth.fail("a controller goes on", None, error.to_string());
         }
         self.advance(world);

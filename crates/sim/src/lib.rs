@@ -34,6 +34,7 @@ mod nemesis;
 mod outage;
 mod probes;
 mod random;
+mod repair;
 mod settings;
 mod tasks;
 mod tiered;
@@ -327,7 +328,11 @@ pub fn run_tiered(seed: u64, flaw: Option<Flaw>, history_lines: usize) -> Outcom
 #[doc(hidden)]
 #[must_use]
 pub fn run_outage(seed: u64, outage: Outage, history_lines: usize) -> Outcome {
-    finish(Cluster::for_outage(seed, history_lines > 0), |cluster| cluster.run_outage(outage), history_lines)
+    finish(
+        Cluster::for_outage(seed, outage, history_lines > 0),
+        |cluster| cluster.run_outage(outage),
+        history_lines,
+    )
 }
 
 fn finish(mut cluster: Cluster, run: impl FnOnce(&mut Cluster), history_lines: usize) -> Outcome {

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use semel_control::{
     Reply, Request,
     ops::{
+        auto_moves::ChangeAutoMoves,
         coordinators::{CoordinatorAnswer, CoordinatorBeat},
         heartbeat::{Heartbeat, HeartbeatAnswer},
     },
@@ -293,4 +294,6 @@ pub(crate) enum Datagram {
     Pong(Peer),
     /// To a controller: a node cannot reach these others.
     Links(Peer, Vec<Peer>),
+    /// To a controller: automatic moves begin or are cancelled.
+    Moves(Box<ChangeAutoMoves>),
 }

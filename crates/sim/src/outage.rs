@@ -12,7 +12,6 @@ use semel_partition::Durability;
 use crate::{
     client::{Duty, Habit, Task},
     cluster::{Cluster, LOOK, SINK},
-    controller::Controller,
     nemesis::Fault,
     random::Random,
     settings::Settings,
@@ -50,6 +49,10 @@ pub enum Outage {
     BrokenLink,
     /// No server can connect to one broker.
     UnreachableBroker,
+    /// No server of one host can connect to a server of one other.
+    BrokenHostLink,
+    /// One of four brokers is lost. Its replicas are replaced, and later it is filled again.
+    BrokerLost,
 }
 
 /// Each partition's committed end, and for the source also the workers' committed offsets.
@@ -57,11 +60,12 @@ type Progress = BTreeMap<(TopicPartition, &'static str), Offset>;
 
 impl Cluster {
     /// Odd seeds have `min.insync.replicas` in the brokers' files. Every third seed has other faults before the outage.
-    pub(crate) fn for_outage(seed: u64, is_read: bool) -> Self {
+    pub(crate) fn for_outage(seed: u64, outage: Outage, is_read: bool) -> Self {
         let (seconds, millis) = (Duration::from_secs, Duration::from_millis);
         let mut random = Random::new(seed);
         let mut settings = Settings::draw(&mut random);
         (settings.controllers, settings.brokers, settings.coordinators) = (HOSTS, HOSTS, HOSTS);
+        settings.brokers += u8::from(outage == Outage::BrokerLost);
         (settings.replication_factor, settings.min_insync_replicas) = (3, 2);
         (settings.durability, settings.has_min_isr_in_files) = (Durability::Fsync, seed % 2 == 1);
         (settings.session_timeout, settings.heartbeat) = (seconds(9), seconds(2));
@@ -71,6 +75,8 @@ impl Cluster {
         (settings.request_timeout, settings.producer.request_timeout) = (seconds(2), seconds(2));
         (settings.producer.retries, settings.producer.delivery_timeout) = (u32::MAX, seconds(100 * 3600));
         (settings.transaction_timeout, settings.member_timeout) = (Millis(3000), Millis(3000));
+        // A producer that cannot keep up would serve one partition's backlog while the others stand still.
+        (settings.producer.batch_bytes, settings.producer.link_requests_max) = (16_384, 5);
         settings.bootstraps_from_all = true;
         settings.tasks = vec![Task::Produce, Task::Consume(Habit::new(vec![SINK], Isolation::ReadCommitted))];
         let workers = [Duty::Newer, Duty::Older].map(|duty| Task::Work(duty, format!("{duty:?}").into()));
@@ -81,6 +87,8 @@ impl Cluster {
         settings
             .faults
             .retain(|(fault, _)| has_prelude && !matches!(fault, Fault::FullDisk | Fault::DiskError));
+        // An operator's reassignment to the lost broker would rightly stay unfinished.
+        settings.faults.retain(|(fault, _)| outage != Outage::BrokerLost || *fault != Fault::Reassign);
         Self::with_settings(seed, random, settings, None, is_read)
     }
 
@@ -92,6 +100,11 @@ impl Cluster {
         self.await_progress(PAUSE_MAX, "a healthy cluster serves");
         let has_prelude = !self.world.settings.faults.is_empty();
         self.begin_faults();
+        if outage == Outage::BrokerLost {
+            self.lose_broker_and_repair();
+            self.await_progress(PAUSE_MAX, SERVES);
+            return self.heal(&source);
+        }
         let span = if has_prelude { self.world.settings.duration } else { self.world.settings.duration / 10 };
         self.run_for(span);
         self.end_faults();
@@ -162,11 +175,17 @@ impl Cluster {
                 let diallers = servers.into_iter().filter(|node| *node != broker(lost));
                 self.world.broken_links.extend(diallers.map(|node| (node, broker(lost))));
             }
+            Outage::BrokenHostLink => {
+                let links =
+                    on(hosts[0]).flat_map(|dialler| on(lost).map(move |listener| (dialler, listener)));
+                self.world.broken_links.extend(links);
+            }
+            Outage::BrokerLost => {}
         }
         self.world.now
     }
 
-    fn switch_off(&mut self, node: NodeId) {
+    pub(crate) fn switch_off(&mut self, node: NodeId) {
         self.world.machines[node.at()].stays_down = true;
         self.stop(node, true, Duration::ZERO);
     }
@@ -194,8 +213,7 @@ impl Cluster {
 
     /// By the newest metadata that a controller has.
     fn leaders(&self) -> BTreeMap<TopicPartition, Option<BrokerId>> {
-        let newest = self.controllers.iter().filter_map(Controller::image).max_by_key(|image| image.index());
-        let topics = newest.into_iter().flat_map(|image| image.topics());
+        let topics = self.newest_image().into_iter().flat_map(|image| image.topics());
         topics.flat_map(|topic| topic.iter().map(|(id, state)| (id, state.leader))).collect()
     }
 

@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
 use semel_metadata::{
-    ClusterImage,
+    ClusterImage, Partition,
     marks::{AutoMove, Goal},
 };
 use semel_model::{BrokerId, TopicPartition};
@@ -70,6 +70,16 @@ pub(super) fn plan(
 /// Moves the replicas of `from` that are due, those of the partitions with the fewest in sync first.
 fn evacuate(draft: &mut Draft<'_>, goal: Goal, from: BrokerId, is_due: &dyn Fn(TopicPartition) -> bool) {
     let mut due: Vec<_> = draft.movable(from).filter(|(id, _)| is_due(*id)).collect();
+    let stays = |id: TopicPartition, state: &Partition| {
+        is_due(id) && !state.removing_replicas.contains(&from) && draft.image.auto_move(id).is_none()
+    };
+    let planned = |id: TopicPartition| draft.plan.begin.iter().any(|(begun, ..)| *begun == id);
+    let held = draft.image.replicas_of(from).filter(|(id, state)| stays(*id, state) && !planned(*id)).count() - due.len();
+    if held > 0 {
+        draft.plan.obstacles.push(format!(
+            "{held} of the replicas of broker {from} cannot move: their partitions have no leader, are being reassigned, or have opted out"
+        ));
+    }
     due.sort_by_key(|(_, state)| state.isr.len());
     let mut homeless = 0;
     for (id, state) in due {
