@@ -145,13 +145,13 @@ async fn serve(node: &Node, arguments: &Arguments, telemetry: &semel_telemetry::
         stop: stop.clone(),
     };
     let started = while_running(&controller, Broker::start(broker, surroundings, &door)).await;
-    let broker = match started {
+    let mut broker = match started {
         Ok(broker) => Some(broker),
         // A signal while it started: that is what was asked for.
         Err(StartError::Stopped) => None,
         Err(error) => return Err(error.into()),
     };
-    if let Some(mut broker) = broker {
+    if let Some(broker) = &mut broker {
         // Only now, so that it takes no port that one of the broker's listeners was told to.
         let console = match console {
             None if !arguments.no_console => console::by_default(node, grpc_address).await,
@@ -184,8 +184,10 @@ async fn serve(node: &Node, arguments: &Arguments, telemetry: &semel_telemetry::
         if let Some(schemas) = schemas {
             schemas.await.context("the schema registry panicked")?;
         }
-        // They write to the broker's logs until they have left.
-        coordinators.stop().await;
+    }
+    // They write to the broker's logs until they have left, and their streams would hold up the gRPC server.
+    coordinators.stop().await;
+    if let Some(broker) = broker {
         broker.stop().await;
     }
     stop_servers.cancel();

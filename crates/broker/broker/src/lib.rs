@@ -95,7 +95,14 @@ impl Broker {
         surroundings: Surroundings,
         door: &FrontDoor,
     ) -> impl Future<Output = Result<Self, StartError>> + Send {
-        semel_runtime::boxed(Self::run_start(config, surroundings, door))
+        semel_runtime::boxed(async move {
+            let started = Self::run_start(config, surroundings, door).await;
+            if matches!(started, Err(StartError::Stopped)) {
+                // Coordinators may have opened streams already, which would hold up the gRPC server.
+                door.close().await;
+            }
+            started
+        })
     }
 
     async fn run_start(
