@@ -54,16 +54,16 @@ impl Watchers {
 
     /// Tells everyone; answers how many were cut off.
     pub(crate) fn publish(&mut self, message: &Message) -> usize {
-        let before = self.watchers.len();
-        if before == 0 {
+        if self.watchers.is_empty() {
             return 0;
         }
         let (index, encoded) = match message {
             Message::Delta(delta) => (delta.index, delta_message(delta)),
             Message::Image(image) => (image.index(), image_message(image)),
         };
-        self.watchers.retain_mut(|watcher| watcher.send(index, || encoded.clone()));
-        before - self.watchers.len()
+        let ended = self.watchers.extract_if(.., |watcher| !watcher.send(index, || encoded.clone()));
+        // A node that has stopped has not fallen behind.
+        ended.filter(|watcher| !watcher.sender.is_closed()).count()
     }
 
     /// Forgets those whose node has gone.
@@ -110,7 +110,7 @@ mod tests {
         };
         assert_eq!((indexes(&mut slow_rx), indexes(&mut quick_rx)), (vec![4, 5], vec![6, 7]));
         drop(quick_rx);
-        watchers.sweep();
+        assert_eq!(watchers.publish(&Message::Delta(delta(8))), 0);
         assert_eq!(watchers.len(), 0);
     }
 
