@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The parts of `scripts/test long`, which sources this file. Each is split into checks of minutes: an interruption loses the one that runs.
 
-LONG_PARTS=(released unit e2e simulate histories sweep matrix tables oracle ecosystem tiering tiered-suites restore kube install)
+LONG_PARTS=(released unit e2e simulate histories sweep interruptions matrix tables oracle ecosystem tiering tiered-suites restore kube install)
 # The exit code of a run that was stopped before anything failed: EX_TEMPFAIL.
 UNFINISHED=75
 
@@ -34,6 +34,12 @@ long_simulate() {
 long_histories() { in_slices "histories" 12 scripts/histories --minutes 5; }
 
 long_sweep() { scripts/tools python && scripts/sweep --resume "$CHECKS_PASSED"; }
+
+long_interruptions() {
+  local scene scenes
+  scenes=$(scripts/interruptions --list) || return
+  for scene in $scenes; do attempt "interruptions of $scene" scripts/interruptions "$scene"; done
+}
 
 long_matrix() {
   local client clients

@@ -17,6 +17,11 @@ fn sweep_of_faults_loses_nothing() -> Result<()> {
 }
 
 #[test]
+fn interruptions_of_starts_and_stops_lose_nothing() -> Result<()> {
+    run("scripts/interruptions", "--short")
+}
+
+#[test]
 fn matrix_of_clients_reads_exactly() -> Result<()> {
     run("scripts/matrix", "--short kafka-go kafkajs librdkafka")
 }

@@ -69,6 +69,10 @@ const NOT_RUN: &[(&str, &str)] = &[
     ("docs/getting-started/install/", "`scripts/test long install` runs them"),
     ("docs/how-to/kubernetes/", "needs Kubernetes; kubernetes.sh renders each helm install and upgrade"),
     (
+        "docs/contributing/testing/interrupted-starts-and-stops.",
+        "takes hours; `samples` runs the first command",
+    ),
+    (
         "docs/contributing/testing/regression-seeds.",
         "builds the simulator, whose own tests run each regression",
     ),
