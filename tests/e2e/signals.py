@@ -14,6 +14,7 @@ from signal import SIGHUP, SIGINT, SIGKILL, SIGPIPE, SIGQUIT, SIGTERM, SIGUSR1, 
 
 from tests.rig import wait
 from tests.rig.cluster import Cluster
+from tests.rig.net import free_address, free_port
 from tests.rig.nodes import Node
 from tests.rig.shapes import Dev, Separate, Shape
 
@@ -147,6 +148,19 @@ def startup() -> None:
                     program.exits(128 + number if prefix else -number)
 
 
+def lookup() -> None:
+    """The C library's first name lookup reads the file in RESOLV_HOST_CONF, which is a named pipe."""
+    os.mkfifo("host.conf")
+    registry = Node(pathlib.Path.cwd(), "registry", 1, {"rest": free_address(), "http": free_address()})
+    registry.programs = pathlib.Path(SEMEL).parent
+    for node in *nodes_of(Separate([0]))[1:], registry:
+        node.keys["controllers"] = [f"localhost:{free_port()}"]
+        program = Program("env", "RESOLV_HOST_CONF=host.conf", *node.command())
+        with open("host.conf", "w"):
+            program.send(SIGTERM)
+            program.exits(0)
+
+
 def commands() -> None:
     dev = Program(*dev_command())
     connect(dev)
@@ -219,4 +233,4 @@ if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as directory, cleanup:
         os.chdir(directory)
         os.environ["TMPDIR"] = directory
-        {case.__name__: case for case in (nodes, servers, startup, commands, demos)}[sys.argv[2]]()
+        {case.__name__: case for case in (nodes, servers, startup, lookup, commands, demos)}[sys.argv[2]]()

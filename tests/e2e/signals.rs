@@ -28,6 +28,11 @@ fn signals_work_during_startup_also_as_pid_1() -> Result<()> {
 }
 
 #[test]
+fn a_stop_does_not_wait_for_a_name_lookup() -> Result<()> {
+    run("lookup")
+}
+
+#[test]
 fn commands_stop_cleanly() -> Result<()> {
     run("commands")
 }

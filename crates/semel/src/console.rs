@@ -1,6 +1,6 @@
 //! `semel console`: the web console as a process of its own.
 
-use std::io::Write as _;
+use std::{io::Write as _, time::Duration};
 
 use anyhow::Context as _;
 use semel_console::{Arguments, Console, Upstream};
@@ -30,6 +30,8 @@ pub(crate) fn run(
             anyhow::Ok(telemetry)
         })?
         .shutdown();
+    // Dropping it would wait for a name lookup that hangs.
+    runtime.shutdown_timeout(Duration::from_secs(1));
     Ok(())
 }
 

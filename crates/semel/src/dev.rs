@@ -79,6 +79,8 @@ pub(crate) fn run(arguments: &Arguments, certificates: Option<&tls::Settings>) -
     report.log_warnings();
     let served = runtime.block_on(serve(&node, arguments, &telemetry));
     telemetry.shutdown();
+    // Dropping it would wait for a name lookup that hangs.
+    runtime.shutdown_timeout(Duration::from_secs(1));
     served
 }
 

@@ -1,6 +1,6 @@
 //! A broker as a process of its own, from a configuration file.
 
-use std::{io::Write as _, path::PathBuf, process::ExitCode};
+use std::{io::Write as _, path::PathBuf, process::ExitCode, time::Duration};
 
 use anyhow::Context as _;
 use clap::{CommandFactory as _, Parser};
@@ -71,11 +71,14 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     tls::install(file.tls.as_ref())?;
     identity.install(usage)?;
     let runtime = semel_runtime::build(None, "semel-broker").context("cannot start the runtime")?;
-    let _entered = runtime.enter();
+    let entered = runtime.enter();
     let telemetry = semel_telemetry::init_as(&file.telemetry, &program)?;
     report.log_warnings();
     let served = runtime.block_on(serve(&file, &rest, &telemetry));
     telemetry.shutdown();
+    drop(entered);
+    // Dropping it would wait for a name lookup that hangs.
+    runtime.shutdown_timeout(Duration::from_secs(1));
     served
 }
 

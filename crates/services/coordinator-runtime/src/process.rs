@@ -1,6 +1,9 @@
 //! A coordinator as a process of its own, from a configuration file.
 
-use std::{future::Future, io::Write as _, net::SocketAddr, path::PathBuf, process::ExitCode, sync::Arc};
+use std::{
+    future::Future, io::Write as _, net::SocketAddr, path::PathBuf, process::ExitCode, sync::Arc,
+    time::Duration,
+};
 
 use anyhow::Context as _;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser};
@@ -100,11 +103,14 @@ fn run<C: Coordinator>(arguments: &Arguments) -> anyhow::Result<()> {
     tls::install(file.tls.as_ref())?;
     identity.install(usage)?;
     let runtime = semel_runtime::build(None, C::NAME).context("cannot start the runtime")?;
-    let _entered = runtime.enter();
+    let entered = runtime.enter();
     let telemetry = semel_telemetry::init_as(&file.telemetry, &program)?;
     report.log_warnings();
     let served = runtime.block_on(serve::<C>(&file, &telemetry));
     telemetry.shutdown();
+    drop(entered);
+    // Dropping it would wait for a name lookup that hangs.
+    runtime.shutdown_timeout(Duration::from_secs(1));
     served
 }
 

@@ -1,6 +1,6 @@
 //! The program `semel-registry`.
 
-use std::{io::Write as _, path::PathBuf, process::ExitCode};
+use std::{io::Write as _, path::PathBuf, process::ExitCode, time::Duration};
 
 use anyhow::Context as _;
 use clap::{CommandFactory as _, Parser};
@@ -74,11 +74,14 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     identity.install(usage)?;
     semel_runtime::raise_open_files();
     let runtime = semel_runtime::build(None, NAME).context("cannot start the runtime")?;
-    let _entered = runtime.enter();
+    let entered = runtime.enter();
     let telemetry = semel_telemetry::init_as(&file.telemetry, &program)?;
     report.log_warnings();
     let served = runtime.block_on(serve(&file, config, &telemetry));
     telemetry.shutdown();
+    drop(entered);
+    // Dropping it would wait for a name lookup that hangs.
+    runtime.shutdown_timeout(Duration::from_secs(1));
     served
 }
 
