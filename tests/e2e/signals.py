@@ -17,6 +17,8 @@ from tests.rig.cluster import Cluster
 from tests.rig.net import free_address, free_port
 from tests.rig.nodes import Node
 from tests.rig.shapes import Dev, Separate, Shape
+from tests.rig.steps import Tracer, build_launcher
+from tests.rig.wire import raw
 
 SEMEL = os.path.abspath(sys.argv[1])
 ANY_PORT = "127.0.0.1:0"
@@ -161,6 +163,28 @@ def lookup() -> None:
             program.exits(0)
 
 
+def recovery() -> None:
+    """Each log ends in a torn write, so its recovery logs a line."""
+    partitions, recovered = 60, "truncated an incomplete write at the"
+    with Cluster(pathlib.Path(), Dev(flags=["--no-console", "--no-registry", "--no-rest"]), programs=pathlib.Path(SEMEL).parent) as cluster:
+        [dev] = cluster.nodes
+        cluster.semel("topic", "create", "t", f"--partitions={partitions}")
+        for partition in range(partitions):
+            raw.produce(cluster, "t", ["kept"], partition)
+        dev.kill()
+        for segment in dev.data.rglob("t-*/*.log"):
+            with segment.open("ab") as file:
+                file.write(b"torn")
+        Tracer(build_launcher(cluster.folder), dev).spawn(f"print {recovered} #1", SIGTERM)
+        assert dev.wait(TIMEOUT) == 0, dev.output()
+        assert dev.output().count(recovered) < partitions
+        dev.start()
+        for partition in range(partitions):
+            assert raw.produce(cluster, "t", ["next"], partition) == 1
+        log = dev.log.read_text()
+        assert log.count(recovered) == partitions and " ERROR " not in log, log
+
+
 def commands() -> None:
     dev = Program(*dev_command())
     connect(dev)
@@ -233,4 +257,4 @@ if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as directory, cleanup:
         os.chdir(directory)
         os.environ["TMPDIR"] = directory
-        {case.__name__: case for case in (nodes, servers, startup, lookup, commands, demos)}[sys.argv[2]]()
+        {case.__name__: case for case in (nodes, servers, startup, lookup, recovery, commands, demos)}[sys.argv[2]]()

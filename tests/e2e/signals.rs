@@ -33,6 +33,11 @@ fn a_stop_does_not_wait_for_a_name_lookup() -> Result<()> {
 }
 
 #[test]
+fn a_stop_does_not_wait_for_the_recovery_of_all_logs() -> Result<()> {
+    run("recovery")
+}
+
+#[test]
 fn commands_stop_cleanly() -> Result<()> {
     run("commands")
 }

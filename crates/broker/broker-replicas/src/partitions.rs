@@ -83,6 +83,8 @@ pub struct Partitions {
     unopened: Mutex<BTreeSet<TopicPartition>>,
     /// Whether an image has come that knows this start of the broker.
     is_up_to_date: AtomicBool,
+    /// Set by [`stop_opening`](Self::stop_opening).
+    is_stopping: AtomicBool,
     /// Whether the change of the metadata that is being applied goes across a recovery.
     is_crossing_recovery: AtomicBool,
 
@@ -200,6 +202,7 @@ impl Partitions {
             found: Mutex::new(found),
             unopened: Mutex::default(),
             is_up_to_date: AtomicBool::new(false),
+            is_stopping: AtomicBool::new(false),
             is_crossing_recovery: AtomicBool::new(false),
             unusable: parts.unusable,
             missing: Mutex::default(),

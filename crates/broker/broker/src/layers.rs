@@ -142,6 +142,7 @@ impl Layers {
     /// Ends the tasks, then `maintenance`, and syncs and closes every log.
     pub(crate) async fn close(self, maintenance: Option<Maintenance>) {
         self.stop.cancel();
+        self.partitions.stop_opening();
         self.fetchers.ended(STOP_GRACE).await;
         if let Err(error) = self.tasks.wait(STOP_GRACE).await {
             tracing::warn!(%error, "waiting for logs that are being recovered");

@@ -30,7 +30,7 @@ pub(crate) struct MetadataFollower {
 }
 
 impl MetadataFollower {
-    /// Until `stop`. A change that is being applied then is applied to its end: the logs must not be closed while some are opened.
+    /// Until `stop`. It waits for a change that is being applied then: the logs must not be closed while some are opened.
     pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
         let mut watcher = MetadataWatcher::new(self.membership.controller.clone());
         let Membership { id, controller, metadata, .. } = &*self.membership;

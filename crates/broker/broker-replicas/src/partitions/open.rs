@@ -37,6 +37,20 @@ impl Partitions {
         Arc::new(settings)
     }
 
+    /// Leaves the remaining logs on disk to the next start, so that a stop does not wait for their recovery.
+    #[doc(hidden)]
+    pub fn stop_opening(&self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
+    }
+
+    /// Only a log that was found can wait. The last checkpoint must list one that is missing, or its loss would be forgotten.
+    fn is_left_closed(&self, id: TopicPartition, topic: &TopicName) -> bool {
+        self.is_stopping.load(Ordering::Relaxed) && {
+            let name = PartitionName { topic: topic.clone(), partition: id.partition };
+            self.found.lock().get(&name).is_some_and(|found| found.log.topic_id == Some(id.topic))
+        }
+    }
+
     pub(super) fn host_all(&self, ids: &[TopicPartition], image: &ClusterImage) {
         let mut settings: BTreeMap<TopicId, Arc<TopicSettings>> = BTreeMap::new();
         let wanted: Vec<_> = ids
@@ -49,6 +63,9 @@ impl Partitions {
             })
             .collect();
         let host = |(id, topic, settings): &(TopicPartition, TopicName, Arc<TopicSettings>)| {
+            if self.is_left_closed(*id, topic) {
+                return None;
+            }
             let opened = self.open(*id, topic, settings.clone(), image);
             if let Err(error) = &opened {
                 tracing::error!(
