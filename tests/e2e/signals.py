@@ -185,6 +185,24 @@ def recovery() -> None:
         assert log.count(recovered) == partitions and " ERROR " not in log, log
 
 
+def unfenced() -> None:
+    """A new broker is killed as soon as it is unfenced, and gets the only replica of a topic before the controller notices."""
+    shape = Separate([1, 2], coordinators=(), controller_keys={"disconnect-grace-ms": 60_000, "broker-session-timeout-ms": 60_000})
+    cluster = Cluster(pathlib.Path(), shape, programs=pathlib.Path(SEMEL).parent)
+    cleanup.callback(cluster.kill)
+    controller, other, new = cluster.nodes
+    controller.start()
+    other.start()
+    Tracer(build_launcher(cluster.folder), new).spawn("print the controller changed this broker's state #1", SIGKILL)
+    assert new.wait(TIMEOUT) == -SIGKILL, new.output()
+    topic = {"Name": "t", "NumPartitions": -1, "ReplicationFactor": -1, "Assignments": [{"PartitionIndex": 0, "BrokerIds": [2]}]}
+    [created] = raw.call(other.kafka, "CreateTopics", 7, {"Topics": [topic]})["Topics"]
+    assert not created["ErrorCode"], created
+    new.start()
+    assert " ERROR " not in new.output(), new.output()
+    assert raw.produce(cluster, "t", ["first"]) == 0
+
+
 def commands() -> None:
     dev = Program(*dev_command())
     connect(dev)
@@ -257,4 +275,4 @@ if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as directory, cleanup:
         os.chdir(directory)
         os.environ["TMPDIR"] = directory
-        {case.__name__: case for case in (nodes, servers, startup, lookup, recovery, commands, demos)}[sys.argv[2]]()
+        {case.__name__: case for case in (nodes, servers, startup, lookup, recovery, unfenced, commands, demos)}[sys.argv[2]]()

@@ -38,6 +38,11 @@ fn a_stop_does_not_wait_for_the_recovery_of_all_logs() -> Result<()> {
 }
 
 #[test]
+fn a_new_broker_that_is_killed_once_unfenced_has_lost_nothing() -> Result<()> {
+    run("unfenced")
+}
+
+#[test]
 fn commands_stop_cleanly() -> Result<()> {
     run("commands")
 }

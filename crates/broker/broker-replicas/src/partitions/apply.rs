@@ -139,6 +139,10 @@ impl Partitions {
             }
             // Before a replica that keeps its damage is in sync, and so could be elected.
             self.count_damaged();
+            // Before the broker is unfenced and gets partitions. A start without a manifest takes each log that it lacks for lost.
+            for directory in self.directories.iter().filter(|directory| !directory.dir.had_manifest()) {
+                self.checkpoint(directory);
+            }
         }
         *obeyed = after.clone();
     }
