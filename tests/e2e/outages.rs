@@ -5,8 +5,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use semel_client::{
+    Config, Connector, ConsumerConfig, Offset, PartitionIndex, ProducerRecord, ReadOptions, TopicPartition,
+    TransactionalConfig,
+};
 use semel_tests::batch::batches;
-use semel_tests::cluster::{Cluster, Node};
+use semel_tests::cluster::{Cluster, Kind, Node};
 use semel_tests::net::{Fault, Net};
 use semel_tests::node::{Process, binary};
 use semel_tests::wait;
@@ -103,7 +107,8 @@ fn two_of_three_hosts_serve_again_after_all_were_killed() -> Result<()> {
 
 /// The kinds and subjects of the health causes, as broker 1 sees them.
 fn causes(cluster: &Cluster) -> Result<Vec<String>> {
-    let health: Value = serde_json::from_str(&cluster.semel_beside(0, 30, &["cluster", "health"])?.stdout)?;
+    let said = cluster.semel_beside(0, 30, &["cluster", "health", "--min-free-disk=0"])?;
+    let health: Value = serde_json::from_str(&said.stdout)?;
     let causes = health["causes"].as_array().into_iter().flatten();
     Ok(causes
         .map(|one| {
@@ -140,4 +145,53 @@ fn a_controller_that_most_brokers_cannot_reach_is_replaced() -> Result<()> {
     wait::until("another leader", LIMIT, || Ok((cluster.leader()? != leader).then_some(())))?;
     cluster.await_in_sync("t", 3)?;
     append(&cluster, "b", 2)
+}
+
+#[test]
+fn the_rust_client_leaves_a_frozen_host_without_a_timeout_of_its_own() -> Result<()> {
+    let mut cluster = Cluster::of(1, 3, &SETTINGS)?;
+    let frozen = [Node::Broker(0), Node::Coordinator(cluster.add(Kind::Transaction)?)];
+    cluster.create_topic("t", 3, 3)?;
+    cluster.await_in_sync("t", 3)?;
+    let hour = Duration::from_secs(3600);
+    let config = Config { request_timeout: hour, operation_timeout: hour, ..Config::default() };
+    let servers: Vec<_> = (0..3).map(|index| cluster.grpc_of(index).to_string()).collect();
+    let work = async {
+        let client = Connector::new(config).keepalive(hour, hour).connect(&servers).await?;
+        let mut producer = client.transactional("app", TransactionalConfig::default()).await?;
+        let mut consumer = client.consumer(ConsumerConfig::default())?;
+        let partitions = [0, 1, 2].map(|index| TopicPartition::new("t", index));
+        consumer.assign(partitions.clone())?;
+        partitions.iter().try_for_each(|one| consumer.seek(one, semel_client::Seek::Offset(Offset::ZERO)))?;
+        let read = |index| client.read(ReadOptions::new("t", PartitionIndex(index), Offset::ZERO));
+        let mut readers = [0, 1, 2].map(read);
+        for value in ["before", "after"] {
+            if value == "after" {
+                cluster.add(Kind::Transaction)?;
+                frozen.iter().try_for_each(|node| cluster.process(*node)?.pause())?;
+            }
+            let transaction = producer.begin().await?;
+            for index in 0..3 {
+                transaction
+                    .send(ProducerRecord::to("t").partition(PartitionIndex(index)).value(value))
+                    .await?;
+            }
+            transaction.commit().await?;
+            let mut values = Vec::new();
+            while values.len() < 3 {
+                values.extend(consumer.poll().await?.into_iter().map(|record| record.value));
+            }
+            assert_eq!(values, [(); 3].map(|()| Some(value.into())));
+            for reader in &mut readers {
+                while reader
+                    .next()
+                    .await
+                    .transpose()?
+                    .is_some_and(|read| read.records.unwrap_or_default().records.is_empty())
+                {}
+            }
+        }
+        anyhow::Ok(())
+    };
+    tokio::runtime::Runtime::new()?.block_on(async { tokio::time::timeout(LIMIT, work).await? })
 }

@@ -26,6 +26,7 @@ use crate::{
     channel::Channel,
     error::{Failed, Safety},
     login::Session,
+    silence::Suspects,
 };
 
 /// A lookup of a topic that isn't known is repeated this often, because a broker may lag behind the one that
@@ -83,6 +84,7 @@ struct State {
     cursor: usize,
     /// Of the newest view of a topic.
     version: u64,
+    suspects: Suspects,
 }
 
 /// The newest description of a cluster.
@@ -408,6 +410,14 @@ impl Cluster {
         self.state().topics.get(name).filter(|known| !known.is_wrong).map(|known| Arc::clone(&known.view))
     }
 
+    pub(crate) fn topics_known(&self) -> Vec<Arc<TopicView>> {
+        self.state().topics.values().map(|known| Arc::clone(&known.view)).collect()
+    }
+
+    pub(crate) fn suspects<T>(&self, with: impl FnOnce(&mut Suspects) -> T) -> T {
+        with(&mut self.state().suspects)
+    }
+
     /// Has a topic looked up again that this client changed.
     pub(crate) fn forget_topic(&self, name: &str) {
         if let Some(known) = self.state().topics.get_mut(name) {
@@ -487,9 +497,12 @@ impl Cluster {
         address: &str,
         call: impl Future<Output = Result<Response<T>, Status>>,
     ) -> Result<T, Failed> {
-        let failed = match tokio::time::timeout(wait, call).await {
-            Ok(Ok(response)) => return Ok(response.into_inner()),
-            Ok(Err(status)) => Failed::status(address, &status),
+        // Pinned here, or each future around it would hold room for a copy.
+        let call = std::pin::pin!(call);
+        let failed = match tokio::time::timeout(wait, self.unless_given_up(address, call)).await {
+            Ok(Ok(Ok(response))) => return Ok(response.into_inner()),
+            Ok(Ok(Err(status))) => Failed::status(address, &status),
+            Ok(Err(failed)) => failed,
             Err(_) => Failed::timed_out(address, wait),
         };
         if failed.may_retry(Safety::Repeatable) {
@@ -524,8 +537,10 @@ impl Cluster {
                 candidates.push(broker.address.clone());
             }
         }
-        let is_out =
-            |address: &String| state.brokers.values().any(|one| one.fenced && one.address == *address);
+        let is_out = |address: &String| {
+            state.suspects.is_silent(address)
+                || state.brokers.values().any(|one| one.fenced && one.address == *address)
+        };
         if !candidates.iter().all(is_out) {
             candidates.retain(|address| !is_out(address));
         }

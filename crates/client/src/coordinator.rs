@@ -114,10 +114,20 @@ impl Cluster {
         kind: CoordinatorType,
         key: &str,
     ) -> Result<Vec<String>, Failed> {
-        let address = self.any();
-        let mut client = ClusterServiceClient::new(self.channel(&address)?);
+        self.suspects(|all| all.kinds.insert(kind));
+        self.coordinators_at(&self.any(), kind, key).await
+    }
+
+    /// The same at one broker.
+    pub(crate) async fn coordinators_at(
+        &self,
+        address: &str,
+        kind: CoordinatorType,
+        key: &str,
+    ) -> Result<Vec<String>, Failed> {
+        let mut client = ClusterServiceClient::new(self.channel(address)?);
         let request = v1::FindCoordinatorRequest { r#type: kind.into(), key: key.to_owned() };
-        Ok(self.settle(&address, client.find_coordinator(request)).await?.grpc_addresses)
+        Ok(self.settle(address, client.find_coordinator(request)).await?.grpc_addresses)
     }
 
     /// Asks every live coordinator of a type: for what spans all shards.

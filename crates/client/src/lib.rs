@@ -49,6 +49,7 @@ mod producer;
 mod reader;
 mod recovery;
 mod replay;
+mod silence;
 mod storage;
 #[cfg(test)]
 mod tests;

@@ -248,7 +248,10 @@ impl Reading {
         look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             let answer = tokio::select! {
-                answer = answers.message() => answer,
+                answer = self.cluster.unless_given_up(&address, answers.message()) => match answer {
+                    Ok(answer) => answer,
+                    Err(failed) => return Ended::Failed(failed),
+                },
                 _ = look.tick() => {
                     if self.has_moved(&address).await {
                         return Ended::Moved;

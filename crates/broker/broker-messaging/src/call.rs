@@ -147,8 +147,14 @@ impl Call {
         let unserved = |why| Error::new(ErrorCode::NotCoordinator, why);
         let address = found.map_err(|failure| unserved(failure.message))?.pop();
         let address = address.ok_or_else(|| unserved(format!("{key:?} has no coordinator")))?;
-        let channel = self.node.channel(&self.context, address.into(), Traffic::Other)?;
-        response(timeout(COORDINATOR_TIMEOUT, attempt(channel)).await.map_err(|_| timed_out())?)
+        let channel = self.node.channel(&self.context, address.as_str().into(), Traffic::Other)?;
+        let is_replaced =
+            |image: &ClusterImage| image.serving_coordinators(kind).all(|one| *one.grpc_address != *address);
+        tokio::select! {
+            biased;
+            result = timeout(COORDINATOR_TIMEOUT, attempt(channel)) => response(result.map_err(|_| timed_out())?),
+            () = self.until(is_replaced) => Err(timed_out()),
+        }
     }
 }
 

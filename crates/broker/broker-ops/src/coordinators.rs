@@ -239,7 +239,7 @@ impl Coordinators {
             applied.borrow_and_update();
             let image = self.membership.metadata.image();
             let addresses: Vec<String> = if key.is_empty() {
-                image.coordinators(kind).map(|coordinator| coordinator.grpc_address.to_string()).collect()
+                image.serving_coordinators(kind).map(|one| one.grpc_address.to_string()).collect()
             } else {
                 let shard = shard_of(key, partitions).map(|index| Shard { kind, index });
                 let owner = shard.and_then(|shard| Owner::of(&image, shard));

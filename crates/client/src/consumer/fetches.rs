@@ -203,7 +203,11 @@ async fn read(
     let failed = match open(&calls, &address, requests).await {
         Err(failed) => failed,
         Ok(mut answers) => loop {
-            match answers.message().await {
+            let answer = match calls.cluster.unless_given_up(&address, answers.message()).await {
+                Ok(answer) => answer,
+                Err(failed) => break failed,
+            };
+            match answer {
                 Ok(Some(v1::FetchManyResponse { number, outcome: Some(outcome) })) => {
                     if to.send(News::Answer(RequestId(number), outcome)).await.is_err() {
                         return;

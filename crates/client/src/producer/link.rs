@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use futures::{Stream, StreamExt as _};
 use semel_client_core::producer::{Acknowledged, LinkId, Trouble};
 use semel_model::{Offset, Timestamp};
 use semel_proto::v1::{
     self, ErrorCode, log_service_client::LogServiceClient, produce_stream_response::Outcome,
 };
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
@@ -25,10 +26,32 @@ pub(super) async fn run(
     client: LogServiceClient<Channel>,
     requests: mpsc::Receiver<v1::ProduceStreamRequest>,
 ) {
-    let failed = carry(&inner, link, &address, client, requests).await;
+    let (sent, answered) = (watch::Sender::new(0), watch::Sender::new(0));
+    let silence = until_given_up(&inner, &address, sent.subscribe(), answered.subscribe());
+    let requests = ReceiverStream::new(requests).inspect(move |_| sent.send_modify(|count| *count += 1));
+    let failed = tokio::select! {
+        biased;
+        failed = carry(&inner, link, &address, client, requests, &answered) => failed,
+        Err(failed) = silence => failed,
+    };
     tracing::debug!(address = &*address, error = %failed.error, "produce stream ended");
     inner.state().core.lost(inner.now(), link, trouble(failed));
     inner.wake.notify_one();
+}
+
+/// Ends with an error if the broker is given up while it owes a response. An idle stream costs no probes.
+async fn until_given_up(
+    inner: &Inner,
+    address: &str,
+    mut sent: watch::Receiver<u64>,
+    mut answered: watch::Receiver<u64>,
+) -> Result<(), Failed> {
+    loop {
+        let done = *answered.borrow();
+        let Ok(owed) = sent.wait_for(|sent| *sent > done).await.map(|sent| *sent) else { return Ok(()) };
+        let all = async { drop(answered.wait_for(|answered| *answered >= owed).await) };
+        inner.cluster.unless_given_up(address, all).await?;
+    }
 }
 
 async fn carry(
@@ -36,14 +59,15 @@ async fn carry(
     link: LinkId,
     address: &Arc<str>,
     mut client: LogServiceClient<Channel>,
-    requests: mpsc::Receiver<v1::ProduceStreamRequest>,
+    requests: impl Stream<Item = v1::ProduceStreamRequest> + Send + 'static,
+    answered: &watch::Sender<u64>,
 ) -> Failed {
     let ended = |text: &str| Failed {
         address: address.to_string(),
         error: Box::new(v1::Error::new(ErrorCode::NetworkException, text)),
         fate: Fate::Unknown,
     };
-    let mut answers = match client.produce_stream(ReceiverStream::new(requests)).await {
+    let mut answers = match client.produce_stream(requests).await {
         Err(status) => {
             let failed = broken(address, &status);
             // A stream that is refused has appended nothing.
@@ -57,6 +81,7 @@ async fn carry(
             Ok(None) => return ended("the broker ended the stream"),
             Err(status) => return broken(address, &status),
         };
+        answered.send_modify(|count| *count += 1);
         let mut state = inner.state();
         match outcome {
             Some(Outcome::Response(response)) => {

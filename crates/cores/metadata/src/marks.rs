@@ -175,6 +175,16 @@ impl ClusterImage {
         self.marks.links.get(&peer).is_some_and(|fault| fault.is_isolated)
     }
 
+    /// The coordinators that may own shards: isolated ones only if there are no others.
+    pub fn serving_coordinators(
+        &self,
+        kind: crate::CoordinatorKind,
+    ) -> impl Iterator<Item = &crate::Coordinator> {
+        let is_isolated = |one: &crate::Coordinator| self.is_peer_isolated(Peer::Coordinator(one.id));
+        let has_others = self.coordinators(kind).any(|one| !one.stopping && !is_isolated(one));
+        self.coordinators(kind).filter(move |one| !(has_others && is_isolated(one)))
+    }
+
     /// [`is_peer_isolated`](Self::is_peer_isolated) for a broker's current registration.
     #[must_use]
     pub fn is_isolated(&self, broker: BrokerId) -> bool {
