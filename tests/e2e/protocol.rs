@@ -270,6 +270,22 @@ fn no_topic_is_deleted_where_that_is_forbidden() -> Result<()> {
 }
 
 #[test]
+fn semel_admits_the_producers_of_other_topics_when_one_has_filled_the_table() -> Result<()> {
+    let mut node = Dev::set(&["semel.producer.state.max.entries=36"])?;
+    let mut conn = Conn::open(node.kafka())?;
+    conn.create_topic("careless", 1, &[])?;
+    conn.create_topic("other", 1, &[])?;
+    let mut first_write = |topic| {
+        let batch = Batch::of(1_750_000_000_000, &[(None, Some(b"x"))]).by(conn.init_producer_id()?, 0);
+        anyhow::Ok(conn.produce(topic, 0, &batch.encode())?.code)
+    };
+    wait::until("a refusal", wire::LIMIT, || Ok((first_write("careless")? != code::NONE).then_some(())))?;
+    ensure!(first_write("other")? == code::NONE);
+    ensure!(first_write("careless")? != code::NONE);
+    node.stop()
+}
+
+#[test]
 fn semel_refuses_new_producers_rather_than_forget_one() -> Result<()> {
     const THROTTLING_QUOTA_EXCEEDED: i16 = 89;
     let mut node = Dev::set(&["semel.producer.state.max.entries=3"])?;

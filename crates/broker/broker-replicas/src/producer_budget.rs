@@ -1,7 +1,8 @@
 //! The broker's budget for producer state.
 //!
 //! A producer that is forgotten before `producer.id.expiration.ms` could have a retry stored twice. So nobody is forgotten
-//! early: at the limit new producers are refused, unless their user has room in the [`Reserve`], and those that are known go on.
+//! early: at the limit new producers are refused, unless their user has room in a [`Reserve`], and those that are known go on.
+//! Without logins, applications are told apart by their topics.
 //! Followers take what their leaders admitted.
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,10 +10,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use semel_budget::Principal;
 use semel_kafka_wire::ErrorCode;
 use semel_metrics::{IntCounter, IntGauge, Registry};
+use semel_model::TopicId;
 
 use crate::{
     failure::Failure,
-    reserve::{Charges, Reserve},
+    reserve::{Charges, Reserve, anonymous},
 };
 
 /// The reserve takes no partition beyond the largest value of the setting.
@@ -22,7 +24,8 @@ const PER_PARTITION_MAX: usize = 40_000_000;
 pub(crate) struct ProducerBudget {
     entries: IntGauge,
     entries_max: i64,
-    reserve: Reserve,
+    of_users: Reserve,
+    of_topics: Reserve,
     refused: IntCounter,
     /// So that only the beginning and the end of refusing are logged.
     is_refusing: AtomicBool,
@@ -37,7 +40,9 @@ impl ProducerBudget {
                 "Producer state entries: one for each producer and partition",
             ),
             entries_max,
-            reserve: Reserve::new("producer_state_reserve", entries_max),
+            of_users: Reserve::new("producer_state_reserve", entries_max),
+            // Smaller, as one application can use that of each of its topics.
+            of_topics: Reserve::new("producer_state_topic_reserve", entries_max / 3),
             refused: registry.counter(
                 "producers_refused_total",
                 "Batches of new producers refused at the limit of producer state",
@@ -51,16 +56,21 @@ impl ProducerBudget {
     }
 
     /// Counts an entry that a leader has made.
-    pub(crate) fn add(&self, charges: &mut Charges, principal: &Principal) {
+    pub(crate) fn add(&self, charges: &mut Charges, principal: &Principal, topic: TopicId) {
         if self.is_full() {
-            charges.add(&self.reserve, principal, 1);
+            let (reserve, account) = self.account(principal, topic);
+            charges.add(reserve, &account, 1);
         }
         self.entries.inc();
     }
 
     /// For a producer that is not among those `known` to its partition. Errors: THROTTLING_QUOTA_EXCEEDED, a retriable one.
-    pub(crate) fn admit(&self, principal: &Principal, known: usize) -> Result<(), Failure> {
-        if !self.is_full() || known < PER_PARTITION_MAX && self.reserve.has_room_for(principal) {
+    pub(crate) fn admit(&self, principal: &Principal, topic: TopicId, known: usize) -> Result<(), Failure> {
+        if !self.is_full() {
+            return Ok(());
+        }
+        let (reserve, account) = self.account(principal, topic);
+        if known < PER_PARTITION_MAX && reserve.has_room_for(&account) {
             return Ok(());
         }
         self.refused.inc();
@@ -69,6 +79,15 @@ impl ProducerBudget {
             tracing::error!("{why}");
         }
         Err(Failure::new(ErrorCode::ThrottlingQuotaExceeded, why))
+    }
+
+    /// Where and to whom an entry beyond the limit is charged.
+    fn account(&self, principal: &Principal, topic: TopicId) -> (&Reserve, Principal) {
+        if *principal == anonymous() {
+            (&self.of_topics, Principal::User(topic.to_string().into()))
+        } else {
+            (&self.of_users, principal.clone())
+        }
     }
 
     /// Why new producers are refused, if they are.

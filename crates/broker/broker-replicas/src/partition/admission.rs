@@ -93,7 +93,7 @@ impl Admission<'_> {
         self.partition.write(store, to)?;
         reserved.key_bytes.add(&self.partition.metrics.key_reserve, self.principal, key_bytes as usize);
         if is_new {
-            producers.add(&mut reserved.producers, self.principal);
+            producers.add(&mut reserved.producers, self.principal, self.partition.id.topic);
         }
         Ok(())
     }

@@ -210,7 +210,11 @@ impl Appender<'_> {
                 );
                 return Err(Failure::new(ErrorCode::NotEnoughReplicas, why));
             }
-            self.0.metrics.producers.admit(principal, store.replica.active_producers().len())?;
+            self.0.metrics.producers.admit(
+                principal,
+                self.0.id.topic,
+                store.replica.active_producers().len(),
+            )?;
         }
         admission.admit_keys(store);
         if connection.is_some() && conditions.keys.as_ref().is_some_and(|keys| !keys.is_empty()) {
