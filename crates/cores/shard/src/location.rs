@@ -69,6 +69,16 @@ impl Origin {
         let topic = image.topic_by_name(shard.kind.topic())?;
         Some(Self { topic: topic.id, leader_epoch: topic.partition(shard.index)?.leader_epoch })
     }
+
+    /// Whether an election since this leadership may have lost committed records.
+    pub(crate) fn may_have_lost_records(self, image: &ClusterImage, shard: Shard) -> bool {
+        let recovery =
+            image.recovery(semel_model::TopicPartition { topic: self.topic, partition: shard.index });
+        recovery
+            .and_then(|one| one.unclean_epoch.max(one.forced_epoch))
+            .is_some_and(|at| at > self.leader_epoch)
+            && Self::of(image, shard) != Some(self)
+    }
 }
 
 /// Whether `batches`, which the log has from the offset before `position`, begin with the last batch that a checkpoint has seen.

@@ -363,10 +363,12 @@ impl<R: Role, T> Shard<R, T> {
         }
         // After an unclean election the log may have other records where this one has read, and nothing behind them would show it.
         let origin = Origin::of(image, self.id);
-        if std::mem::replace(&mut self.origin, origin) != origin
-            && matches!(self.stage, Stage::Following { .. } | Stage::Loading { .. })
-        {
+        let before = std::mem::replace(&mut self.origin, origin);
+        if before != origin && matches!(self.stage, Stage::Following { .. } | Stage::Loading { .. }) {
             self.end();
+        } else if before.is_some_and(|before| before.may_have_lost_records(image, self.id)) {
+            // Until its next append an owner would go on answering from what is gone.
+            self.reload(at, "an election may have lost some of its records");
         }
         let mine = lease.filter(|lease| lease.owner == Some(self.me));
         if let Some(lease) = mine {

@@ -647,6 +647,30 @@ fn timers_fire_and_effects_are_settled_once() {
 }
 
 #[test]
+fn an_owner_forgets_what_an_unclean_election_has_lost() {
+    for (unclean_epoch, expected) in [(None, 3), (Some(LeaderEpoch(1)), 2)] {
+        let (mut log, mut rig) = first_owner();
+        for caller in 0..3 {
+            rig.ask(caller, Ask::Add(name("x"), 1));
+            rig.settle(&mut log);
+        }
+        // After a clean election too, to show that the log is not read then.
+        log.batches.pop();
+        log.end = Offset(3);
+        let mut image = cluster(A, 1, None);
+        let (partition, state) = image.topics().flat_map(|topic| topic.iter()).next().unwrap();
+        let elected = PartitionState { leader_epoch: LeaderEpoch(1), ..state.to_state(partition) };
+        let recovery = semel_metadata::recovery::PartitionRecovery { unclean_epoch, ..Default::default() };
+        image.apply(MetadataIndex(2), &Metadata::PartitionState(elected));
+        image.apply(MetadataIndex(2), &Metadata::PartitionRecovery { partition, recovery });
+        rig.cluster(&image);
+        rig.settle(&mut log);
+        rig.ask(3, Ask::Get(name("x")));
+        assert_eq!(rig.answers[&3], Ok(expected));
+    }
+}
+
+#[test]
 fn an_owner_that_is_wrong_about_the_log_reads_it_again() {
     let (mut log, mut rig) = first_owner();
     for caller in 0..3 {

@@ -140,7 +140,7 @@ impl<R: Role, T> Shard<R, T> {
     }
 
     /// The lease is still ours, but what we know of the log is wrong: read it again, under a marker that is there.
-    fn reload(&mut self, at: Moment, why: &str) {
+    pub(super) fn reload(&mut self, at: Moment, why: &str) {
         let lease = match &self.stage {
             Stage::Active(hold) => hold.lease.clone(),
             // The next owner reads it anyway.
