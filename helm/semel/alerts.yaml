@@ -188,6 +188,14 @@ groups:
           summary: 'Retention and compaction wait for {{ $value }} brokers after a metadata recovery'
           description: 'The disks fill up meanwhile. See which brokers: semel cluster health.'
           runbook: docs/how-to/runbooks.md#semelretentionpaused
+      - alert: SemelCleanupPolicyUnknown
+        expr: max by (namespace) (semel_health_causes{cause="cleanup_policy_unknown"}) > 0
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: 'A metadata recovery has left topics without a cleanup.policy'
+          description: 'They grow until you set one. See which topics: semel cluster health.'
+          runbook: docs/how-to/runbooks.md#semelcleanuppolicyunknown
       - alert: SemelReplicationFails
         expr: max by (namespace, cause) (semel_health_causes{cause=~"replicas_offline|replication_failing|reassignment_stalled"}) > 0
         for: 5m

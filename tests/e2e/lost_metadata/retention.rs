@@ -259,6 +259,10 @@ fn brokers_that_disagree_on_a_cleanup_policy_leave_none() -> Result<()> {
         await_setting(&cluster, "t", "cleanup.policy", "")?;
         await_setting(&cluster, "agreed", "cleanup.policy", "compact")?;
         await_values(&cluster, "t", 0, "a")?;
+        let health = || anyhow::Ok(cluster.semel(30, &["cluster", "health"])?.stdout);
+        wait::for_text("the cleanup.policy of topic t is empty", LIMIT, health)?;
+        semel(&cluster, "topic alter t --set cleanup.policy=delete --yes")?;
+        wait::until("the cause to end", LIMIT, || Ok((!health()?.contains("cleanup_policy")).then_some(())))?;
     }
     Ok(())
 }

@@ -32,6 +32,8 @@ kinds! {
         "start it, or check its log; if it is permanently lost, see whether its replicas are being replaced: semel auto-reassign status, or else: semel cluster drain ID; then: semel cluster unregister ID";
     RETENTION_PAUSED = "retention_paused", Warning,
         "start the broker with all its log directories; if it or one of them is permanently lost, stop it and run: semel cluster unregister ID --force";
+    CLEANUP_POLICY_UNKNOWN = "cleanup_policy_unknown", Warning,
+        "choose each topic's policy: semel topic alter TOPIC --set cleanup.policy=delete, or =compact; to keep everything, use delete with retention.ms=-1";
     BROKER_UNREACHABLE = "broker_unreachable", Critical,
         "restart it if it hangs; otherwise check the network, and its log for a stalled disk or too many open files";
     NODE_ISOLATED = "node_isolated", Warning,

@@ -150,15 +150,26 @@ pub fn awaits_settings(image: &ClusterImage) -> bool {
 /// The settings with which a topic loses no record, if a broker may yet tell the restored `image` of later ones than it has.
 #[must_use]
 pub fn suspended(topic: &Topic, image: &ClusterImage) -> Vec<(&'static str, &'static str)> {
-    // A topic that was created since begins with the first epoch.
-    let predates = image.history().restore().is_some_and(|restore| {
-        topic.iter().next().is_some_and(|(_, first)| first.leader_epoch.get() >= restore.first_epoch)
-    });
-    if predates && !topic.name.is_internal() && awaits_settings(image) {
+    if predates_recovery(topic, image) && !topic.name.is_internal() && awaits_settings(image) {
         unlimited().into()
     } else {
         Vec::new()
     }
+}
+
+/// The topics that a recovery has left with an empty `cleanup.policy`, because each value might have removed what was meant to stay.
+#[doc(hidden)]
+pub fn without_policy(image: &ClusterImage) -> impl Iterator<Item = &Topic> {
+    let is_empty =
+        |topic: &Topic| topic.configs.get(CLEANUP_POLICY.name()).is_some_and(|policy| policy.is_empty());
+    image.topics().filter(move |topic| predates_recovery(topic, image) && is_empty(topic))
+}
+
+fn predates_recovery(topic: &Topic, image: &ClusterImage) -> bool {
+    // A topic that was created since begins with the first epoch.
+    image.history().restore().is_some_and(|restore| {
+        topic.iter().next().is_some_and(|(_, first)| first.leader_epoch.get() >= restore.first_epoch)
+    })
 }
 
 fn common_policies(had: &str, now: &str) -> String {

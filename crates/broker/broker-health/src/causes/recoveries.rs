@@ -1,6 +1,6 @@
 //! The causes that come from the replicas' reports and objections.
 
-use semel_metadata::{health::HealthSubject, history::awaited_brokers};
+use semel_metadata::{health::HealthSubject, history::awaited_brokers, retention::without_policy};
 use semel_proto::recovery_v1::{PartitionRecovery, ReplicaRecovery};
 
 use super::Diagnosis;
@@ -38,6 +38,17 @@ impl Diagnosis<'_> {
                 "{lacks} since the metadata was recovered, and may know later settings; retention and compaction are paused"
             );
             self.add(kind::RETENTION_PAUSED, HealthSubject::Broker(broker), message, None);
+        }
+        let names: Vec<_> = without_policy(image).map(|topic| topic.name.to_string()).collect();
+        if let Some(first) = names.first() {
+            let others = match names.len() - 1 {
+                0 => String::new(),
+                count => format!(" and of {count} more"),
+            };
+            let message = format!(
+                "the cleanup.policy of topic {first}{others} is empty since the metadata was recovered, so no records are removed"
+            );
+            self.add(kind::CLEANUP_POLICY_UNKNOWN, HealthSubject::Cluster, message, None);
         }
         let all: Vec<_> = image.topics().flat_map(|topic| describe_recoveries(image, topic)).collect();
         let in_state = |state| all.iter().filter(|one| one.state == state).collect::<Vec<_>>();

@@ -12,7 +12,8 @@ use crate::{
 };
 
 /// Causes that are found from the subject's own partitions, or that block no client.
-const SKIPPED: [&str; 15] = [
+const SKIPPED: [&str; 16] = [
+    "cleanup_policy_unknown",
     "retention_paused",
     "mirror_stopped",
     "mirror_failing",
