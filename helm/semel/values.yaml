@@ -66,7 +66,7 @@ broker:
   replicas: 3
   # Kafka broker settings, such as {log.retention.ms: 30d, num.partitions: 6}. Each setting is passed to the role that uses it.
   settings: {}
-  # Whether to move partitions to new brokers after an upgrade.
+  # Whether to move partitions to new brokers and off full disks. With false, replicas move only for a repair or a drain.
   rebalance: true
   # The bytes per second that each broker may send and receive while partitions move during scaling. Default: no limit.
   moveRate: null
@@ -409,6 +409,14 @@ console:
   extraEnvFrom: []
   extraVolumes: []
   extraVolumeMounts: []
+
+# A CronJob that gives a broker or controller a new volume when the Kubernetes node with its local volume has been deleted. It needs
+# cluster-wide rights to list nodes and to change PersistentVolumes.
+volumeReplacement:
+  enabled: false
+  schedule: "*/2 * * * *"
+  # How long a pod must have waited for its node.
+  afterSeconds: 300
 
 # A pod for `kubectl exec deploy/semel-toolbox -- semel …`. Its log shows cluster events.
 toolbox:

@@ -23,6 +23,7 @@ ALL_OBJECTS = {
     "transactionCoordinator": KEDA, "groupCoordinator": KEDA, "schemaRegistry": {"enabled": True, **KEDA},
     "tls": {"issuer": {"name": "ca"}}, "nodes": {"generateSecret": True}, "users": {"secretName": "users"},
     "acls": {"enabled": True, "principals": {"User:a": []}}, "topics": [{"name": "orders"}], "console": {"enabled": True},
+    "volumeReplacement": {"enabled": True},
     "monitoring": {part: {"enabled": True} for part in ("serviceMonitor", "prometheusRule", "dashboards")},
 }
 ALIASES = "semel", "audit", "eventLog", "event_log"

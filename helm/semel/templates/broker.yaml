@@ -39,6 +39,7 @@ listen = "{{ include "semel.anyHost" .root }}:9490"
 allowed-hosts = {{ concat (list $service (printf "%s.svc.%s" $service .root.Values.clusterDomain)) (.root.Values.rest.allowedHosts | default list) | toJson }}
 {{- end }}
 {{- $security := merge dict (include "semel.listenerSettings" .root | fromYaml) (include "semel.nodeSettings" .root | fromYaml) (include "semel.aclSettings" .root | fromYaml) }}
+{{- if not .root.Values.broker.rebalance }}{{ $_ := set $security "semel.auto.reassign.balance" "false" }}{{ end }}
 {{- if (.root.Values.mirror).credentialsSecretName }}{{ $_ := set $security "semel.mirror.credentials.dir" "/etc/semel-mirror" }}{{ end }}
 
 {{ include "semel.settings" (merge dict .root.Values.broker.settings $security (include "semel.storageSettings" .root | fromYaml) (include "semel.registrySettings" .root | fromYaml) (dict "min.insync.replicas" (include "semel.minInSyncReplicas" .root))) }}

@@ -1,5 +1,8 @@
 //! `semel auto-reassign …`, and the marks of drained brokers.
 
+mod kubernetes;
+mod volumes;
+
 use clap::{Args, Subcommand};
 use semel_client::{
     Cluster, Error,
@@ -39,24 +42,28 @@ enum Command {
         /// The broker's id
         broker: i32,
     },
+    /// Give a pod a new volume if the Kubernetes node with its local volume is gone; the Helm chart runs this
+    ReplaceVolumes(volumes::Release),
 }
 
 pub(crate) async fn run(args: AutoReassignArgs, global: &Global, io: &mut Io) -> Result<(), Failure> {
-    let admin = global.connect().await?.admin();
     let unchanged = AlterAutoReassignRequest::default();
+    let undrained = if let Command::Undrain { broker } = args.command { Some(broker) } else { None };
     let change = match args.command {
+        Command::ReplaceVolumes(release) => return volumes::replace(&release, global, io).await,
         Command::Status => None,
         Command::Pause { cancel } => {
             Some(AlterAutoReassignRequest { paused: Some(true), cancel_moves: cancel, ..unchanged })
         }
         Command::Resume => Some(AlterAutoReassignRequest { paused: Some(false), ..unchanged }),
-        Command::Undrain { broker } => {
-            if admin.describe_cluster().await?.brokers.iter().all(|one| one.id != broker) {
-                return Err(crate::balance::unknown(broker));
-            }
-            Some(AlterAutoReassignRequest { undrain: vec![broker], ..unchanged })
-        }
+        Command::Undrain { broker } => Some(AlterAutoReassignRequest { undrain: vec![broker], ..unchanged }),
     };
+    let admin = global.connect().await?.admin();
+    if let Some(broker) = undrained
+        && admin.describe_cluster().await?.brokers.iter().all(|one| one.id != broker)
+    {
+        return Err(crate::balance::unknown(broker));
+    }
     if let Some(change) = change {
         admin.alter_auto_reassign(&change).await?;
     }
@@ -77,7 +84,7 @@ fn show(described: &DescribeAutoReassignResponse, io: &mut Io) -> Result<(), Fai
         }));
     }
     let hint = match state.as_str() {
-        "off" => "; to turn it on: semel config set --cluster semel.auto.reassign.enable=true",
+        "off" => "; to turn it on: semel config set semel.auto.reassign.enable=true",
         "paused" => "; to continue: semel auto-reassign resume",
         _ => "",
     };

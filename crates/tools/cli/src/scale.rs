@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// How long a controller may be silent until it counts as down.
-const SILENCE_MS_MAX: i64 = 5000;
+pub(crate) const SILENCE_MS_MAX: i64 = 5000;
 
 /// How many processes there shall be.
 #[derive(Args, Clone, Copy, Debug)]

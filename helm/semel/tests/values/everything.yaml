@@ -21,6 +21,7 @@ broker:
     host: kafka-{id}.example.com
     port: 9094
     annotations: {external-dns.alpha.kubernetes.io/hostname: "kafka-{id}.example.com"}
+volumeReplacement: {enabled: true}
 transactionCoordinator:
   autoscaling: {enabled: true, maxReplicas: 20, targetRequests: 5000}
 groupCoordinator:

@@ -20,7 +20,7 @@ export function autoReassignCard({ state, reasons, balances, bytesPerSecond, dra
     Goals: balances ? "Repair, drain, rack, disk, balance" : "Repair, drain",
     Rate: `${bytes(bytesPerSecond)}/s from each broker`,
     "Drained brokers": drainedBrokers.length > 0 && chips(...drainedBrokers.map((id) => brokerLink(id))),
-    "Turn it on": state === "off" && command("semel config set --cluster semel.auto.reassign.enable=true"),
+    "Turn it on": state === "off" && command("semel config set semel.auto.reassign.enable=true"),
   });
   const isPaused = state === "paused";
   return card(
