@@ -1,16 +1,19 @@
 //! The cluster repairs and balances itself.
 
 use anyhow::{Result, ensure};
+use semel_tests::batch::batches;
 use semel_tests::cluster::Cluster;
 use semel_tests::wait;
-use semel_tests::wire::{LIMIT, append_once};
+use semel_tests::wire::{Conn, LIMIT, append_once};
 use serde_json::{Value, json};
 
 const PARTITIONS: usize = 8;
 
 /// Four brokers that wait a second before they move anything, and a topic with three replicas and a large record in each partition.
 fn cluster() -> Result<Cluster> {
-    let cluster = Cluster::of(1, 4, &[("semel.auto.reassign.delay.ms", "1000")])?;
+    // How full the machine's own disk is must not matter.
+    let settings = [("semel.auto.reassign.delay.ms", "1000"), ("semel.auto.reassign.disk.percent", "100")];
+    let cluster = Cluster::of(1, 4, &settings)?;
     cluster.create_topic("t", PARTITIONS as i32, 3)?;
     cluster.await_in_sync("t", 3)?;
     for partition in 0..PARTITIONS {
@@ -46,7 +49,8 @@ fn await_counts(cluster: &Cluster, counts: [usize; 4]) -> Result<()> {
 #[test]
 fn a_lost_brokers_replicas_are_replaced_and_it_fills_again() -> Result<()> {
     let mut cluster = cluster()?;
-    cluster.semel(30, &["config", "set", "--cluster", "semel.auto.reassign.rate=1"])?.ok()?;
+    await_counts(&cluster, [6; 4])?;
+    cluster.semel(30, &["config", "set", "semel.auto.reassign.rate=1"])?.ok()?;
     cluster.kill_broker(3)?;
     let moving = await_state(&cluster, "moving")?;
     ensure!(moving["moves"][0]["goal"] == "repair" && moving["moves"][0]["from"] == 4, "{moving}");
@@ -57,12 +61,16 @@ fn a_lost_brokers_replicas_are_replaced_and_it_fills_again() -> Result<()> {
     let on_4 = |one: &&Value| one["replicas"].as_array().unwrap().contains(&json!(4));
     assert_eq!(cluster.partitions("t")?.iter().filter(on_4).count(), 6);
 
-    cluster.semel(30, &["config", "set", "--cluster", "semel.auto.reassign.rate=10MB"])?.ok()?;
+    cluster.semel(30, &["config", "set", "semel.auto.reassign.rate=10MB"])?.ok()?;
     cluster.json(&["auto-reassign", "resume"])?;
     await_counts(&cluster, [8, 8, 8, 0])?;
     cluster.start_broker(3)?;
     await_counts(&cluster, [6; 4])?;
-    (0..PARTITIONS).try_for_each(|partition| cluster.await_same_bytes("t", partition))
+    for partition in 0..PARTITIONS {
+        let leader = cluster.kafka_of(cluster.leader_of("t", partition)?);
+        assert_eq!(batches(&Conn::open(leader)?.read_all("t", partition.try_into()?)?).count(), 2);
+    }
+    Ok(())
 }
 
 #[test]

@@ -366,6 +366,11 @@ impl Feed {
             None => return Ok(Due::Nothing),
         };
         let feed::Flow { number, leader_epoch, next_offset: next, .. } = core;
+        // A partition learns of a new replica before the metadata is published that says whether it is throttled.
+        let is_unknown = |state: &semel_metadata::Partition| !state.replicas.contains(&self.follower);
+        if is_first && self.leader.membership.metadata.image().partition(id).is_some_and(is_unknown) {
+            return Ok(Due::Later(pause(semel_model::Millis(20))));
+        }
         let throttled = self.leader.throttle(&partition, self.follower);
         let size = throttled
             .filter(|(throttle, _)| throttle.spares_new_records())
