@@ -43,7 +43,7 @@ class Scene(NamedTuple):
         """A pattern of what the logs have reason to report."""
         if self.moment == NEW_DISK:
             # An unfinished copy of a compacted log starts over.
-            return "may have lost records|dropping the damaged part"
+            return "may have lost records|replicas are missing|dropping the damaged part"
         causes = {CONTROLLER: "no_quorum", **dict.fromkeys(COORDINATORS, "shards_without_owner")}
         return causes.get(self.role) if self.shape == "single" else None
 

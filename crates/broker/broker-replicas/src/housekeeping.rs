@@ -120,7 +120,8 @@ fn run(partitions: &Partitions) {
     let [mut heal, mut expiry, mut removal] =
         std::array::from_fn(|_| Periodic { last: partitions.clock.monotonic() });
     loop {
-        let calls = attention.wait(TICK);
+        let interval = settings.duration(PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS);
+        let calls = attention.wait(interval.clamp(TICK, REMOVAL));
         if calls.stop {
             return;
         }
@@ -132,7 +133,6 @@ fn run(partitions: &Partitions) {
                 std::thread::sleep(REOPEN_PAUSE);
             }
         }
-        let interval = settings.duration(PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS);
         let is_full = metrics.producers.is_full();
         if expiry
             .due(if is_full { interval.min(spaced(EXPIRY_WHEN_FULL, partitions)) } else { interval }, now)

@@ -100,6 +100,8 @@ pub struct Partitions {
     stepped_out: Mutex<BTreeMap<TopicPartition, (Duration, bool)>>,
     /// How many logs had known damage when housekeeping last looked.
     damaged: AtomicUsize,
+    /// The missing logs among those that are being opened, which their leaders will fill. They are logged together.
+    refilled: AtomicUsize,
     /// When the directories' own files were last looked through, on the monotonic clock.
     swept_at: Mutex<Option<Duration>>,
     retentions: Mutex<Retentions>,
@@ -211,6 +213,7 @@ impl Partitions {
             doomed: Mutex::default(),
             stepped_out: Mutex::default(),
             damaged: AtomicUsize::new(0),
+            refilled: AtomicUsize::new(0),
             swept_at: Mutex::default(),
             retentions: Mutex::new(retentions),
             elections: Mutex::new(elections),

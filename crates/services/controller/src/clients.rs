@@ -51,6 +51,7 @@ mod tests {
             clients: ClientShares::new(),
             own_id: semel_model::ControllerId(1),
             cluster_id: Arc::default(),
+            stopped: tokio::sync::watch::channel(None).1,
         };
         let queued = |user, count| {
             for _ in 0..count {

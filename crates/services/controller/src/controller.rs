@@ -214,6 +214,7 @@ impl Controller {
             inbox: self.inbox.clone(),
             own_id: self.own_id,
             cluster_id: Arc::clone(&self.cluster_id),
+            stopped: self.stopped.clone(),
         }
     }
 

@@ -44,6 +44,8 @@ pub struct ControllerRpc {
     pub(crate) inbox: Inbox<Event>,
     pub(crate) own_id: ControllerId,
     pub(crate) cluster_id: Arc<OnceLock<String>>,
+    /// Tells that the loop has ended.
+    pub(crate) stopped: watch::Receiver<Option<Stopped>>,
 }
 
 /// `semel.internal.v1.RaftService` of one controller.
@@ -348,10 +350,12 @@ async fn signs_of_life<Q, A>(
     read: fn(Q) -> Result<Beat, Status>,
     write: impl Fn(Reply, ControllerEpoch, MetadataIndex) -> Result<A, Status>,
 ) {
-    let mut open: Option<OpenStream> = None;
+    let (mut open, mut has_stopped): (Option<OpenStream>, _) = (None, rpc.stopped.clone());
     loop {
         let request = tokio::select! {
             request = requests.message() => request,
+            // The server's shutdown waits for open streams.
+            _ = has_stopped.wait_for(Option::is_some) => return,
             () = sender.closed() => return,
         };
         // A broken connection is the news this stream is for; dropping `open` tells it.

@@ -159,9 +159,11 @@ impl<R: Role> Host<R> {
             metrics: Metrics::new(&surroundings.registry, kind),
         };
         let stop = inner.stop.clone();
-        let (image, me, requests) =
-            (inner.image.subscribe(), Peer::Coordinator(inner.id), supervisor.metrics.requests.clone());
-        let probes = probe_peers(controllers, Box::new(move || (image.borrow().clone(), me, requests.get())));
+        // Not its requests: the brokers' health checks make those all the time.
+        let (image, me, appends) =
+            (inner.image.subscribe(), Peer::Coordinator(inner.id), supervisor.metrics.append_bytes.clone());
+        let prober = move || (image.borrow().clone(), me, appends.get_sample_count());
+        let probes = probe_peers(controllers, Box::new(prober));
         inner.tasks.spawn("probes", stop.clone().run_until_cancelled_owned(critical::task("probes", probes)));
         inner.tasks.spawn(
             "coordinator metadata",

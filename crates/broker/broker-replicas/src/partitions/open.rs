@@ -94,6 +94,12 @@ impl Partitions {
                 joined.flatten().collect()
             })
         };
+        if let replicas @ 1.. = self.refilled.swap(0, Ordering::Relaxed) {
+            tracing::warn!(
+                replicas,
+                "replicas are missing on this broker's disks, copying them from their leaders"
+            );
+        }
         let mut hosted = Hosted::clone(&self.hosted.load());
         let mut unopened = self.unopened.lock();
         unopened.extend(wanted.iter().map(|(id, _, _)| *id));
@@ -240,11 +246,17 @@ impl Partitions {
             self.restored.lock().remove(&id);
         }
         if let Completeness::Incomplete { high_watermark, .. } = store.replica.completeness {
-            tracing::error!(
-                partition = %name, log_end_offset = %store.log.log_end_offset(), known_committed = %high_watermark,
-                "this replica may have lost records, and will not become leader until its log has been compared with the other \
-                 replicas"
-            );
+            let is_empty = store.log.log_end_offset().max(high_watermark) == semel_model::Offset::ZERO;
+            if is_empty && image.partition(id).and_then(|state| state.leader).is_some_and(|id| id != self.me)
+            {
+                self.refilled.fetch_add(1, Ordering::Relaxed);
+            } else {
+                tracing::error!(
+                    partition = %name, log_end_offset = %store.log.log_end_offset(), known_committed = %high_watermark,
+                    "this replica may have lost records, and will not become leader until its log has been compared with the \
+                     other replicas"
+                );
+            }
             self.given_up.failed.lock().insert_incomplete(id, (self.me, self.registration.epoch()), image);
             self.given_up.look();
         }

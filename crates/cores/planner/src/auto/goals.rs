@@ -74,7 +74,8 @@ fn evacuate(draft: &mut Draft<'_>, goal: Goal, from: BrokerId, is_due: &dyn Fn(T
         is_due(id) && !state.removing_replicas.contains(&from) && draft.image.auto_move(id).is_none()
     };
     let planned = |id: TopicPartition| draft.plan.begin.iter().any(|(begun, ..)| *begun == id);
-    let held = draft.image.replicas_of(from).filter(|(id, state)| stays(*id, state) && !planned(*id)).count() - due.len();
+    let held = draft.image.replicas_of(from).filter(|(id, state)| stays(*id, state) && !planned(*id)).count()
+        - due.len();
     if held > 0 {
         draft.plan.obstacles.push(format!(
             "{held} of the replicas of broker {from} cannot move: their partitions have no leader, are being reassigned, or have opted out"
