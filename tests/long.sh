@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The parts of `scripts/test long`, which sources this file. Each is split into checks of minutes: an interruption loses the one that runs.
 
-LONG_PARTS=(released unit e2e simulate histories sweep interruptions matrix tables oracle ecosystem tiering tiered-suites restore kube install)
+LONG_PARTS=(released unit e2e simulate histories sweep interruptions outages matrix tables oracle ecosystem tiering tiered-suites restore kube install)
 # The exit code of a run that was stopped before anything failed: EX_TEMPFAIL.
 UNFINISHED=75
 
@@ -39,6 +39,12 @@ long_interruptions() {
   local scene scenes
   scenes=$(scripts/interruptions --list) || return
   for scene in $scenes; do attempt "interruptions of $scene" scripts/interruptions "$scene"; done
+}
+
+long_outages() {
+  local name names
+  scripts/tools python java nft && names=$(scripts/outages --list) || return
+  for name in $names; do attempt "outage $name" scripts/outages --short-timeouts "$name"; done
 }
 
 long_matrix() {
@@ -102,7 +108,7 @@ long_restore() {
   done
 }
 
-long_kube() { scripts/kube long; }
+long_kube() { scripts/kube long && { [[ -n ${KUBE_TEST_CONFIG:-} ]] || scripts/kube volumes; }; }
 
 long_install() { tests/install/run; }
 

@@ -1,0 +1,1 @@
+"""Outages of three hosts with the Helm chart's settings, under exactly-once loads. Start reading at `cases`."""

@@ -1,0 +1,137 @@
+"""The outages. Each is left in place while the load must go on, and returns its figures."""
+import itertools
+import subprocess
+import time
+from collections.abc import Callable
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from functools import partial
+
+from tests.rig import CheckError
+from tests.rig.wait import until, wait_for
+
+from .hosts import HOSTS, Hosts
+from .load import TOPIC, Load
+
+Figures = dict[str, object]
+# Long enough for every timeout of the servers to have had its effect.
+FAULT_S = 20
+# A client that has not committed by then stands still.
+STALL_S = 100
+CONTROLLERS = ("active", "standby", "standby-2")
+BROKERS = tuple(f"broker-{host}" for host in HOSTS)
+COORDINATORS = tuple(f"{kind}-coordinator-{host}" for kind in ("transaction", "group") for host in (1, 2))
+
+
+@dataclass(frozen=True)
+class Case:
+    name: str
+    run: Callable[[Hosts, Load], Figures]
+    has_kafka_form: bool = True
+    brokers: int = 3
+    settings: dict[str, object] = field(default_factory=dict)
+
+
+def outlast(load: Load, since: float) -> Figures:
+    """Waits until the fault has lasted, and every producer commits."""
+    if not wait_for(lambda: time.time() > since + FAULT_S and load.flows(time.time() - 3), STALL_S, 0.5, 0.5):
+        raise CheckError(f"clients stand still: {load.pauses(since)}")
+    return {f"{client} pause s": round(seconds, 1) for client, seconds in load.pauses(since).items()}
+
+
+def isolations(hosts: Hosts) -> int:
+    return sum(node.log.read_text().count("node isolated") for node in hosts.controllers)
+
+
+def link(dialler: str, listener: str, hosts: Hosts, load: Load) -> Figures:
+    with hosts.cut(hosts.named(dialler), hosts.named(listener)):
+        figures = outlast(load, time.time())
+        return figures | ({} if hosts.is_kafka else {"health": sorted({cause.name for cause in hosts.health()})})
+
+
+def power_cut(first: int, second: int, hosts: Hosts, load: Load) -> Figures:
+    """The pause counts from the start of the second host."""
+    hosts.cut_power()
+    for node in hosts.on(first):
+        node.spawn()
+    time.sleep(5)
+    since = time.time()
+    for node in hosts.on(second):
+        node.spawn()
+    return outlast(load, since)
+
+
+def freeze(host: int, hosts: Hosts, load: Load) -> Figures:
+    with ExitStack() as stack:
+        for node in hosts.on(host):
+            stack.enter_context(node.frozen())
+        return outlast(load, time.time())
+
+
+def flapping(hosts: Hosts, load: Load) -> Figures:
+    """For ten minutes, a link is broken half of the time."""
+    since = time.time()
+    while time.time() < since + 600:
+        with hosts.cut(hosts.broker(1), hosts.broker(2)):
+            time.sleep(8)
+        time.sleep(8)
+    if isolations(hosts) > 5:
+        raise CheckError(f"{isolations(hosts)} isolations")
+    return outlast(load, since) | {"isolations": isolations(hosts)}
+
+
+def overload(hosts: Hosts, load: Load) -> Figures:
+    """Sixteen busy processes for each core, for a minute."""
+    since, cores = time.time(), int(subprocess.check_output(["nproc"]))
+    hogs = [hosts.add(f"busy-{number}", "sh", "-c", "while :; do :; done") for number in range(16 * cores)]
+    time.sleep(60)
+    for hog in hogs:
+        hog.kill()
+    if isolations(hosts):
+        raise CheckError(f"{isolations(hosts)} isolations")
+    return outlast(load, since) | {"isolations": 0}
+
+
+def broker_lost(hosts: Hosts, load: Load) -> Figures:
+    """A fourth broker is killed, beside a topic of 200 MB. The p99 is compared from the first move to the last."""
+    def status() -> str:
+        return str(hosts.query("auto-reassign", "status")["state"])
+
+    def is_whole() -> bool:
+        topics = hosts.query("topic", "describe", TOPIC, "filled", "__consumer_offsets", "__transaction_state")
+        return all(len(one["isr"]) == len(one["replicas"]) == 3 for topic in topics for one in topic["partitions"])
+
+    hosts.semel("topic", "create", "filled", "--partitions=8")
+    hosts.semel("bench", "produce", "filled", "--records=2000", "--record-size=100000")
+    began = time.time()
+    time.sleep(30)
+    killed = time.time()
+    hosts.broker(4).kill()
+    until("the first move", lambda: status() == "moving", 1)
+    moving = time.time()
+    until("three replicas in sync", lambda: status() == "idle" and is_whole(), 2, 600)
+    whole = time.time()
+    figures = outlast(load, killed)
+    if status() != "idle":
+        raise CheckError("moves go on after the repair")
+    usual, during = load.p99_ms(began, killed), load.p99_ms(moving, whole)
+    return figures | {"repair s": round(whole - moving)} | {f"{one} p99 ms": f"{usual[one]:.0f} -> {during[one]:.0f}" for one in usual}
+
+
+def kind_of(name: str) -> str:
+    return name.rstrip("-123")
+
+
+def all_cases() -> list[Case]:
+    pairs = itertools.permutations(CONTROLLERS + BROKERS + COORDINATORS, 2)
+    # Controllers connect only to each other.
+    links = [(one, other) for one, other in pairs if one not in CONTROLLERS or other in CONTROLLERS]
+    return [
+        *(Case(f"link/{kind_of(one)}>{kind_of(other)}/{one}>{other}", partial(link, one, other), one in BROKERS and other in BROKERS)
+          for one, other in links),
+        *(Case(f"power-cut/{first},{second}", partial(power_cut, first, second)) for first, second in itertools.permutations(HOSTS, 2)),
+        *(Case(f"freeze/{host}", partial(freeze, host)) for host in HOSTS),
+        Case("overload/cpu", overload, has_kafka_form=False),
+        Case("flapping/link", flapping, has_kafka_form=False),
+        Case("broker-lost/4", broker_lost, has_kafka_form=False, brokers=4, settings={"semel.auto.reassign.delay.ms": 15_000}),
+    ]

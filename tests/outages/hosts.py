@@ -1,0 +1,97 @@
+"""Three hosts in this process's network namespace: their nodes, disks and links."""
+import signal
+import subprocess
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.rig.cluster import Cluster
+from tests.rig.net import port_of
+from tests.rig.nodes import BROKER, CONTROLLER, COORDINATORS, KafkaNode, Node
+from tests.rig.process import stop_all
+from tests.rig.shapes import Separate, listen
+from tests.sweep.disks import Volume
+
+HOSTS = (1, 2, 3)
+# Packets are matched by their sender's group.
+FIRST_GROUP = 61000
+CHART_SETTINGS = {"min.insync.replicas": 2, "default.replication.factor": 3}
+
+
+@dataclass(frozen=True)
+class Semel(Separate):
+    """A node's number is its host's. The first two hosts have a coordinator of each kind."""
+
+    def nodes(self, folder: Path, addresses: Iterator[str]) -> Iterator[Node]:
+        nodes = list(super().nodes(folder, addresses))
+        for role in COORDINATORS:
+            nodes.append(Node(folder, role, 2, listen(addresses)))
+            nodes[-1].keys = dict(nodes[-2].keys)
+        yield from nodes
+
+
+@dataclass(frozen=True)
+class Kafka(Separate):
+    """Each host has a process that is both broker and controller."""
+
+    def nodes(self, folder: Path, addresses: Iterator[str]) -> Iterator[Node]:
+        nodes = [KafkaNode(folder, BROKER, number, {"kafka": next(addresses), "controller": next(addresses)}) for number in HOSTS]
+        voters = ",".join(f"{node.number}@{node.listeners['controller']}" for node in nodes)
+        for node in nodes:
+            node.voter, node.ready = voters, "Kafka Server started"
+            node.environment |= {"KAFKA_HEAP": "512m", "JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1"}
+            yield node
+
+
+class Hosts(Cluster):
+    def __init__(self, folder: Path, shape: Separate, settings: dict[str, object]) -> None:
+        super().__init__(folder, shape, CHART_SETTINGS | settings)
+        self.is_kafka = isinstance(shape, Kafka)
+        for group, node in enumerate(self.nodes, FIRST_GROUP):
+            node.launcher = [*node.launcher, f"--regid={group}", "--clear-groups"]
+        self.volumes: list[Volume] = []
+
+    def on(self, host: int) -> list[Node]:
+        return [node for node in self.nodes if node.number == host]
+
+    def named(self, name: str) -> Node:
+        """`active`, `standby` and `standby-2` are controllers. Other names are those of the nodes' logs."""
+        if name.startswith(("active", "standby")):
+            leader = next(one["id"] for one in self.query("cluster", "status")["controllers"] if one["leader"])
+            ordered = sorted((node for node in self.nodes if node.role == CONTROLLER), key=lambda node: node.number != leader)
+            return ordered[["active", "standby", "standby-2"].index(name)]
+        return next(node for node in self.nodes if node.name == name)
+
+    @contextmanager
+    def cut(self, dialler: Node, listener: Node) -> Iterator[None]:
+        """Drops what one node sends to the other's listeners, as a firewall does. Connections in the other direction go on."""
+        ports = [port_of(address) for address in listener.listeners.values()]
+        group = FIRST_GROUP + self.nodes.index(dialler)
+        # Marked when sent and dropped when received, or the sender would be told.
+        rules = f"""table inet cut {{
+            chain sent {{ type filter hook output priority 0; meta skgid {group} tcp dport {{ {str(ports)[1:-1]} }} meta mark set 1; }}
+            chain received {{ type filter hook input priority 0; meta mark 1 drop; }}
+        }}"""
+        subprocess.run(["nft", "--file=-"], input=rules, text=True, check=True)
+        try:
+            yield
+        finally:
+            subprocess.run(["nft", "delete", "table", "inet", "cut"], check=True)
+
+    @contextmanager
+    def own_disks(self) -> Iterator[None]:
+        """A file system that can lose power, for all hosts. To be entered before the start."""
+        with ExitStack() as stack:
+            self.volumes = [Volume(self.data)]
+            stack.callback(self.volumes[0].remove)
+            yield
+
+    def cut_power(self) -> None:
+        for node in self.nodes:
+            node.send(signal.SIGSTOP)
+        for volume in self.volumes:
+            volume.cut_power()
+        stop_all(self.nodes, signal.SIGKILL)
+        for volume in self.volumes:
+            volume.restore_power()
