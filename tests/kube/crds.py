@@ -10,7 +10,7 @@ from .manifests import Object
 from .tools import ROOT, fail, run
 
 CRDS = ROOT / ".tools/crds"
-BUILT_IN = "v1", "apps/v1", "batch/v1", "policy/v1", "autoscaling/v2", "networking.k8s.io/v1"
+BUILT_IN = "v1", "apps/v1", "batch/v1", "policy/v1", "autoscaling/v2", "networking.k8s.io/v1", "rbac.authorization.k8s.io/v1"
 EXPECTED = {"Certificate", "ScaledObject", "ServiceMonitor", "PrometheusRule", "GRPCRoute"}
 
 

@@ -125,6 +125,19 @@ metadata:
     eks.amazonaws.com/role-arn: arn:aws:iam::111122223333:role/semel
 automountServiceAccountToken: false
 ---
+# Source: semel/templates/volumes.yaml
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: semel-volumes
+  labels:
+    app.kubernetes.io/name: "semel"
+    app.kubernetes.io/instance: "semel"
+    app.kubernetes.io/component: tool
+    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: semel-0.1.3
+---
 # Source: semel/templates/broker.yaml
 apiVersion: v1
 kind: ConfigMap
@@ -159,6 +172,7 @@ data:
     "log.retention.ms" = "2592000000"
     "min.insync.replicas" = "2"
     "sasl.enabled.mechanisms" = "SCRAM-SHA-512,SCRAM-SHA-256"
+    "semel.auto.reassign.balance" = "false"
     "semel.backup.interval.ms" = "1m"
     "semel.backup.retention.ms" = "30d"
     "semel.object.store.authentication" = "workload-identity"
@@ -511,6 +525,70 @@ spec:
   accessModes: [ReadWriteOnce]
   storageClassName: "fast"
   resources: {requests: {storage: 4Gi}}
+---
+# Source: semel/templates/volumes.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: semel-volumes-836ff184
+  labels:
+    app.kubernetes.io/name: "semel"
+    app.kubernetes.io/instance: "semel"
+    app.kubernetes.io/component: tool
+    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: semel-0.1.3
+rules:
+  - {"apiGroups":[""],"resources":["nodes"],"verbs":["list"]}
+  - {"apiGroups":[""],"resources":["persistentvolumes"],"verbs":["get","patch"]}
+---
+# Source: semel/templates/volumes.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: semel-volumes-836ff184
+  labels:
+    app.kubernetes.io/name: "semel"
+    app.kubernetes.io/instance: "semel"
+    app.kubernetes.io/component: tool
+    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: semel-0.1.3
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: semel-volumes-836ff184}
+subjects:
+  - {kind: ServiceAccount, name: semel-volumes, namespace: "log"}
+---
+# Source: semel/templates/volumes.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: semel-volumes
+  labels:
+    app.kubernetes.io/name: "semel"
+    app.kubernetes.io/instance: "semel"
+    app.kubernetes.io/component: tool
+    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: semel-0.1.3
+rules:
+  - {"apiGroups":[""],"resourceNames":["semel-broker-0","semel-broker-1","semel-broker-2","semel-broker-3","semel-broker-4","semel-broker-5","semel-controller-1","semel-controller-2","semel-controller-3","semel-controller-4","semel-controller-5"],"resources":["pods"],"verbs":["get","delete"]}
+  - {"apiGroups":[""],"resourceNames":["data-semel-broker-0","data-semel-broker-1","data-semel-broker-2","data-semel-broker-3","data-semel-broker-4","data-semel-broker-5","data-semel-controller-1","data-semel-controller-2","data-semel-controller-3","data-semel-controller-4","data-semel-controller-5"],"resources":["persistentvolumeclaims"],"verbs":["get","patch","delete"]}
+---
+# Source: semel/templates/volumes.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: semel-volumes
+  labels:
+    app.kubernetes.io/name: "semel"
+    app.kubernetes.io/instance: "semel"
+    app.kubernetes.io/component: tool
+    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: semel-0.1.3
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: semel-volumes}
+subjects:
+  - {kind: ServiceAccount, name: semel-volumes, namespace: "log"}
 ---
 # Source: semel/templates/broker.yaml
 # Each broker by its own name, for clients that know which one they want.
@@ -1252,7 +1330,7 @@ spec:
         app.kubernetes.io/component: broker
       annotations:
         # Without the controllers' addresses: brokers learn of new ones by themselves.
-        checksum/config: 3bd5e08bcf61ea91500e744107360a04b9ca81e089486d300453efb747e20d5c
+        checksum/config: a514ca3f832696fe569f77f3356180326c2d2bc07581981349bbdcb5d69f31e7
         example/note: "1"
     spec:
       automountServiceAccountToken: false
@@ -1505,6 +1583,88 @@ spec:
         storageClassName: "fast"
         resources: {requests: {storage: 4Gi}}
 ---
+# Source: semel/templates/volumes.yaml
+# Gives a broker or controller a new volume when the Kubernetes node with its local volume is gone.
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: semel-volumes
+  labels:
+    app.kubernetes.io/name: "semel"
+    app.kubernetes.io/instance: "semel"
+    app.kubernetes.io/component: tool
+    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: semel-0.1.3
+spec:
+  schedule: "*/2 * * * *"
+  concurrencyPolicy: Forbid
+  successfulJobsHistoryLimit: 1
+  jobTemplate:
+    spec:
+      backoffLimit: 0
+      activeDeadlineSeconds: 300
+      template:
+        metadata:
+          labels:
+            app.kubernetes.io/name: "semel"
+            app.kubernetes.io/instance: "semel"
+            app.kubernetes.io/component: tool
+            app.kubernetes.io/version: "0.1.3"
+            app.kubernetes.io/managed-by: Helm
+            helm.sh/chart: semel-0.1.3
+        spec:
+          serviceAccountName: semel-volumes
+          
+          restartPolicy: Never
+          terminationGracePeriodSeconds: 2
+          automountServiceAccountToken: true
+          enableServiceLinks: false
+          securityContext:
+            runAsNonRoot: true
+            runAsUser: 65532
+            runAsGroup: 65532
+            fsGroup: 65532
+            fsGroupChangePolicy: OnRootMismatch
+            seccompProfile: {type: RuntimeDefault}
+          imagePullSecrets:
+            - name: "registry"
+          containers:
+            - name: replace-volumes
+              args:
+                - auto-reassign
+                - replace-volumes
+                - --name=semel
+                - --brokers=6
+                - --broker-size=1Ti
+                - --controllers=5
+                - --controller-size=4Gi
+                - --after=300
+              
+              image: registry.example/semel/semel:0.1.0-rc.1
+              imagePullPolicy: IfNotPresent
+              resources:
+                requests: {cpu: 50m, memory: 64Mi}
+                limits: {memory: 512Mi}
+              securityContext:
+                allowPrivilegeEscalation: false
+                readOnlyRootFilesystem: true
+                capabilities: {drop: [ALL]}
+              # What it said last is in the pod's status.
+              terminationMessagePolicy: FallbackToLogsOnError
+              env:
+                - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
+                - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
+                - name: SEMEL_SERVER
+                  value: semel:9190
+              volumeMounts:
+                - {name: tls, mountPath: /etc/semel-tls, readOnly: true}
+                - {name: scratch, mountPath: /tmp}
+          volumes:
+            - {name: tls, secret: {secretName: "semel-tls", defaultMode: 0440}}
+            - name: scratch
+              emptyDir: {}
+---
 # Source: semel/templates/tls.yaml
 apiVersion: cert-manager.io/v1
 kind: Certificate
@@ -1702,6 +1862,22 @@ spec:
             summary: '{{ $labels.instance }} leads partitions that cannot be written or read: {{ $labels.cause }}'
             description: 'For details: semel cluster health.'
             runbook: docs/how-to/runbooks.md#semelpartitionsnotserved
+        - alert: SemelLinkBroken
+          expr: max by (namespace) (semel_health_causes{cause="link_broken"}) > 0
+          for: 1m
+          labels: {severity: page}
+          annotations:
+            summary: Two nodes cannot reach each other, and requests that need both fail
+            description: 'For details: semel cluster health.'
+            runbook: docs/how-to/runbooks.md#semellinkbroken
+        - alert: SemelNodeIsolated
+          expr: max by (namespace) (semel_health_causes{cause="node_isolated"}) > 0
+          for: 5m
+          labels: {severity: ticket}
+          annotations:
+            summary: '{{ $value }} nodes have been isolated for 5 minutes because of a broken link'
+            description: 'For details: semel cluster health.'
+            runbook: docs/how-to/runbooks.md#semelnodeisolated
         - alert: SemelElectionNeeded
           expr: max by (namespace) (semel_health_causes{cause="election_needed"}) > 0
           for: 1m
@@ -1725,6 +1901,14 @@ spec:
             summary: 'Retention and compaction wait for {{ $value }} brokers after a metadata recovery'
             description: 'The disks fill up meanwhile. See which brokers: semel cluster health.'
             runbook: docs/how-to/runbooks.md#semelretentionpaused
+        - alert: SemelCleanupPolicyUnknown
+          expr: max by (namespace) (semel_health_causes{cause="cleanup_policy_unknown"}) > 0
+          for: 30m
+          labels: {severity: ticket}
+          annotations:
+            summary: 'A metadata recovery has left topics without a cleanup.policy'
+            description: 'They grow until you set one. See which topics: semel cluster health.'
+            runbook: docs/how-to/runbooks.md#semelcleanuppolicyunknown
         - alert: SemelReplicationFails
           expr: max by (namespace, cause) (semel_health_causes{cause=~"replicas_offline|replication_failing|reassignment_stalled"}) > 0
           for: 5m

@@ -8,3 +8,9 @@ test ! -e semel-cluster
 run docs/how-to/operations/without-a-checkout.sh
 await semel topic create replicated --replication-factor 3 --if-not-exists
 await semel cluster health
+
+run docs/how-to/auto-reassign/turn-it-on-in-an-upgraded-cluster.sh
+run docs/how-to/auto-reassign/pause-it.sh
+printed 'paused' 'idle'
+run docs/how-to/auto-reassign/check-the-result.sh
+printed 'idle' 'repair, drain'
