@@ -22,6 +22,8 @@ const REPORT_ROUNDS: u32 = 5;
 const HOLD_ROUNDS: [u32; 4] = [4, 36, 144, 288];
 /// After this many rounds without a broken link, about an hour, a node's relapses are forgotten.
 const FORGET_ROUNDS: u32 = 3600;
+/// Enough for every choice among nine nodes. The search runs on the controller's loop.
+const SEARCH_STEPS: u32 = 1024;
 
 /// The reports, and what has happened to isolated nodes.
 #[derive(Debug, Default)]
@@ -104,7 +106,10 @@ impl Isolation {
         let mut isolated = network.cover(held);
         if network.left(&isolated).next().is_some() {
             // An earlier choice may have hit the wrong end, and used up what the cluster can spare.
-            let fresh = network.cover(BTreeSet::new());
+            let mut fresh = network.cover(BTreeSet::new());
+            if network.left(&fresh).next().is_some() {
+                fresh = network.search(BTreeSet::new(), &mut { SEARCH_STEPS }).unwrap_or(fresh);
+            }
             if network.left(&fresh).count() < network.left(&isolated).count() {
                 isolated = fresh;
             }
@@ -182,6 +187,23 @@ impl Network<'_> {
         isolated
     }
 
+    /// Adds nodes to `isolated` so that no confirmed link matters, by trying both ends of each. [`Self::cover`] can miss such a set.
+    fn search(&self, isolated: BTreeSet<Peer>, steps: &mut u32) -> Option<BTreeSet<Peer>> {
+        let Some(&Link { from, to, .. }) = self.left(&isolated).next() else { return Some(isolated) };
+        *steps = steps.checked_sub(1)?;
+        let mut ends = [(to, from), (from, to)];
+        ends.sort_by_key(|(end, _)| matches!(end, Peer::Broker(..)));
+        let mut ends = ends
+            .into_iter()
+            .filter(|(end, other)| self.may_blame(*end, *other) && self.can_spare(*end, &isolated));
+        ends.find_map(|(end, _)| self.search(isolated.iter().copied().chain([end]).collect(), steps))
+    }
+
+    /// A node that the controller does not hear either is the one at fault.
+    fn may_blame(&self, end: Peer, other: Peer) -> bool {
+        (self.is_heard)(other) || !(self.is_heard)(end)
+    }
+
     /// The node in the most broken links. Among equals a coordinator is cheaper to lose than a broker. A broker that others cannot
     /// reach, but that reaches them, goes on copying records and forwarding requests.
     fn most_at_fault(&self, isolated: &BTreeSet<Peer>) -> Option<Peer> {
@@ -189,8 +211,7 @@ impl Network<'_> {
         let mut blame: BTreeMap<Peer, (usize, bool, usize)> = BTreeMap::new();
         for link in self.links.iter().filter(|link| !link.is_avoided(isolated)) {
             for (end, other) in [(link.from, link.to), (link.to, link.from)] {
-                // A node that the controller does not hear either is the one at fault.
-                if (self.is_heard)(other) || !(self.is_heard)(end) {
+                if self.may_blame(end, other) {
                     let (links, is_confirmed, incoming) = blame.entry(end).or_default();
                     *links += 1;
                     *is_confirmed |= link.is_confirmed;

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use semel_metadata::{ClusterImage, CoordinatorId, CoordinatorKind};
+use semel_metadata::{ClusterImage, Coordinator, CoordinatorId, CoordinatorKind, probes::Peer};
 use semel_model::{Backoff, BrokerId};
 
 /// A node that reaches the leader is turned away once, or a few times within moments.
@@ -57,18 +57,22 @@ impl Stranded {
         true
     }
 
-    /// Whether the leader is left without a majority of the brokers, or without any coordinator of a kind.
+    /// Whether the cluster lacks more than one broker, half of its brokers, or all coordinators of a kind; or cannot avoid a broken link.
     fn are_needed(&self, image: &ClusterImage) -> bool {
         let has =
             |visitor| self.visits.get(&visitor).is_some_and(|(first, last)| *last >= *first + STRANDED_AFTER);
-        let served = image.alive_brokers().filter(|one| !has(Visitor::Broker(one.id))).count();
+        let served = image.connected_brokers().filter(|one| !has(Visitor::Broker(one.id))).count();
         let stranded = image.brokers().filter(|one| has(Visitor::Broker(one.id))).count();
-        let lacks_brokers = stranded > 0 && served * 2 <= image.brokers().count();
+        let (count, has_broken_link) =
+            (image.brokers().count(), image.link_faults().any(|(_, one)| !one.is_isolated));
+        let lacks_brokers = stranded > 0 && (served * 2 <= count || served + 1 < count || has_broken_link);
+        let is_out = |one: &Coordinator| {
+            has(Visitor::Coordinator(one.kind, one.id)) || image.is_peer_isolated(Peer::Coordinator(one.id))
+        };
         lacks_brokers
             || self.visits.keys().any(|&visitor| match visitor {
                 Visitor::Coordinator(kind, _) => {
-                    has(visitor)
-                        && image.coordinators(kind).all(|one| has(Visitor::Coordinator(kind, one.id)))
+                    has(visitor) && (has_broken_link || image.coordinators(kind).all(is_out))
                 }
                 Visitor::Broker(_) => false,
             })
@@ -77,13 +81,22 @@ impl Stranded {
 
 #[cfg(test)]
 mod tests {
-    use semel_metadata::{Record, testing::registration};
+    use semel_metadata::{
+        Record,
+        marks::{LinkFault, Mark},
+        testing::registration,
+    };
     use semel_model::{BrokerEpoch, MetadataIndex};
 
     use super::*;
 
     /// The seconds at which a follower asks, while these nodes of a cluster with three brokers keep coming to it.
     fn requests(visitors: &[Visitor]) -> Vec<u64> {
+        requests_beside(None, visitors)
+    }
+
+    /// The same while broker 3 has that fault.
+    fn requests_beside(fault: Option<LinkFault>, visitors: &[Visitor]) -> Vec<u64> {
         let (mut image, mut stranded) = (ClusterImage::new(), Stranded::default());
         for broker in (1..=3).map(BrokerId) {
             image.apply(MetadataIndex(1), &Record::RegisterBroker(registration(broker, "h", 1, "h:2")));
@@ -93,6 +106,7 @@ mod tests {
                 &Record::BrokerFence { broker, epoch, fenced: false, shutting_down: false },
             );
         }
+        image.apply(MetadataIndex(3), &Mark::Link(Peer::Broker(BrokerId(3), BrokerEpoch(1)), fault).record());
         let is_due = |second: &u64| {
             let now = Duration::from_secs(*second);
             visitors.iter().for_each(|visitor| stranded.turned_away(*visitor, now));
@@ -107,5 +121,10 @@ mod tests {
         assert_eq!(requests(&[one, unknown]), [0; 0]);
         assert_eq!(requests(&[one, two]), [2, 32, 92, 212]);
         assert_eq!(requests(&[Visitor::Coordinator(CoordinatorKind::Group, CoordinatorId([1; 16]))])[0], 2);
+        for is_isolated in [true, false] {
+            let fault = || Some(LinkFault { is_isolated, reason: "".into() });
+            assert_eq!(requests_beside(fault(), &[one])[0], 2);
+            assert_eq!(requests_beside(fault(), &[unknown]), [0; 0]);
+        }
     }
 }

@@ -88,6 +88,8 @@ fn the_fewest_and_cheapest_nodes_are_isolated() {
         (CHART, "b2>b1 b3>b1 t1>b1 g1>b1", "b1"),
         // Two hosts cannot reach each other.
         (CHART, "b1>b2 b2>b1 b1>t2 b1>g2 t1>b2 g1>b2 t1>g2 g1>t2 t2>b1 g2>b1 b2>t1 b2>g1", "b2 g2 t2"),
+        // The broker with the most broken links is one that has to stay.
+        (CHART, "t1>b1 b1>t1 g1>b1 b1>g1 b2>b3", "b3 g1 t1"),
         // The last coordinator of a kind stays.
         ("b1 b2 b3 t1", "b1>t1", "b1"),
         ("b1 b2 b3 t1", "b1>t1 b2>t1 b3>t1", "t1!"),
@@ -135,4 +137,23 @@ fn a_new_leader_keeps_a_mark_until_the_nodes_have_found_it() {
     bench.after(2, "b1>b2");
     bench.isolation = Isolation::default();
     assert_eq!([bench.after(9, ""), bench.after(5, "")], ["b2", ""]);
+}
+
+proptest::proptest! {
+    #[test]
+    fn no_link_stays_broken_if_a_majority_is_connected(
+        pairs in proptest::collection::vec((0..7_usize, 0..7_usize), 1..20),
+        [broker, transaction, group] in [0..3_usize, 3..5, 5..7],
+    ) {
+        let names: Vec<_> = CHART.split(' ').collect();
+        let touches_minority = |(from, to): &&(usize, usize)| from != to && [broker, transaction, group].iter().any(|one| one == from || one == to);
+        let links: Vec<_> = pairs.iter().filter(touches_minority).map(|(from, to)| format!("{}>{}", names[*from], names[*to])).collect();
+        let mut bench = Bench::new(CHART);
+        let marked = bench.after(3, &links.join(" "));
+        proptest::prop_assert!(!marked.contains('!'), "{links:?}: {marked}");
+        // A node may be readmitted whose peers are all isolated, but nothing more is isolated.
+        let isolations = bench.isolations;
+        proptest::prop_assert!(!bench.after(60, &links.join(" ")).contains('!'));
+        proptest::prop_assert_eq!(bench.isolations, isolations, "{:?}", links);
+    }
 }
