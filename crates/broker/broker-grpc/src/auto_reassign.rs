@@ -29,6 +29,7 @@ service!(
             &self,
             request: Request<pb::DescribeAutoReassignRequest>,
         ) -> Result<Response<pb::DescribeAutoReassignResponse>, Status> {
+            self.gate.get()?.admin.auto_reassign.look_at_disks(&context(&request)).await?;
             let described = self.gate.read_blocking(&self.calls, request, |ops, context, _| ops.admin.auto_reassign.describe(context));
             Ok(Response::new(described.await?))
         }

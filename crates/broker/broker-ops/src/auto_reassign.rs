@@ -11,7 +11,10 @@ use semel_broker_replicas::{DirectoryInfo, Failure};
 use semel_controller_client::Repeat;
 use semel_env::Clock;
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::ClusterImage;
+use semel_metadata::{
+    ClusterImage,
+    config::{FOLLOWER_RATE, LEADER_RATE, throttled_rate},
+};
 use semel_model::{MetadataIndex, TopicPartition};
 use semel_planner::auto::{Plan, Policy, Usage, Watch};
 use semel_proto::{
@@ -23,7 +26,7 @@ use semel_proto::{
 };
 use semel_transport::grpc::{ChannelPool, forwarded};
 
-use crate::{context::RequestContext, log_dirs::LogDirAdmin};
+use crate::{context::RequestContext, log_dirs::LogDirAdmin, peers::BRIEF};
 
 /// How long the controller may take, and then the metadata here.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -34,6 +37,7 @@ pub struct AutoReassign {
     log_dirs: Arc<LogDirAdmin>,
     clock: Arc<dyn Clock>,
     watch: Mutex<Watch>,
+    disks: Mutex<planning::Disks>,
     channels: ChannelPool,
 }
 
@@ -43,7 +47,24 @@ impl AutoReassign {
         log_dirs: Arc<LogDirAdmin>,
         clock: Arc<dyn Clock>,
     ) -> Self {
-        Self { membership, log_dirs, clock, watch: Mutex::default(), channels: ChannelPool::default() }
+        Self {
+            membership,
+            log_dirs,
+            clock,
+            watch: Mutex::default(),
+            disks: Mutex::default(),
+            channels: ChannelPool::default(),
+        }
+    }
+
+    /// Brings the disks up to date that [`describe`](Self::describe) goes by. Errors: CLUSTER_AUTHORIZATION_FAILED.
+    pub async fn look_at_disks(&self, context: &RequestContext) -> Result<(), Failure> {
+        self.log_dirs.access.require_on_cluster(context, Operation::Describe)?;
+        let image = self.membership.metadata.image();
+        if self.cluster_disks(&image, false, BRIEF).await.is_any_filling(&Policy::of(&image)) {
+            self.cluster_disks(&image, true, BRIEF).await;
+        }
+        Ok(())
     }
 
     /// Visits every partition. Errors: CLUSTER_AUTHORIZATION_FAILED.
@@ -51,7 +72,12 @@ impl AutoReassign {
         self.log_dirs.access.require_on_cluster(context, Operation::Describe)?;
         let (image, watch) = self.observe();
         let policy = Policy::of(&image);
-        let Plan { obstacles, countdowns, .. } = watch.plan(&image, &BTreeMap::new(), self.clock.monotonic());
+        let disks = self.disks.lock().by_broker.clone();
+        let Plan { obstacles, mut countdowns, begin, .. } =
+            watch.plan(&image, &disks, self.clock.monotonic());
+        if !begin.is_empty() && image.auto_moves().next().is_none() {
+            countdowns.push("the next moves are about to begin".to_owned());
+        }
         let moves = image.auto_moves().filter_map(|(id, moved)| {
             let (topic, goal) = (image.topic(id.topic)?.name.to_string(), moved.goal.name().to_owned());
             Some(pb::AutoMove {
@@ -73,7 +99,7 @@ impl AutoReassign {
         ];
         Ok(pb::DescribeAutoReassignResponse {
             state: states.into_iter().find(|(_, is_so)| *is_so).map_or("idle", |(state, _)| state).to_owned(),
-            reasons: [obstacles, countdowns].concat(),
+            reasons: [obstacles, countdowns, throttle_note(&image).into_iter().collect()].concat(),
             moves,
             drained_brokers: image.drained_brokers().map(|id| id.get()).collect(),
             balances: policy.balances,
@@ -155,6 +181,17 @@ impl AutoReassign {
         self.membership.metadata.wait_for(MetadataIndex(response.metadata_index), TIMEOUT).await;
         Ok(())
     }
+}
+
+/// An interrupted `--throttle` leaves Kafka's throttle in place, and the cluster finishes its drain without the command.
+fn throttle_note(image: &ClusterImage) -> Option<String> {
+    let is_throttled =
+        |id: &_| [LEADER_RATE, FOLLOWER_RATE].iter().any(|name| throttled_rate(image, *id, name).is_some());
+    let broker = image.brokers().map(|one| one.id).find(is_throttled)?;
+    Some(format!(
+        "broker {broker} has a replication throttle, which also slows moves and restarted replicas; to remove it: semel config unset \
+         --broker {broker} {LEADER_RATE} {FOLLOWER_RATE}"
+    ))
 }
 
 fn usage(directory: &DirectoryInfo) -> Usage {

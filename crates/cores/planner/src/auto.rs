@@ -143,7 +143,7 @@ pub struct Plan {
     pub cancel: Vec<TopicPartition>,
     /// Why replicas that should move cannot, for people.
     pub obstacles: Vec<String>,
-    /// Which replicas will move unless their broker returns, for people.
+    /// What the next moves wait for, for people.
     pub countdowns: Vec<String>,
 }
 
@@ -155,8 +155,10 @@ pub struct Watch {
     connected: Vec<(BrokerId, BrokerEpoch)>,
     brokers_changed_at: Duration,
     drained: Vec<BrokerId>,
-    /// When an operator last drained a broker, or had a reassignment in progress.
+    /// When an operator last drained a broker or had a reassignment in progress, or a move was cancelled.
     operator_at: Option<Duration>,
+    manual_moves: usize,
+    auto_moves: Vec<(TopicPartition, AutoMove)>,
     /// Each broker's number of replicas, and when it last fell.
     counts: BTreeMap<BrokerId, (usize, Option<Duration>)>,
 }
@@ -166,11 +168,16 @@ impl Watch {
     pub fn observe(&mut self, image: &ClusterImage, now: Duration) {
         let connected: Vec<_> = image.connected_brokers().map(|one| (one.id, one.epoch)).collect();
         let drained: Vec<BrokerId> = image.drained_brokers().collect();
-        let (mut holders, mut has_operator) = (BTreeSet::new(), drained != self.drained);
+        let (mut holders, mut manual_moves) = (BTreeSet::new(), 0);
         for (id, state) in image.topics().flat_map(Topic::iter) {
             holders.extend(state.replicas.iter().copied());
-            has_operator |= state.is_reassigning() && image.auto_move(id).is_none();
+            manual_moves += usize::from(state.is_reassigning() && image.auto_move(id).is_none());
         }
+        let is_cancelled = |(id, moved): &(TopicPartition, AutoMove)| {
+            image.partition(*id).is_some_and(|state| !state.replicas.contains(&moved.to))
+        };
+        let has_operator =
+            manual_moves > 0 || drained != self.drained || self.auto_moves.iter().any(is_cancelled);
         let mut unavailable = BTreeMap::new();
         for &broker in &holders {
             let is_absent = connected.iter().all(|(id, _)| *id != broker);
@@ -188,6 +195,8 @@ impl Watch {
             counts: counted.collect(),
             brokers_changed_at: if connected == self.connected { self.brokers_changed_at } else { now },
             operator_at: if has_operator { Some(now) } else { self.operator_at },
+            manual_moves,
+            auto_moves: image.auto_moves().collect(),
             unavailable,
             connected,
             drained,

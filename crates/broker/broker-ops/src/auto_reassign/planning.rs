@@ -20,11 +20,18 @@ const PAUSE: Duration = Duration::from_millis(250);
 const PAUSE_PER_PARTITION: Duration = Duration::from_micros(20);
 
 /// The brokers' disks, as they were last asked for.
-#[derive(Default)]
-struct Disks {
-    by_broker: Arc<BTreeMap<BrokerId, Disk>>,
+#[derive(Clone, Default)]
+pub(super) struct Disks {
+    pub(super) by_broker: Arc<BTreeMap<BrokerId, Disk>>,
     has_replicas: bool,
-    valid_until: Duration,
+    asked: Vec<BrokerId>,
+    asked_at: Duration,
+}
+
+impl Disks {
+    pub(super) fn is_any_filling(&self, policy: &Policy) -> bool {
+        self.by_broker.values().any(|disk| policy.is_filling(disk.usage))
+    }
 }
 
 impl AutoReassign {
@@ -32,7 +39,7 @@ impl AutoReassign {
     #[must_use]
     pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let (mut applied, mut disks) = (self.membership.metadata.follow(), Disks::default());
+            let mut applied = self.membership.metadata.follow();
             let mut directories_due_at = Duration::ZERO;
             loop {
                 applied.mark_unchanged();
@@ -41,7 +48,7 @@ impl AutoReassign {
                 let policy = Policy::of(&image);
                 if policy.is_enabled && !image.are_auto_moves_paused() {
                     if image.duty_broker() == Some(self.membership.id) && image.brokers().nth(1).is_some() {
-                        self.move_replicas(&image, &watch, &mut disks).await;
+                        self.move_replicas(&image, &watch).await;
                     }
                     if self.clock.monotonic() >= directories_due_at
                         && self.log_dirs.partitions.directories().len() > 1
@@ -61,18 +68,12 @@ impl AutoReassign {
         })
     }
 
-    async fn move_replicas(&self, image: &Arc<ClusterImage>, watch: &Watch, disks: &mut Disks) {
-        let policy = Policy::of(image);
-        if self.clock.monotonic() >= disks.valid_until {
-            *disks = self.ask_for_disks(image, watch, false).await;
-        }
-        let mut plan = self.plan(image, watch, disks).await;
+    async fn move_replicas(&self, image: &Arc<ClusterImage>, watch: &Watch) {
+        let disks = self.cluster_disks(image, false, TIMEOUT).await;
+        let mut plan = self.plan(image, watch, &disks).await;
         // Listing every replica is worth it only if something may move.
-        let may_move =
-            !plan.begin.is_empty() || disks.by_broker.values().any(|disk| policy.is_filling(disk.usage));
-        if may_move && !disks.has_replicas {
-            *disks = self.ask_for_disks(image, watch, true).await;
-            plan = self.plan(image, watch, disks).await;
+        if !disks.has_replicas && (!plan.begin.is_empty() || disks.is_any_filling(&Policy::of(image))) {
+            plan = self.plan(image, watch, &self.cluster_disks(image, true, TIMEOUT).await).await;
         }
         if plan.begin.is_empty() && plan.cancel.is_empty() {
             return;
@@ -97,15 +98,28 @@ impl AutoReassign {
         spawn_blocking(move || watch.plan(&image, &disks, now)).await.unwrap_or_default()
     }
 
-    /// Without the brokers that do not respond.
-    async fn ask_for_disks(&self, image: &ClusterImage, watch: &Watch, with_replicas: bool) -> Disks {
-        let (policy, now) = (&Policy::of(image), self.clock.monotonic());
+    /// Without the brokers that do not respond `within` that time. They are asked once in an interval.
+    pub(super) async fn cluster_disks(
+        &self,
+        image: &ClusterImage,
+        with_replicas: bool,
+        within: Duration,
+    ) -> Disks {
+        let (policy, now, known) = (&Policy::of(image), self.clock.monotonic(), self.disks.lock().clone());
+        let asked: Vec<BrokerId> = image.connected_brokers().map(|one| one.id).collect();
+        if known.asked == asked
+            && now < known.asked_at + policy.interval()
+            && (known.has_replicas || !with_replicas)
+        {
+            return known;
+        }
+        let watch = &self.watch.lock().clone();
         let ask = |Broker { id, grpc_address, .. }: &Broker| {
             let (id, channel) = (*id, self.channels.get(grpc_address));
             async move {
                 let mut client = DiskServiceClient::new(channel.ok()?).max_decoding_message_size(usize::MAX);
                 let call = client.describe_disks(DescribeDisksRequest { with_replicas });
-                let response = timeout(TIMEOUT, call).await.ok()?.ok()?.into_inner();
+                let response = timeout(within, call).await.ok()?.ok()?.into_inner();
                 let replicas = response
                     .replicas
                     .into_iter()
@@ -123,7 +137,9 @@ impl AutoReassign {
         };
         let calls: Vec<_> = image.connected_brokers().map(ask).collect();
         let by_broker = Arc::new(join_all(calls).await.into_iter().flatten().collect());
-        Disks { by_broker, has_replicas: with_replicas, valid_until: now + policy.interval() }
+        let disks = Disks { by_broker, has_replicas: with_replicas, asked, asked_at: now };
+        *self.disks.lock() = disks.clone();
+        disks
     }
 
     /// Begins to move a replica from a directory that is filling to one with room; whether any replica is moving. Blocks.

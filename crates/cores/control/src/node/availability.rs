@@ -63,9 +63,10 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
             Peer::Coordinator(id) => self.coordinators.is_heard(id, (), now),
         };
         let mut marks = self.isolation.changes(image, now, &is_heard);
-        marks.extend(
-            image.marked_moves().filter(|(_, moved)| moved.is_none()).map(|(id, _)| Mark::Move(id, None)),
-        );
+        // A deleted topic's moves go on when it is restored.
+        let ended =
+            image.marked_moves().filter(|(id, moved)| moved.is_none() && image.trashed(id.topic).is_none());
+        marks.extend(ended.map(|(id, _)| Mark::Move(id, None)));
         if marks.is_empty() {
             return Ok(());
         }

@@ -27,6 +27,11 @@ pub(super) struct Host {
     incoming: Vec<Goal>,
 }
 
+/// Whether a follower objects, which may have the only copy of some records.
+pub(super) fn is_contested(image: &ClusterImage, id: TopicPartition) -> bool {
+    image.recovery(id).is_some_and(|one| !one.objections.is_empty())
+}
+
 pub(super) struct Draft<'a> {
     pub(super) image: &'a ClusterImage,
     pub(super) policy: &'a Policy,
@@ -69,9 +74,11 @@ impl<'a> Draft<'a> {
         for (id, state) in topic.iter() {
             for broker in state.replicas.iter().filter(|broker| !state.removing_replicas.contains(broker)) {
                 self.count(id, *broker, state.replicas[0] == *broker, true);
-                // A follower that objects may have the only copy of some records.
-                let is_contested = self.image.recovery(id).is_some_and(|one| !one.objections.is_empty());
-                if may_move && state.leader.is_some() && !state.is_reassigning() && !is_contested {
+                if may_move
+                    && state.leader.is_some()
+                    && !state.is_reassigning()
+                    && !is_contested(self.image, id)
+                {
                     self.movable.entry(*broker).or_default().insert(id, state);
                 }
             }

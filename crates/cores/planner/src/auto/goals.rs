@@ -3,14 +3,14 @@
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
 use semel_metadata::{
-    ClusterImage, Partition,
+    ClusterImage,
     marks::{AutoMove, Goal},
 };
 use semel_model::{BrokerId, TopicPartition};
 
 use super::{
-    Disk, Plan, Policy, Watch,
-    draft::{Draft, Host},
+    Disk, FILL_MARGIN, Plan, Policy, Watch,
+    draft::{Draft, Host, is_contested},
     is_opted_in,
 };
 
@@ -50,37 +50,44 @@ pub(super) fn plan(
             .countdowns
             .push(format!("broker {broker} is unavailable: its replicas are replaced in {left} s"));
     }
-    // `semel cluster drain` and `rebalance` carry out plans of their own.
-    let is_quiet_for = |span| watch.operator_at.is_none_or(|at| has_passed(at, span));
-    if is_quiet_for(policy.interval()) {
-        image.drained_brokers().for_each(|broker| evacuate(&mut draft, Goal::Drain, broker, &|_| true));
+    if watch.manual_moves > 0 {
+        draft
+            .plan
+            .countdowns
+            .push(format!("partitions that an operator is reassigning: {}", watch.manual_moves));
     }
-    // Brokers that start together, or restart in turn, must not be filled from each other.
-    let is_stable = has_passed(watch.brokers_changed_at, policy.delay / 3) && is_quiet_for(policy.delay / 3);
-    if policy.balances && is_stable {
+    // `semel cluster drain` and `rebalance` carry out plans of their own.
+    let quiet_at = |span| watch.operator_at.map_or(Duration::ZERO, |at| at + span);
+    let planned = draft.plan.begin.len();
+    image.drained_brokers().for_each(|broker| evacuate(&mut draft, Goal::Drain, broker, &|_| true));
+    postpone(&mut draft.plan, planned, "draining", quiet_at(policy.interval()).saturating_sub(now));
+    if policy.balances {
+        let planned = draft.plan.begin.len();
         relieve_disks(&mut draft, disks);
         if watch.absent().all(|(_, since)| has_passed(since, policy.delay)) {
             spread_over_racks(&mut draft);
             while even_out(&mut draft) {}
+            explain_imbalance(&mut draft);
         }
+        // Brokers that start together, or restart in turn, must not be filled from each other.
+        let stable_at = quiet_at(policy.delay / 3).max(watch.brokers_changed_at + policy.delay / 3);
+        postpone(&mut draft.plan, planned, "balancing", stable_at.saturating_sub(now));
     }
     draft.plan
+}
+
+/// Takes back the moves after the first `kept`, unless no time is `left` until they may begin.
+fn postpone(plan: &mut Plan, kept: usize, goal: &str, left: Duration) {
+    if !left.is_zero() && plan.begin.len() > kept {
+        plan.begin.truncate(kept);
+        plan.countdowns.push(format!("{goal} begins in {} s", left.as_secs()));
+    }
 }
 
 /// Moves the replicas of `from` that are due, those of the partitions with the fewest in sync first.
 fn evacuate(draft: &mut Draft<'_>, goal: Goal, from: BrokerId, is_due: &dyn Fn(TopicPartition) -> bool) {
     let mut due: Vec<_> = draft.movable(from).filter(|(id, _)| is_due(*id)).collect();
-    let stays = |id: TopicPartition, state: &Partition| {
-        is_due(id) && !state.removing_replicas.contains(&from) && draft.image.auto_move(id).is_none()
-    };
-    let planned = |id: TopicPartition| draft.plan.begin.iter().any(|(begun, ..)| *begun == id);
-    let held = draft.image.replicas_of(from).filter(|(id, state)| stays(*id, state) && !planned(*id)).count()
-        - due.len();
-    if held > 0 {
-        draft.plan.obstacles.push(format!(
-            "{held} of the replicas of broker {from} cannot move: their partitions have no leader, are being reassigned, or have opted out"
-        ));
-    }
+    explain_held(draft, from, is_due);
     due.sort_by_key(|(_, state)| state.isr.len());
     let mut homeless = 0;
     for (id, state) in due {
@@ -94,6 +101,45 @@ fn evacuate(draft: &mut Draft<'_>, goal: Goal, from: BrokerId, is_due: &dyn Fn(T
             "no other broker can take {homeless} of the replicas of broker {from}: add a broker, or disk space"
         );
         draft.plan.obstacles.push(obstacle);
+    }
+}
+
+/// Names the due replicas of `from` that cannot begin a move, by reason.
+fn explain_held(draft: &mut Draft<'_>, from: BrokerId, is_due: &dyn Fn(TopicPartition) -> bool) {
+    let (image, mut held) = (draft.image, BTreeMap::<_, (TopicPartition, usize)>::new());
+    for (id, state) in image.replicas_of(from).filter(|(id, _)| is_due(*id)) {
+        let why = if state.leader.is_none() {
+            "the partition has no leader; see semel cluster health"
+        } else if !image.topic(id.topic).is_some_and(is_opted_in) {
+            "the topic has semel.auto.reassign=false"
+        } else if is_contested(image, id) {
+            "a follower has records that the leader lacks; see semel cluster health"
+        } else {
+            continue;
+        };
+        held.entry(why).or_insert((id, 0)).1 += 1;
+    }
+    for (why, (first, count)) in held {
+        let Some(topic) = image.topic(first.topic) else { continue };
+        let others = if count > 1 { format!(" and {} more", count - 1) } else { String::new() };
+        let obstacle =
+            format!("{}-{}{others} cannot leave broker {from}: {why}", topic.name, first.partition);
+        draft.plan.obstacles.push(obstacle);
+    }
+}
+
+/// Names the brokers that lack replicas because their disks are too full.
+fn explain_imbalance(draft: &mut Draft<'_>) {
+    let most = draft.hosts.values().map(|host| host.replicas).max().unwrap_or(0);
+    let (margin, policy) = (margin(draft), draft.policy);
+    for (id, host) in draft.hosts.iter().filter(|(_, host)| host.replicas + margin < most) {
+        if host.usage.is_some_and(|usage| !policy.may_fill(usage, 0)) {
+            let limit = policy.disk_percent - FILL_MARGIN;
+            draft
+                .plan
+                .obstacles
+                .push(format!("broker {id} is not filled, because its disks are over {limit} % full"));
+        }
     }
 }
 
@@ -119,7 +165,14 @@ fn relieve_disks(draft: &mut Draft<'_>, disks: &BTreeMap<BrokerId, Disk>) {
         {
             let sized = draft.movable(from).map(|(id, _)| (id, draft.size(id)));
             let target = |id, _| draft.target(id, draft.image.partition(id)?, Goal::Disk, from);
-            let Some((id, to)) = draft.policy.relief(*usage, *replicas, sized, target) else { break };
+            let Some((id, to)) = draft.policy.relief(*usage, *replicas, sized, target) else {
+                let limit = draft.policy.disk_percent;
+                draft.plan.obstacles.push(format!(
+                    "the disks of broker {from} are over {limit} % full, and it has no large replica that fits elsewhere: add disk \
+                     space or a broker"
+                ));
+                break;
+            };
             let moved = AutoMove { goal: Goal::Disk, from, to };
             if !draft.image.partition(id).is_some_and(|state| draft.begin(id, state, moved)) {
                 break;
@@ -133,7 +186,7 @@ fn relieve_disks(draft: &mut Draft<'_>, disks: &BTreeMap<BrokerId, Disk>) {
 fn even_out(draft: &mut Draft<'_>) -> bool {
     let brokers = by_load(draft);
     let load = |id: &BrokerId| draft.hosts[id].replicas;
-    let margin = (brokers.iter().map(load).sum::<usize>() / brokers.len().max(1) / 10).max(1);
+    let margin = margin(draft);
     let pairs = brokers.iter().filter(|to| !draft.is_busy(**to, Goal::Balance)).flat_map(|to| {
         brokers
             .iter()
@@ -161,6 +214,11 @@ fn even_out(draft: &mut Draft<'_>) -> bool {
         best.map(|(id, state)| (id, state, moved))
     });
     found.is_some_and(|(id, state, moved)| draft.begin(id, state, moved))
+}
+
+/// By how many replicas brokers may differ.
+fn margin(draft: &Draft<'_>) -> usize {
+    (draft.hosts.values().map(|host| host.replicas).sum::<usize>() / draft.hosts.len().max(1) / 10).max(1)
 }
 
 /// The hosts, the one with the fewest replicas first.

@@ -177,6 +177,41 @@ fn a_filling_disk_is_relieved_and_not_filled_again() {
 }
 
 #[test]
+fn what_holds_moves_up_is_named() {
+    let mut cluster = Cluster::even(4, 3);
+    assert_eq!(
+        (cluster.run(2), &cluster.last.countdowns[..]),
+        (0, &["balancing begins in 240 s".to_owned()][..])
+    );
+
+    let mut cluster = Cluster::new(
+        &["", ""],
+        &[(1, 2900), (1, 2900), (1, 2900), (2, 7500)].map(|(id, size)| (vec![id], size)),
+    );
+    assert_eq!(cluster.run(60), 0);
+    let [filling, unfilled] = &cluster.last.obstacles[..] else { panic!("{:?}", cluster.last) };
+    assert!(filling.starts_with("the disks of broker 1 are over 80 % full"), "{filling}");
+    assert_eq!(unfilled, "broker 2 is not filled, because its disks are over 70 % full");
+
+    let mut cluster = Cluster::new(&[""; 3], &[(vec![1], 1), (vec![1], 1)]);
+    cluster.fence(1, true);
+    cluster.run(60);
+    assert_eq!(
+        cluster.last.obstacles,
+        ["t-0 and 1 more cannot leave broker 1: the partition has no leader; see semel cluster health"]
+    );
+}
+
+#[test]
+fn balancing_waits_after_a_move_was_cancelled() {
+    let mut cluster = Cluster::even(4, 3);
+    assert_eq!(cluster.run(6), 4);
+    cluster.watch.observe(&cluster.image, cluster.now);
+    cluster.image = Cluster::even(4, 3).image;
+    assert_eq!((cluster.run(5), cluster.run(1)), (0, 4));
+}
+
+#[test]
 fn nothing_moves_where_it_must_not() {
     type Change = fn(&mut Cluster);
     let changes: [(Change, usize); 7] = [
