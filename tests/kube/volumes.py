@@ -2,7 +2,7 @@
 import json
 import time
 
-from . import procedures, runs
+from . import procedures, runs, secrets
 from .cluster import Cluster
 from .load import Load
 from .tools import fail
@@ -24,6 +24,7 @@ def run(found: Cluster) -> None:
         lost = [one["metadata"]["name"] for one in pods if one["spec"]["nodeName"] == node]
         volumes = [found.get(f"pvc/data-{name}")["spec"]["volumeName"] for name in lost]
         found.kubectl("cordon", node)
+        secrets.make(found)
         load = Load(found, "bank", has_tls=False)
         began = time.monotonic()
         found.kubectl("delete", "node", node)

@@ -36,7 +36,7 @@ def outlast(load: Load, since: float) -> Figures:
     """Waits until the fault has lasted, and every producer commits."""
     if not wait_for(lambda: time.time() > since + FAULT_S and load.flows(time.time() - 3), STALL_S, 0.5, 0.5):
         raise CheckError(f"clients stand still: {load.pauses(since)}")
-    return {f"{client} pause s": round(seconds, 1) for client, seconds in load.pauses(since).items()}
+    return {**{f"{client} pause s": round(seconds, 1) for client, seconds in load.pauses(since).items()}, "errors": load.errors()}
 
 
 def isolations(hosts: Hosts) -> int:
@@ -66,6 +66,17 @@ def freeze(host: int, hosts: Hosts, load: Load) -> Figures:
         for node in hosts.on(host):
             stack.enter_context(node.frozen())
         return outlast(load, time.time())
+
+
+def recovery(hosts: Hosts, load: Load) -> Figures:
+    """The metadata is recovered from the active controller's directory, so nothing is lost."""
+    since, active = time.time(), hosts.named("active")
+    for node in hosts.controllers:
+        node.kill()
+    active.set_quorum()
+    subprocess.run([*map(str, active.command()), "--recover", "--accept-loss"], env=active.environment, capture_output=True, check=True)
+    active.spawn()
+    return outlast(load, since)
 
 
 def flapping(hosts: Hosts, load: Load) -> Figures:
@@ -131,6 +142,7 @@ def all_cases() -> list[Case]:
           for one, other in links),
         *(Case(f"power-cut/{first},{second}", partial(power_cut, first, second)) for first, second in itertools.permutations(HOSTS, 2)),
         *(Case(f"freeze/{host}", partial(freeze, host)) for host in HOSTS),
+        Case("recovery/metadata", recovery, has_kafka_form=False),
         Case("overload/cpu", overload, has_kafka_form=False),
         Case("flapping/link", flapping, has_kafka_form=False),
         Case("broker-lost/4", broker_lost, has_kafka_form=False, brokers=4, settings={"semel.auto.reassign.delay.ms": 15_000}),

@@ -58,7 +58,7 @@ class Hosts(Cluster):
     def named(self, name: str) -> Node:
         """`active`, `standby` and `standby-2` are controllers. Other names are those of the nodes' logs."""
         if name.startswith(("active", "standby")):
-            leader = next(one["id"] for one in self.query("cluster", "status")["controllers"] if one["leader"])
+            leader = self.query("cluster", "status")["controller_leader"]
             ordered = sorted((node for node in self.nodes if node.role == CONTROLLER), key=lambda node: node.number != leader)
             return ordered[["active", "standby", "standby-2"].index(name)]
         return next(node for node in self.nodes if node.name == name)

@@ -54,6 +54,11 @@ class Load:
         return {client: max(later - at for times in self.commits(client, since) for at, later in itertools.pairwise([since, *times, now]))
                 for client in self.programs}
 
+    def errors(self) -> list[str]:
+        """Those after which a producer was made anew."""
+        said = (line for program in self.programs.values() for line in program.output().splitlines() if line.startswith("# "))
+        return sorted({line.partition("again: ")[2][:100] for line in said})
+
     def p99_ms(self, since: float, before: float) -> dict[str, float]:
         """Of the time from a transaction's beginning until its commit is acknowledged."""
         def of(client: str) -> float:

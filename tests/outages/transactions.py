@@ -12,6 +12,7 @@ from collections.abc import Callable
 from tests.rig import library
 
 kafka = library("confluent_kafka")
+OFFSETS_TIMEOUT_S = 20
 
 
 def tell(name: str, number: int, fate: str) -> None:
@@ -42,7 +43,8 @@ def write(settings: dict[str, str], name: str, topic: str, partitions: int) -> N
                 producer.begin_transaction()
                 for partition in range(partitions):
                     producer.produce(topic, f"{name} {number}", partition=partition)
-                retry(producer.send_offsets_to_transaction, [kafka.TopicPartition(topic, 0, number)], group)
+                # As the manual advises: it can hang.
+                producer.send_offsets_to_transaction([kafka.TopicPartition(topic, 0, number)], group, OFFSETS_TIMEOUT_S)
                 if number % 5 == 0:
                     producer.flush(60)
                     retry(producer.abort_transaction)
