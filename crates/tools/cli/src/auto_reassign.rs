@@ -1,14 +1,10 @@
-//! `semel auto-reassign …`, and the marks of drained brokers.
+//! `semel auto-reassign …`.
 
 mod kubernetes;
 mod volumes;
 
 use clap::{Args, Subcommand};
-use semel_client::{
-    Cluster, Error,
-    reassign_v1::{AlterAutoReassignRequest, AutoMove, DescribeAutoReassignResponse},
-    v1::ErrorCode,
-};
+use semel_client::reassign_v1::{AlterAutoReassignRequest, AutoMove, DescribeAutoReassignResponse};
 use serde_json::{Value, json};
 
 use crate::{
@@ -104,31 +100,4 @@ fn show(described: &DescribeAutoReassignResponse, io: &mut Io) -> Result<(), Fai
         table.row([format!("{topic}-{partition}"), goal.clone(), from.to_string(), to.to_string()]);
     }
     io.print(&format!("\n{}", table.render()))
-}
-
-/// The brokers that are marked as drained.
-pub(crate) async fn drained(cluster: &Cluster) -> Result<Vec<i32>, Failure> {
-    Ok(unless_unknown(cluster.admin().describe_auto_reassign().await)?.drained_brokers)
-}
-
-/// Marks brokers as drained, and removes the marks of others.
-pub(crate) async fn mark(cluster: &Cluster, drain: &[i32], undrain: &[i32]) -> Result<(), Failure> {
-    if drain.is_empty() && undrain.is_empty() {
-        return Ok(());
-    }
-    let change =
-        AlterAutoReassignRequest { drain: drain.to_vec(), undrain: undrain.to_vec(), ..Default::default() };
-    unless_unknown(cluster.admin().alter_auto_reassign(&change).await)
-}
-
-/// An earlier release has no marks. With authentication it refuses the call; a real denial comes again with the next request.
-fn unless_unknown<T: Default>(result: Result<T, Error>) -> Result<T, Failure> {
-    let is_unknown = |error: &Error| {
-        error.is_unauthenticated()
-            || matches!(
-                error.code(),
-                Some(ErrorCode::UnsupportedVersion | ErrorCode::ClusterAuthorizationFailed)
-            )
-    };
-    result.or_else(|error| if is_unknown(&error) { Ok(T::default()) } else { Err(error.into()) })
 }

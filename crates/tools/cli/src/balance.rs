@@ -6,7 +6,7 @@ use semel_planner::{Move, TooFewBrokers};
 use serde_json::json;
 
 use crate::{
-    auto_reassign,
+    drained,
     failure::{Failure, none_on},
     moves::{self, Pace},
     output::{Io, list, many},
@@ -20,7 +20,7 @@ const KEEP_LAST_COPIES: &str =
 
 pub(crate) async fn rebalance(cluster: &Cluster, pace: Pace, io: &mut Io) -> Result<(), Failure> {
     if !pace.dry_run {
-        auto_reassign::mark(cluster, &[], &auto_reassign::drained(cluster).await?).await?;
+        drained::mark(cluster, &[], &drained::brokers(cluster).await?).await?;
     }
     let layout = moves::layout(cluster).await?;
     let planned = layout.rebalance();
@@ -105,7 +105,7 @@ pub(crate) async fn empty(
             moves::sparing_drained(cluster, &layout, pace, &|layout| layout.drain(broker), io).await?;
         let planned = planned.map_err(|error| not_drained(broker, &error))?;
         if round == 0 && !pace.dry_run {
-            auto_reassign::mark(cluster, &[broker], &[]).await?;
+            drained::mark(cluster, &[broker], &[]).await?;
         }
         // The layout shows targets: what an earlier command began may still be on its way.
         if planned.is_empty() && round > 0 {

@@ -114,6 +114,16 @@ const EXAMPLES: &[(&str, &[&str])] = &[
         ],
     ),
     ("group delete", &["semel group delete billing"]),
+    ("auto-reassign status", &["semel auto-reassign status"]),
+    ("auto-reassign pause", &["semel auto-reassign pause", "semel auto-reassign pause --cancel"]),
+    ("auto-reassign resume", &["semel auto-reassign resume"]),
+    ("auto-reassign undrain", &["semel auto-reassign undrain 3"]),
+    (
+        "auto-reassign replace-volumes",
+        &[
+            "semel auto-reassign replace-volumes --name semel --brokers 3 --broker-size 20Gi --controllers 3 --controller-size 2Gi",
+        ],
+    ),
     ("mirror check", &["semel mirror check --from kafka-1:9092 --topics 'shop-.*'"]),
     (
         "mirror create",

@@ -29,6 +29,7 @@ mod copy;
 mod database;
 mod denial;
 mod dlq;
+mod drained;
 mod dry_run;
 mod election;
 mod examples;

@@ -10,7 +10,7 @@ use semel_planner::{Broker, Layout, Load, Move, Partition, TooFewBrokers};
 use serde_json::{Value, json};
 
 use crate::{
-    auto_reassign,
+    drained,
     failure::Failure,
     flags,
     output::{Io, Table, list, many, progress_bar, size},
@@ -84,7 +84,7 @@ pub(crate) async fn sparing_drained(
     plan: &(dyn Fn(&Layout) -> Result<Vec<Move>, TooFewBrokers> + Sync),
     io: &mut Io,
 ) -> Result<Result<Vec<Move>, TooFewBrokers>, Failure> {
-    let mut drained = auto_reassign::drained(cluster).await?;
+    let mut drained = drained::brokers(cluster).await?;
     let planned = plan(&layout.clone().without(&drained)).or_else(|_| plan(layout));
     drained.retain(|id| planned.iter().flatten().any(|one| one.to.contains(id) && !one.from.contains(id)));
     if !drained.is_empty() {
@@ -93,7 +93,7 @@ pub(crate) async fn sparing_drained(
             list(&drained)
         ));
         if !pace.dry_run {
-            auto_reassign::mark(cluster, &[], &drained).await?;
+            drained::mark(cluster, &[], &drained).await?;
         }
     }
     Ok(planned)

@@ -15,7 +15,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::{
-    Global, auto_reassign, balance,
+    Global, balance, drained,
     failure::Failure,
     flags,
     moves::{self, Pace},
@@ -159,9 +159,9 @@ pub(crate) async fn settle(args: SettleArgs, global: &Global, io: &mut Io) -> Re
     }
     if !args.pace.dry_run {
         // A scale-down that was abandoned has drained brokers that stay.
-        let mut staying = auto_reassign::drained(&cluster).await?;
+        let mut staying = drained::brokers(&cluster).await?;
         staying.retain(|id| *id < args.size.brokers);
-        auto_reassign::mark(&cluster, &[], &staying).await?;
+        drained::mark(&cluster, &[], &staying).await?;
     }
     let loads = moves::layout(&cluster).await?.loads();
     let replicas = || loads.iter().filter(|(id, _)| **id < args.size.brokers).map(|(_, load)| load.replicas);

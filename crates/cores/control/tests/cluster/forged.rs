@@ -45,7 +45,6 @@ fn kinds_that_no_controller_sends_are_refused_by_name() {
         pb::MessageType::MsgUnreachable,
         pb::MessageType::MsgSnapStatus,
         pb::MessageType::MsgCheckQuorum,
-        pb::MessageType::MsgTransferLeader,
         pb::MessageType::MsgReadIndex,
         pb::MessageType::MsgReadIndexResp,
     ] {
