@@ -18,13 +18,19 @@ use crate::{
 pub(super) const KINDS: [&str; 4] = [LOG, INDEX, TIME_INDEX, TXN_INDEX];
 
 impl<D: Disk> PartitionLog<D> {
-    /// Puts new segments in place. Groups whose segments were deleted meanwhile are left out; if the log was truncated
-    /// meanwhile, all are, and nothing changes.
+    /// Puts new segments in place. Groups whose segments were deleted meanwhile are left out. If the log was truncated
+    /// meanwhile, or now begins inside a group, all are, and nothing changes.
     ///
     /// On an error the log refuses everything from then on: it must be opened again, which carries the swap to its end
     /// or takes it back.
     pub fn install_cleaned(&mut self, cleaned: Cleaned) -> Result<CleanStats, StorageError> {
-        let applicable = cleaned.truncations == self.segments.truncations;
+        // The rest of such a group keeps its old values, so the tombstones behind it must neither expire nor count as applied.
+        let is_cut = |group: &Group| {
+            !self.segments.closed.contains_key(&group.base_offset)
+                && self.segments.closed.contains_key(&group.last_base_offset)
+        };
+        let applicable =
+            cleaned.truncations == self.segments.truncations && !cleaned.groups.iter().any(is_cut);
         let (install, drop): (Vec<Group>, Vec<Group>) = cleaned.groups.iter().copied().partition(|group| {
             applicable
                 && !group.unchanged

@@ -284,6 +284,28 @@ fn deletion_and_truncation_meanwhile_win() {
 }
 
 #[test]
+fn what_retention_leaves_of_a_group_is_still_compacted() {
+    let disk = disk(1);
+    let mut log = fresh(&disk, config());
+    fill_keys(&mut log, 60, 3);
+    log.flush().unwrap();
+    // All closed segments make one group.
+    log.config.segment_bytes = 1 << 20;
+    let cleaned = log.plan_cleaning(request(&log, NOW)).unwrap().unwrap().run(&mut || true).unwrap();
+    let (second, end) = (log.segments().nth(1).unwrap(), log.log_end_offset());
+    log.delete_before(second, end).unwrap();
+    log.enforce_retention(NOW, end, &no_producers).unwrap();
+    assert_eq!(log.segments().next(), Some(second));
+    log.install_cleaned(cleaned).unwrap();
+    assert_eq!(log.cleaned_to(), second);
+
+    let before = records(&log).len();
+    let cleaned = log.plan_cleaning(request(&log, NOW)).unwrap().unwrap().run(&mut || true).unwrap();
+    log.install_cleaned(cleaned).unwrap();
+    assert!(records(&log).len() < before);
+}
+
+#[test]
 fn a_crash_at_any_step_leaves_all_of_the_old_or_all_of_the_new() {
     let run = |seed: u64, halt: Option<u64>| {
         let disk = disk(seed);
