@@ -74,10 +74,10 @@ impl Cluster {
         // The clients' own timeouts are short, so that the pauses are the servers'.
         (settings.request_timeout, settings.producer.request_timeout) = (seconds(2), seconds(2));
         (settings.producer.retries, settings.producer.delivery_timeout) = (u32::MAX, seconds(100 * 3600));
-        (settings.transaction_timeout, settings.member_timeout) = (Millis(3000), Millis(3000));
+        (settings.transaction_timeout, settings.member_timeout) = (Millis(10_000), Millis(3000));
         // A producer that cannot keep up would serve one partition's backlog while the others stand still.
         (settings.producer.batch_bytes, settings.producer.link_requests_max) = (16_384, 5);
-        settings.bootstraps_from_all = true;
+        (settings.bootstraps_from_all, settings.recovers_like_kafka) = (true, true);
         settings.tasks = vec![Task::Produce, Task::Consume(Habit::new(vec![SINK], Isolation::ReadCommitted))];
         let workers = [Duty::Newer, Duty::Older].map(|duty| Task::Work(duty, format!("{duty:?}").into()));
         settings.tasks.extend(workers);

@@ -78,6 +78,8 @@ pub(crate) struct Settings {
     pub(crate) asks_brokers: bool,
     /// Clients know every broker from the start, and not only one.
     pub(crate) bootstraps_from_all: bool,
+    /// Whether members confirm every assignment, and a refused request goes to another broker. Otherwise clients can wait for long.
+    pub(crate) recovers_like_kafka: bool,
     /// How many of a thousand requests reach a coordinator only after their clients have given them up.
     pub(crate) questions_late: u64,
     /// How many of a thousand answers of coordinators never reach their brokers.
@@ -160,6 +162,7 @@ impl Settings {
             is_impatient: false,
             asks_brokers: false,
             bootstraps_from_all: false,
+            recovers_like_kafka: false,
             questions_late: 0,
             answers_lost: 0,
             deletions: 0,

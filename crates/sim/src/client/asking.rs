@@ -17,13 +17,22 @@ pub(super) struct Asking {
     question: Option<Question>,
     out: Option<(u64, Duration)>,
     again_at: Duration,
+    was_refused: bool,
     /// The last attempt came to nothing that is known.
     pub(super) is_in_doubt: bool,
 }
 
 impl Asking {
     pub(super) fn new(me: NodeId) -> Self {
-        Self { me, stream: None, question: None, out: None, again_at: Duration::ZERO, is_in_doubt: false }
+        Self {
+            me,
+            stream: None,
+            question: None,
+            out: None,
+            again_at: Duration::ZERO,
+            was_refused: false,
+            is_in_doubt: false,
+        }
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -77,6 +86,12 @@ impl Asking {
             return;
         }
         let Some(question) = self.question.clone() else { return };
+        // FindCoordinator would name no broker that is fenced or isolated.
+        if std::mem::take(&mut self.was_refused)
+            && let Some(stream) = self.stream.take_if(|_| world.settings.recovers_like_kafka)
+        {
+            world.close(self.me, stream);
+        }
         let stream = match self.stream {
             Some(stream) => stream,
             None => {
@@ -98,7 +113,7 @@ impl Asking {
         }
         self.out = None;
         if is_repeated(&answer) {
-            self.is_in_doubt = true;
+            (self.is_in_doubt, self.was_refused) = (true, true);
             self.again_at = world.now + BACKOFF;
             return None;
         }

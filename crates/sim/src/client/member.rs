@@ -122,6 +122,7 @@ impl Member {
                 self.beat_at = world.now + beaten.interval.duration();
                 if let Some(assignment) = beaten.assignment {
                     self.assigned = assignment.iter().copied().collect();
+                    self.has_news |= world.settings.recovers_like_kafka && self.assigned == self.owned;
                     world.history.note(world.now, Some(self.me), None, || {
                         let partitions: Vec<i32> =
                             self.assigned.iter().map(|id| id.partition.get()).collect();

@@ -163,11 +163,11 @@ fn known_flaws_are_found() {
     const SEEDS: u64 = 200;
     for flaw in Flaw::ALL {
         let pinned = match flaw {
-            Flaw::VerificationOff => 21,
+            Flaw::VerificationOff => 8,
             Flaw::OldLeadersBelieved => 71,
-            Flaw::LateRequestsTaken => 37,
-            Flaw::UnstableOffsetsTold => 19,
-            Flaw::CutByLength | Flaw::IsrAssumed => 2,
+            Flaw::LateRequestsTaken => 41,
+            Flaw::UnstableOffsetsTold => 22,
+            Flaw::IsrAssumed => 4,
             _ => 1,
         };
         let found = (pinned..pinned + SEEDS).find(|seed| run(*seed, Some(flaw), 0).violation.is_some());
@@ -206,32 +206,32 @@ fn pinned_seeds_reach_their_faults_and_pass_with_the_fixes() {
     const KEY_STORED: &str = "16: an acknowledged idempotency key is stored";
     for regression in Regression::ALL {
         let (pinned, invariant) = match regression {
-            Regression::SecondRoundSkipped => (82, HEALS),
-            Regression::HeartbeatRepeated => (16, HEALS),
-            Regression::ClaimForgotten => (92, HEALS),
-            Regression::RollNotSynced => (92, NOT_LOST),
-            Regression::LeaderEpochKept => (8, NOT_LOST),
+            Regression::SecondRoundSkipped => (96, HEALS),
+            Regression::HeartbeatRepeated => (20, HEALS),
+            Regression::ClaimForgotten => (216, HEALS),
+            Regression::RollNotSynced => (158, NOT_LOST),
+            Regression::LeaderEpochKept => (9, NOT_LOST),
             Regression::RaftLogNotSynced => (1, METADATA),
-            Regression::EmptyLogVotes => (14, METADATA),
+            Regression::EmptyLogVotes => (16, METADATA),
             Regression::TombstoneMissed => (1, SAME_TABLE),
             Regression::CopiedFromTwo => (3, SAME_TABLE),
-            Regression::EpochStartRemoved => (190, SAME_TABLE),
+            Regression::EpochStartRemoved => (245, SAME_TABLE),
             Regression::StartInsideBatch => (3, HEALS),
             Regression::CommitGoesBack => (1, "11: nobody commits from an older generation"),
             Regression::TaskAssignedBeforeRevoked => (1, "11: an active task has at most one owner"),
-            Regression::StaleTaskCommitAccepted => (12, "11: only a task's latest owner commits for it"),
-            Regression::KeysNotCopied => (11, KEYS_KNOWN),
+            Regression::StaleTaskCommitAccepted => (15, "11: only a task's latest owner commits for it"),
+            Regression::KeysNotCopied => (12, KEYS_KNOWN),
             Regression::InSyncWithoutKeys => (1, KEYS_KNOWN),
-            Regression::DuplicateAnsweredEarly => (1, KEY_STORED),
+            Regression::DuplicateAnsweredEarly => (2, KEY_STORED),
             Regression::AbortedKeysKept => (1, KEY_STORED),
             Regression::DamageBelieved => {
-                (4, "18: one damaged replica loses no record that another has acknowledged")
+                (5, "18: one damaged replica loses no record that another has acknowledged")
             }
             Regression::ConditionUnchecked => {
                 (1, "17: a conditional append is stored where it says or not at all")
             }
             Regression::LateOffsetsTaken => {
-                (27, "7: no late request of an ended transaction joins the next one")
+                (28, "7: no late request of an ended transaction joins the next one")
             }
         };
         let reached = (pinned..pinned + FURTHER_SEEDS)
