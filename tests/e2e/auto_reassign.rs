@@ -2,7 +2,8 @@
 
 use anyhow::{Result, ensure};
 use semel_tests::batch::batches;
-use semel_tests::cluster::Cluster;
+use semel_tests::cluster::{Cluster, Node};
+use semel_tests::disk::SmallDisk;
 use semel_tests::wait;
 use semel_tests::wire::{Conn, LIMIT, append_once};
 use serde_json::{Value, json};
@@ -99,6 +100,34 @@ fn a_drained_broker_stays_empty_until_it_is_undrained() -> Result<()> {
         .try_for_each(|topic| cluster.semel(30, &["topic", "delete", topic, "--yes"])?.ok().map(drop))?;
     cluster.json(&["auto-reassign", "undrain", "2"])?;
     await_counts(&cluster, [6; 4])
+}
+
+#[test]
+fn each_setting_holds_moves_back() -> Result<()> {
+    let mut cluster = Cluster::of(1, 3, &[("semel.auto.reassign.enable", "false")])?;
+    cluster.create_topic("t", PARTITIONS as i32, 3)?;
+    let path = cluster.path(&cluster.name(Node::Broker(3)));
+    let Some(_disk) = SmallDisk::mount(&path, 256)? else { return Ok(()) };
+    cluster.add_broker()?;
+    std::fs::write(path.join("ballast"), vec![1; 32 << 20])?;
+    let semel =
+        |cluster: &Cluster, words: &str| cluster.semel(30, &words.split(' ').collect::<Vec<_>>())?.ok();
+    let await_reason =
+        |cluster: &Cluster, text| wait::for_text(text, LIMIT, || Ok(status(cluster)?.to_string()));
+    await_state(&cluster, "off")?;
+
+    semel(&cluster, "config set semel.auto.reassign.enable=true semel.auto.reassign.disk.percent=100")?;
+    await_reason(&cluster, "balancing begins in")?;
+    semel(&cluster, "config set semel.auto.reassign.delay.ms=1000 semel.auto.reassign.disk.percent=20")?;
+    await_reason(&cluster, "broker 4 is not filled, because its disks are over 10 % full")?;
+    semel(&cluster, "config set semel.auto.reassign.balance=false semel.auto.reassign.disk.percent=100")?;
+    await_counts(&cluster, [8, 8, 8, 0])?;
+
+    semel(&cluster, "topic alter t --set semel.auto.reassign=false")?;
+    cluster.kill_broker(0)?;
+    await_reason(&cluster, "t-0 and 7 more cannot leave broker 1")?;
+    semel(&cluster, "topic alter t --set semel.auto.reassign=true")?;
+    await_counts(&cluster, [0, 8, 8, 8])
 }
 
 /// A replica that somebody puts on the drained broker 2 leaves it again.

@@ -261,7 +261,7 @@ impl From<anyhow::Error> for Broken {
 
 impl Worker {
     fn run(&mut self) -> Result<Vec<Attempt>> {
-        let mut attempts = Vec::new();
+        let (mut attempts, mut losses) = (Vec::new(), 0_u32);
         while self.signals.goes_on() {
             let begun = self.begin.elapsed();
             let transaction = Transaction {
@@ -282,11 +282,13 @@ impl Worker {
             attempt.transaction.ended = self.begin.elapsed();
             if attempt.transaction.outcome == Outcome::Committed {
                 self.signals.count();
+                losses = 0;
             }
             attempts.push(attempt);
             if self.owner.is_none() {
-                // Otherwise two clients do nothing but take turns.
-                thread::sleep(Duration::from_millis(self.rng.below(400)));
+                // Otherwise two clients do nothing but take turns. On a busy machine a transaction needs a longer pause.
+                thread::sleep(Duration::from_millis(self.rng.below(400 << losses.min(4))));
+                losses += 1;
             }
         }
         Ok(attempts)
