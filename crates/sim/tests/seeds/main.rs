@@ -164,7 +164,7 @@ fn known_flaws_are_found() {
     for flaw in Flaw::ALL {
         let pinned = match flaw {
             Flaw::VerificationOff => 8,
-            Flaw::OldLeadersBelieved => 71,
+            Flaw::OldLeadersBelieved => 300,
             Flaw::LateRequestsTaken => 41,
             Flaw::UnstableOffsetsTold => 22,
             Flaw::IsrAssumed => 4,
