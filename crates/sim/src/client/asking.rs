@@ -113,7 +113,11 @@ impl Asking {
         }
         self.out = None;
         if is_repeated(&answer) {
-            (self.is_in_doubt, self.was_refused) = (true, true);
+            self.is_in_doubt = true;
+            self.was_refused = matches!(
+                answer,
+                Err(Failure::Code(ErrorCode::CoordinatorNotAvailable | ErrorCode::NotCoordinator))
+            );
             self.again_at = world.now + BACKOFF;
             return None;
         }
