@@ -34,7 +34,8 @@ class Case:
 
 def outlast(load: Load, since: float) -> Figures:
     """Waits until the fault has lasted, and every producer commits."""
-    if not wait_for(lambda: time.time() > since + FAULT_S and load.flows(time.time() - 3), STALL_S, 0.5, 0.5):
+    settled = max(since + FAULT_S / 2, time.time())
+    if not wait_for(lambda: time.time() > since + FAULT_S and load.flows(settled), STALL_S, 0.5, 0.5):
         raise CheckError(f"clients stand still: {load.pauses(since)}")
     return {**{f"{client} pause s": round(seconds, 1) for client, seconds in load.pauses(since).items()}, "errors": load.errors()}
 
