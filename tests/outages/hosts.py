@@ -2,13 +2,13 @@
 import signal
 import subprocess
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
 from tests.rig.cluster import Cluster
 from tests.rig.net import port_of
-from tests.rig.nodes import BROKER, CONTROLLER, COORDINATORS, KafkaNode, Node
+from tests.rig.nodes import BROKER, COORDINATORS, KafkaNode, Node
 from tests.rig.process import stop_all
 from tests.rig.shapes import Separate, listen
 from tests.sweep.disks import Volume
@@ -50,7 +50,6 @@ class Hosts(Cluster):
         self.is_kafka = isinstance(shape, Kafka)
         for group, node in enumerate(self.nodes, FIRST_GROUP):
             node.launcher = [*node.launcher, f"--regid={group}", "--clear-groups"]
-        self.volumes: list[Volume] = []
 
     def on(self, host: int) -> list[Node]:
         return [node for node in self.nodes if node.number == host]
@@ -59,7 +58,7 @@ class Hosts(Cluster):
         """`active`, `standby` and `standby-2` are controllers. Other names are those of the nodes' logs."""
         if name.startswith(("active", "standby")):
             leader = self.query("cluster", "status")["controller_leader"]
-            ordered = sorted((node for node in self.nodes if node.role == CONTROLLER), key=lambda node: node.number != leader)
+            ordered = sorted(self.controllers, key=lambda node: node.number != leader)
             return ordered[["active", "standby", "standby-2"].index(name)]
         return next(node for node in self.nodes if node.name == name)
 
@@ -82,16 +81,15 @@ class Hosts(Cluster):
     @contextmanager
     def own_disks(self) -> Iterator[None]:
         """A file system that can lose power, for all hosts. To be entered before the start."""
-        with ExitStack() as stack:
-            self.volumes = [Volume(self.data)]
-            stack.callback(self.volumes[0].remove)
+        self.volume = Volume(self.data)
+        try:
             yield
+        finally:
+            self.volume.remove()
 
     def cut_power(self) -> None:
         for node in self.nodes:
             node.send(signal.SIGSTOP)
-        for volume in self.volumes:
-            volume.cut_power()
+        self.volume.cut_power()
         stop_all(self.nodes, signal.SIGKILL)
-        for volume in self.volumes:
-            volume.restore_power()
+        self.volume.restore_power()
