@@ -110,6 +110,8 @@ class Go(Suite):
     flags: tuple = ()
     # Files that the tests read, with the same values filled in as in the environment.
     files: dict = dataclasses.field(default_factory=dict)
+    # For races in the tests themselves: a file of the package, a text that it has once, and what replaces that.
+    corrections: tuple[tuple[str, str, str], ...] = ()
 
     MARK = re.compile(r"\x16?\s*--- (PASS|FAIL|SKIP): (\S+) \(")
     TURN = re.compile(r"\x16?\s*=== (?:RUN|CONT|NAME|PAUSE)\s+(\S+)")
@@ -124,6 +126,11 @@ class Go(Suite):
             (home / "go.mod").write_text("module fetch\ngo 1.24\n")
             said = run.must(["go", "mod", "download", "-json", f"{self.module}@v{self.version}"], self.log(home), cwd=home)
             copied(json.loads("\n".join(said))["Dir"], source)
+        for file, racy, corrected in self.corrections:
+            path = source / self.package / file
+            if corrected not in (text := path.read_text()):
+                before, after = text.split(racy)
+                path.write_text(before + corrected + after)
         run.must(["go", "test", "-mod=mod", "-c", "-o", program, self.package], self.log(home), cwd=source)
 
     def tests(self, home, bootstrap, only):
