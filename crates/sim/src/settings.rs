@@ -78,7 +78,8 @@ pub(crate) struct Settings {
     pub(crate) asks_brokers: bool,
     /// Clients know every broker from the start, and not only one.
     pub(crate) bootstraps_from_all: bool,
-    /// Whether members confirm every assignment, and a refused request goes to another broker. Otherwise clients can wait for long.
+    /// Whether members confirm every assignment, workers read their partitions in turn, and a refused request goes to another broker.
+    /// Otherwise clients can wait for long.
     pub(crate) recovers_like_kafka: bool,
     /// How many of a thousand requests reach a coordinator only after their clients have given them up.
     pub(crate) questions_late: u64,

@@ -58,6 +58,8 @@ pub(super) struct Worker {
     producer: Producer,
     /// Its last transaction may have left batches behind: it needs another epoch.
     is_unsure: bool,
+    /// How often it has looked for something to read.
+    looks: usize,
     member: Member,
     asking: Asking,
     lanes: Lanes,
@@ -107,6 +109,7 @@ impl Worker {
             name: name.into(),
             producer: Producer { id: ProducerId::NONE, epoch: ProducerEpoch::NONE },
             is_unsure: false,
+            looks: 0,
             member: Member::new(me, "workers", SOURCE),
             asking: Asking::new(me),
             lanes: Lanes::new(me, Some(Arc::new(claim))),
@@ -202,7 +205,10 @@ impl Worker {
         if self.member.owned.is_empty() {
             return;
         }
-        let at = world.random.index(self.member.owned.len());
+        self.looks += 1;
+        let count = self.member.owned.len();
+        let at =
+            if world.settings.recovers_like_kafka { self.looks % count } else { world.random.index(count) };
         let Some(id) = self.member.owned.iter().nth(at).copied() else { return };
         let Some(position) = self.positions.get(&id) else { return self.find_position(id, world) };
         if self.reading.fetch(id, *position, world) {
