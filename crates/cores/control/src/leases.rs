@@ -55,7 +55,9 @@ fn next_state(
         return heir
             .map(|heir| ShardLease { lease_epoch: first, ..next_lease(shard, None, heir, producer_ids) });
     };
-    let is_replaced = |id: &CoordinatorId| is_isolated(image, *id) && heir.is_some_and(|heir| heir != *id);
+    let is_replaced = |id: &CoordinatorId| {
+        image.is_peer_isolated(Peer::Coordinator(*id)) && heir.is_some_and(|heir| heir != *id)
+    };
     let owner = known.owner.filter(|id| image.coordinator(*id).is_some() && !is_replaced(id));
     Some(match (owner, heir) {
         (None, Some(heir)) => next_lease(shard, Some(known), heir, producer_ids),
@@ -113,10 +115,8 @@ struct Place {
 
 /// Who is to hold each shard in the end. `None`: every coordinator that lives is about to stop.
 fn heirs(image: &ClusterImage, kind: CoordinatorKind) -> Vec<(Shard, Option<CoordinatorId>)> {
-    let staying = || image.coordinators(kind).filter(|member| !member.stopping).map(|member| member.id);
-    let are_all_isolated = staying().all(|id| is_isolated(image, id));
-    let mut load: BTreeMap<CoordinatorId, usize> =
-        staying().filter(|id| are_all_isolated || !is_isolated(image, *id)).map(|id| (id, 0)).collect();
+    let staying = image.serving_coordinators(kind).filter(|member| !member.stopping);
+    let mut load: BTreeMap<CoordinatorId, usize> = staying.map(|member| (member.id, 0)).collect();
     let mut places: Vec<Place> = image.shards(kind).map(|shard| place(image, shard, &load)).collect();
     for heir in places.iter().filter_map(|place| place.heir) {
         load.entry(heir).and_modify(|count| *count += 1);
@@ -141,10 +141,6 @@ fn heirs(image: &ClusterImage, kind: CoordinatorKind) -> Vec<(Shard, Option<Coor
         }
     }
     places.into_iter().map(|place| (place.shard, place.heir)).collect()
-}
-
-fn is_isolated(image: &ClusterImage, id: CoordinatorId) -> bool {
-    image.is_peer_isolated(Peer::Coordinator(id))
 }
 
 fn place(image: &ClusterImage, shard: Shard, staying: &BTreeMap<CoordinatorId, usize>) -> Place {

@@ -44,7 +44,6 @@ enum Command {
 
 pub(crate) async fn run(args: AutoReassignArgs, global: &Global, io: &mut Io) -> Result<(), Failure> {
     let unchanged = AlterAutoReassignRequest::default();
-    let undrained = if let Command::Undrain { broker } = args.command { Some(broker) } else { None };
     let change = match args.command {
         Command::ReplaceVolumes(release) => return volumes::replace(&release, global, io).await,
         Command::Status => None,
@@ -55,12 +54,12 @@ pub(crate) async fn run(args: AutoReassignArgs, global: &Global, io: &mut Io) ->
         Command::Undrain { broker } => Some(AlterAutoReassignRequest { undrain: vec![broker], ..unchanged }),
     };
     let admin = global.connect().await?.admin();
-    if let Some(broker) = undrained
-        && admin.describe_cluster().await?.brokers.iter().all(|one| one.id != broker)
-    {
-        return Err(crate::balance::unknown(broker));
-    }
     if let Some(change) = change {
+        for broker in &change.undrain {
+            if admin.describe_cluster().await?.brokers.iter().all(|one| one.id != *broker) {
+                return Err(crate::balance::unknown(*broker));
+            }
+        }
         admin.alter_auto_reassign(&change).await?;
     }
     show(&admin.describe_auto_reassign().await?, io)

@@ -27,9 +27,22 @@ pub(super) struct Host {
     incoming: Vec<Goal>,
 }
 
-/// Whether a follower objects, which may have the only copy of some records.
-pub(super) fn is_contested(image: &ClusterImage, id: TopicPartition) -> bool {
-    image.recovery(id).is_some_and(|one| !one.objections.is_empty())
+/// Why a partition may not begin a move, if that lasts until an operator acts.
+pub(super) fn hold(
+    image: &ClusterImage,
+    topic: &Topic,
+    id: TopicPartition,
+    state: &Partition,
+) -> Option<&'static str> {
+    if state.leader.is_none() {
+        Some("the partition has no leader; see semel cluster health")
+    } else if !is_opted_in(topic) {
+        Some("the topic has semel.auto.reassign=false")
+    } else {
+        // It may have the only copy of them.
+        let is_contested = image.recovery(id).is_some_and(|one| !one.objections.is_empty());
+        is_contested.then_some("a follower has records that the leader lacks; see semel cluster health")
+    }
 }
 
 pub(super) struct Draft<'a> {
@@ -70,15 +83,12 @@ impl<'a> Draft<'a> {
     fn add(&mut self, topic: &'a Topic) {
         let phase = self.image.mirror_of(topic.id).map(|mirror| mirror.phase);
         let is_cutting_over = matches!(phase, Some(Phase::Promoting | Phase::Forcing | Phase::RollingBack));
-        let may_move = is_opted_in(topic) && !is_cutting_over;
         for (id, state) in topic.iter() {
+            let may_move =
+                !is_cutting_over && !state.is_reassigning() && hold(self.image, topic, id, state).is_none();
             for broker in state.replicas.iter().filter(|broker| !state.removing_replicas.contains(broker)) {
                 self.count(id, *broker, state.replicas[0] == *broker, true);
-                if may_move
-                    && state.leader.is_some()
-                    && !state.is_reassigning()
-                    && !is_contested(self.image, id)
-                {
+                if may_move {
                     self.movable.entry(*broker).or_default().insert(id, state);
                 }
             }

@@ -10,7 +10,7 @@ use semel_model::{BrokerId, TopicPartition};
 
 use super::{
     Disk, FILL_MARGIN, Plan, Policy, Watch,
-    draft::{Draft, Host, is_contested},
+    draft::{Draft, Host, hold},
     is_opted_in,
 };
 
@@ -108,13 +108,7 @@ fn evacuate(draft: &mut Draft<'_>, goal: Goal, from: BrokerId, is_due: &dyn Fn(T
 fn explain_held(draft: &mut Draft<'_>, from: BrokerId, is_due: &dyn Fn(TopicPartition) -> bool) {
     let (image, mut held) = (draft.image, BTreeMap::<_, (TopicPartition, usize)>::new());
     for (id, state) in image.replicas_of(from).filter(|(id, _)| is_due(*id)) {
-        let why = if state.leader.is_none() {
-            "the partition has no leader; see semel cluster health"
-        } else if !image.topic(id.topic).is_some_and(is_opted_in) {
-            "the topic has semel.auto.reassign=false"
-        } else if is_contested(image, id) {
-            "a follower has records that the leader lacks; see semel cluster health"
-        } else {
+        let Some(why) = image.topic(id.topic).and_then(|topic| hold(image, topic, id, state)) else {
             continue;
         };
         held.entry(why).or_insert((id, 0)).1 += 1;
