@@ -145,7 +145,7 @@ class Trial:
         if self.scene.moment == STOP:
             return
         if self.scene.role == CONTROLLER:
-            self.victim = self.active_controller()
+            self.victim = self.cluster.leading_controller()
         if self.scene.moment == RECOVERY:
             self.victim.kill()
         else:
@@ -153,13 +153,6 @@ class Trial:
         if self.scene.moment == NEW_DISK:
             assert isinstance(self.victim, Node)
             shutil.rmtree(self.victim.data)
-
-    def active_controller(self) -> Node:
-        def find() -> Node | None:
-            leader = self.cluster.query("cluster", "status").get("controller_leader")
-            return next((node for node in self.cluster.controllers if node.number == leader), None)
-
-        return until("an active controller", find, timeout_s=TIMEOUT_S)
 
     def begin_workload(self) -> None:
         try:
@@ -200,7 +193,7 @@ class Trial:
             tracer.spawn(*interruption)
             self.await_health()
         if self.scene.role == CONTROLLER:
-            self.victim = self.active_controller()
+            self.victim = self.cluster.leading_controller()
         tracer = tracers.pop(self.victim)
         for other in tracers.values():
             other.cancel()

@@ -57,8 +57,8 @@ class Hosts(Cluster):
     def named(self, name: str) -> Node:
         """`active`, `standby` and `standby-2` are controllers. Other names are those of the nodes' logs."""
         if name.startswith(("active", "standby")):
-            leader = self.query("cluster", "status")["controller_leader"]
-            ordered = sorted(self.controllers, key=lambda node: node.number != leader)
+            leader = self.leading_controller()
+            ordered = sorted(self.controllers, key=lambda node: node is not leader)
             return ordered[["active", "standby", "standby-2"].index(name)]
         return next(node for node in self.nodes if node.name == name)
 

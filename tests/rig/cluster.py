@@ -14,7 +14,7 @@ from .nodes import BROKER, CONTROLLER, COORDINATORS, Node
 from .process import ENVIRONMENT, Process, stop_all
 from .shapes import Shape
 from .store import Store
-from .wait import TIMEOUT_S
+from .wait import TIMEOUT_S, until
 
 
 @dataclass(frozen=True)
@@ -163,6 +163,13 @@ class Cluster:
         return [Cause(one["cause"], one["subject"], one["message"], one["remedy"],
                       frozenset(one["affected"] if len(one["affected"]) == one["affected_count"] else ()))
                 for one in json.loads(done.stdout)["causes"]]
+
+    def leading_controller(self) -> Node:
+        def find() -> Node | None:
+            leader = json.loads(self.run("cluster", "status").stdout or "{}").get("controller_leader")
+            return next((node for node in self.controllers if node.number == leader and node.is_running()), None)
+
+        return until("a leading controller", find)
 
     def metric(self, pattern: str) -> float:
         """The sum over the brokers that run."""

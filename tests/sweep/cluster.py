@@ -1,5 +1,4 @@
 """Three controllers, three brokers and both coordinators, each with a folder on which a file system can be mounted."""
-import json
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -52,14 +51,3 @@ class SweepCluster(Cluster):
     def await_health(self) -> None:
         if not wait_for(lambda: not self.health(), TIMEOUT_S):
             raise CheckError(f"not healthy without a fault: {'; '.join(map(str, self.health()))}")
-
-    def leading_controller(self) -> Node:
-        found: list[Node] = []
-
-        def is_known() -> bool:
-            described = json.loads(self.run("cluster", "status").stdout or "{}")
-            found.extend(one for one in self.controllers if one.number == described.get("controller_leader") and one.is_running())
-            return bool(found)
-
-        require(is_known, "a controller leads")
-        return found[0]
