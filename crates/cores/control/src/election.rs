@@ -130,7 +130,7 @@ pub(crate) fn can_spare(image: &ClusterImage, id: TopicPartition, broker: Broker
 ///   committed record. If none of it can lead, an eligible leader replica becomes the ISR; failing that one that is about
 ///   to stop leads on; and where the topic allows it, any replica that lives.
 /// - It does not shrink to brokers that may all be dead, which would forget that the others have every committed record too. It loses
-///   an isolated broker if enough others stay.
+///   an isolated broker if enough others stay, and first one that cannot reach the leader.
 /// - A reassignment ends as soon as the new replicas are in sync (KIP-455), if the target does not need a copy that would go.
 /// - The leader stays if it may; else the first assigned replica in the ISR leads. One that is damaged comes last.
 /// - Whoever leaves an ISR that is too small for the high watermark to move goes to the ELR.
@@ -177,9 +177,33 @@ fn settled(
         let state = Partition { isr: waiting.isr.as_slice().into(), elr, ..next.clone() };
         by_reports(image, id, &state, rules, election).unwrap_or(waiting)
     };
-    if is_led && isr.iter().any(is_connected) {
-        let counted = next.replicas.len() - next.adding_replicas.len();
-        while let Some(at) = isr.iter().position(|broker| image.is_isolated(*broker))
+    let elect = |next: &Partition, isr: &[BrokerId]| {
+        let lacks_followers = |leader: BrokerId| {
+            let counted = next.replicas.len() - next.adding_replicas.len();
+            let able = next.replicas.iter().filter(|one| lives(one) && !image.cannot_follow(**one, leader));
+            next.replicas.iter().any(|one| image.cannot_follow(*one, leader))
+                && rules.are_too_few(image, &next.replicas, able.count(), counted)
+        };
+        let drawbacks = |broker: &BrokerId| {
+            let is_isolated = image.is_isolated(*broker);
+            let may_be_dead = !is_heard(broker) && (is_isolated || current.leader != Some(*broker));
+            (may_be_dead, !may_lead(broker), lacks_followers(*broker), is_isolated, !is_intact(broker))
+        };
+        let preferred = next.replicas.first().copied().filter(|_| election == Election::Preferred);
+        let in_order = preferred.into_iter().chain(current.leader).chain(next.replicas.iter().copied());
+        in_order.filter(|broker| is_led && isr.contains(broker) && lives(broker)).min_by_key(drawbacks)
+    };
+    if isr.iter().any(|broker| image.is_isolated(*broker))
+        && let Some(leader) = elect(&next, &isr)
+    {
+        let (counted, has_connected) =
+            (next.replicas.len() - next.adding_replicas.len(), isr.iter().any(is_connected));
+        let is_dispensable =
+            |broker: &BrokerId| has_connected && *broker != leader && image.is_isolated(*broker);
+        while let Some(at) = isr
+            .iter()
+            .position(|one| image.cannot_follow(*one, leader))
+            .or_else(|| isr.iter().position(is_dispensable))
             && !rules.are_too_few(image, &next.replicas, isr.len() - 1, counted)
         {
             isr.remove(at);
@@ -229,15 +253,7 @@ fn settled(
         }
     }
 
-    let preferred = next.replicas.first().copied().filter(|_| election == Election::Preferred);
-    let in_order = preferred.into_iter().chain(current.leader).chain(next.replicas.iter().copied());
-    let drawbacks = |broker: &BrokerId| {
-        let is_isolated = image.is_isolated(*broker);
-        let may_be_dead = !is_heard(broker) && (is_isolated || current.leader != Some(*broker));
-        (may_be_dead, !may_lead(broker), is_isolated, !is_intact(broker))
-    };
-    let leader =
-        in_order.filter(|broker| is_led && isr.contains(broker) && lives(broker)).min_by_key(drawbacks);
+    let leader = elect(&next, &isr);
 
     next.elr = eligible(&next, &isr).into();
     if isr[..] != next.isr[..] {

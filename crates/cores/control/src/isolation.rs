@@ -15,6 +15,7 @@ use semel_metadata::{
     marks::{LinkFault, Mark},
     probes::{self, Peer, ROUNDS_PER_SESSION, Serving},
 };
+use semel_model::BrokerId;
 
 /// A report is repeated each round, and counts for this many.
 const REPORT_ROUNDS: u32 = 5;
@@ -87,7 +88,8 @@ impl Isolation {
         now: Duration,
         is_heard: &dyn Fn(Peer) -> bool,
     ) -> Vec<Mark> {
-        if now < self.due_at || self.reports.is_empty() && image.link_faults().next().is_none() {
+        let has_marks = image.link_faults().next().is_some() || image.unreachable_brokers().next().is_some();
+        if now < self.due_at || self.reports.is_empty() && !has_marks {
             return Vec::new();
         }
         let round = probes::interval(image);
@@ -120,7 +122,7 @@ impl Isolation {
             *history =
                 History { last_broken: now, isolations: history.isolations + usize::from(is_heard(*peer)) };
         }
-        network.marks(&isolated)
+        [network.unreachable_marks(&isolated), network.marks(&isolated)].concat()
     }
 
     /// The isolated nodes whose links have not worked for long enough.
@@ -224,6 +226,23 @@ impl Network<'_> {
             (*links, self.image.is_peer_isolated(*peer), matches!(peer, Peer::Coordinator(_)), *incoming)
         });
         worst.map(|(peer, _)| peer)
+    }
+
+    /// The changed links between brokers. A partition that needs one of several isolated brokers must know which of them can serve.
+    fn unreachable_marks(&self, isolated: &BTreeSet<Peer>) -> Vec<Mark> {
+        let has_choice = isolated.iter().filter(|peer| matches!(peer, Peer::Broker(..))).count() > 1;
+        let mut wanted: BTreeMap<BrokerId, BTreeSet<BrokerId>> = BTreeMap::new();
+        for link in self.links.iter().filter(|link| has_choice && link.is_confirmed) {
+            if let (Peer::Broker(from, _), Peer::Broker(to, _)) = (link.from, link.to) {
+                wanted.entry(from).or_default().insert(to);
+            }
+        }
+        for (broker, marked) in self.image.unreachable_brokers() {
+            if wanted.entry(broker).or_default() == marked {
+                wanted.remove(&broker);
+            }
+        }
+        wanted.into_iter().map(|(broker, others)| Mark::Unreachable(broker, others)).collect()
     }
 
     /// The marks that differ from the image's. A mark keeps its first reason, so that reports cause no further records.

@@ -3,12 +3,12 @@
 //! [`Record`] is released and gains no variant, so a mark is stored as a setting of a broker id that cannot register. Every release
 //! keeps such settings, and no record's safety depends on a mark. So marks need no `metadata.version`.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use imbl::{OrdMap, OrdSet};
 use semel_model::{BrokerEpoch, BrokerId, PartitionIndex, TopicId, TopicPartition};
 
-use crate::{Broker, ClusterImage, ConfigResource, CoordinatorId, Record, min_isr, probes::Peer};
+use crate::{Broker, ClusterImage, ConfigResource, CoordinatorId, Partition, Record, min_isr, probes::Peer};
 
 /// The broker id whose settings are the marks.
 pub const OWNER: BrokerId = BrokerId(-2);
@@ -18,6 +18,8 @@ pub const OWNER: BrokerId = BrokerId(-2);
 pub enum Mark {
     /// A node is at one end of a broken link. Stored as `link.broker.ID.EPOCH` or `link.coordinator.ID`.
     Link(Peer, Option<LinkFault>),
+    /// The brokers that a broker cannot reach, and so cannot follow. Stored as `unreachable.ID`, with the ids separated by spaces.
+    Unreachable(BrokerId, BTreeSet<BrokerId>),
     /// A broker is drained: it gets a new replica only if no other broker can. Stored as `drained.ID`.
     Drained(BrokerId, bool),
     /// A partition's reassignment is automatic. Stored as `move.TOPIC_ID.PARTITION`.
@@ -97,6 +99,10 @@ impl Mark {
                 let state = |fault: &LinkFault| if fault.is_isolated { "isolated" } else { "needed" };
                 (key, fault.as_ref().map(|fault| format!("{} {}", state(fault), fault.reason)))
             }
+            Self::Unreachable(id, others) => {
+                let ids: Vec<String> = others.iter().map(|other| other.0.to_string()).collect();
+                (format!("unreachable.{}", id.0), Some(ids.join(" ")).filter(|ids| !ids.is_empty()))
+            }
             Self::Drained(id, is_set) => (format!("drained.{}", id.0), is_set.then(|| "true".to_owned())),
             Self::Move(id, moved) => (
                 format!("move.{:x}.{}", hex(id.topic.to_bytes()), id.partition.0),
@@ -126,6 +132,9 @@ impl Mark {
                 Self::Link(Peer::Broker(broker(id)?, BrokerEpoch(epoch.parse().ok()?)), fault())
             }
             ["link", "coordinator", id] => Self::Link(Peer::Coordinator(CoordinatorId(bytes(id)?)), fault()),
+            ["unreachable", id] => {
+                Self::Unreachable(broker(id)?, value.unwrap_or("").split(' ').filter_map(broker).collect())
+            }
             ["drained", id] => Self::Drained(broker(id)?, value.is_some()),
             ["move", topic, index] => {
                 let (topic, partition) =
@@ -142,6 +151,7 @@ impl Mark {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Marks {
     links: OrdMap<Peer, LinkFault>,
+    unreachable: OrdMap<BrokerId, BTreeSet<BrokerId>>,
     drained: OrdSet<BrokerId>,
     moves: OrdMap<TopicPartition, AutoMove>,
     is_paused: bool,
@@ -152,6 +162,10 @@ impl Marks {
         match Mark::parse(key, value) {
             Some(Mark::Link(peer, Some(fault))) => drop(self.links.insert(peer, fault)),
             Some(Mark::Link(peer, None)) => drop(self.links.remove(&peer)),
+            Some(Mark::Unreachable(broker, others)) if others.is_empty() => {
+                drop(self.unreachable.remove(&broker))
+            }
+            Some(Mark::Unreachable(broker, others)) => drop(self.unreachable.insert(broker, others)),
             Some(Mark::Drained(broker, true)) => _ = self.drained.insert(broker),
             Some(Mark::Drained(broker, false)) => _ = self.drained.remove(&broker),
             Some(Mark::Move(id, Some(moved))) => _ = self.moves.insert(id, moved),
@@ -194,10 +208,28 @@ impl ClusterImage {
                 .is_some_and(|known| self.is_peer_isolated(Peer::Broker(broker, known.epoch)))
     }
 
+    /// For each broker, those that it cannot reach. They are marked only while several brokers are isolated.
+    pub fn unreachable_brokers(&self) -> impl Iterator<Item = (BrokerId, &BTreeSet<BrokerId>)> {
+        self.marks.unreachable.iter().map(|(broker, others)| (*broker, others))
+    }
+
+    /// Whether `follower` is [marked](Self::unreachable_brokers) as unable to reach `leader`.
+    #[must_use]
+    pub fn cannot_follow(&self, follower: BrokerId, leader: BrokerId) -> bool {
+        self.marks.unreachable.get(&follower).is_some_and(|others| others.contains(&leader))
+    }
+
     /// Whether a broker is kept out of a partition's ISR: it is isolated, and writes succeed without it.
     #[must_use]
     pub fn is_kept_out_of_isr(&self, id: TopicPartition, broker: BrokerId) -> bool {
-        self.is_isolated(broker) && !min_isr::is_under(self, id)
+        let is_held_up = |state: &Partition| {
+            state
+                .leader
+                .is_some_and(|leader| state.isr.iter().any(|follower| self.cannot_follow(*follower, leader)))
+        };
+        self.is_isolated(broker)
+            && !min_isr::is_under(self, id)
+            && !self.partition(id).is_some_and(is_held_up)
     }
 
     /// The brokers that are neither fenced nor isolated, by id.
@@ -275,6 +307,7 @@ mod tests {
                 "link.coordinator.f1",
                 "needed a b",
             ),
+            (Mark::Unreachable(BrokerId(1), [BrokerId(2), BrokerId(3)].into()), "unreachable.1", "2 3"),
             (Mark::Drained(BrokerId(0), true), "drained.0", "true"),
             (Mark::Move(id, Some(moved)), "move.ab.7", "repair 3 4"),
             (Mark::Paused(true), "paused", "true"),

@@ -45,6 +45,8 @@ pub struct AlterPartitionTracker<C> {
     awaiting_metadata: Vec<(MetadataIndex, C)>,
     /// Each with whether it is isolated.
     eligible_brokers: Vec<(BrokerId, BrokerEpoch, bool)>,
+    /// How many links between brokers are marked as broken.
+    broken_links: usize,
 }
 
 /// What newly applied metadata means for the ISRs of a broker's partitions.
@@ -59,7 +61,7 @@ pub struct MetadataEffects<C> {
 
 impl<C> Default for AlterPartitionTracker<C> {
     fn default() -> Self {
-        Self { awaiting_metadata: Vec::new(), eligible_brokers: Vec::new() }
+        Self { awaiting_metadata: Vec::new(), eligible_brokers: Vec::new(), broken_links: 0 }
     }
 }
 
@@ -94,7 +96,9 @@ impl<C> AlterPartitionTracker<C> {
             Some((broker.id, eligible_epoch(image, broker.id)?, image.is_isolated(broker.id)))
         });
         let before = std::mem::replace(&mut self.eligible_brokers, eligible.collect());
-        MetadataEffects { settled, check_all: before != self.eligible_brokers }
+        let broken_links = image.unreachable_brokers().map(|(_, others)| others.len()).sum();
+        let has_other_links = std::mem::replace(&mut self.broken_links, broken_links) != broken_links;
+        MetadataEffects { settled, check_all: has_other_links || before != self.eligible_brokers }
     }
 }
 

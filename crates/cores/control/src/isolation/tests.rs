@@ -157,3 +157,14 @@ proptest::proptest! {
         proptest::prop_assert_eq!(bench.isolations, isolations, "{:?}", links);
     }
 }
+
+#[test]
+fn links_between_brokers_are_marked_while_several_are_isolated() {
+    let mut bench = Bench::new("b1 b2 b3 b4 b5");
+    let marked = |bench: &Bench| {
+        [(1, 2), (3, 4), (4, 3)].map(|(from, to)| bench.image.cannot_follow(BrokerId(from), BrokerId(to)))
+    };
+    assert_eq!((bench.after(3, "b1>b2"), marked(&bench)), ("b2".into(), [false; 3]));
+    assert_eq!((bench.after(3, "b1>b2 b3>b4"), marked(&bench)), ("b2 b4".into(), [true, true, false]));
+    assert_eq!((bench.after(10, ""), marked(&bench)), (String::new(), [false; 3]));
+}

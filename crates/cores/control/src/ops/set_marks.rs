@@ -20,6 +20,9 @@ impl Control {
         let mut changes = Changes::on(self, ctx);
         marks.iter().for_each(|mark| changes.push(mark.record()));
         for mark in marks {
+            if let Mark::Unreachable(broker, _) = mark {
+                reelect_replicas_of(&mut changes, *broker);
+            }
             let Mark::Link(peer, fault) = mark else { continue };
             let Some(node) = Serving::all(&self.image).find(|one| one.peer == *peer) else { continue };
             let node = node.subject().to_string();

@@ -99,6 +99,29 @@ fn an_isolated_broker_is_used_only_where_it_is_needed() {
 }
 
 #[test]
+fn of_two_isolated_brokers_the_one_is_used_that_reaches_the_leader() {
+    let cut = |bench: &mut Bench, from, to| {
+        let mark = Mark::Unreachable(BrokerId(from), [BrokerId(to)].into());
+        bench.decide(|control, ctx| Ok(control.set_marks(ctx, &[mark]))).unwrap();
+    };
+    let mut bench = cluster(5);
+    isolate(&mut bench, 2, true);
+    isolate(&mut bench, 3, true);
+    assert!(bench.isr("t", &[1, 2, 3]).contains("is isolated"));
+    cut(&mut bench, 3, 1);
+    assert_eq!(roles(&bench, "t"), (Some(1), vec![1, 3]));
+    bench.isr("t", &[1, 2, 3]);
+    assert_eq!(roles(&bench, "t"), (Some(1), vec![1, 2]));
+
+    // Nobody can follow broker 1 now, and it cannot follow broker 2.
+    cut(&mut bench, 1, 2);
+    cut(&mut bench, 2, 1);
+    assert_eq!(roles(&bench, "t"), (Some(2), vec![1, 2]));
+    bench.isr("t", &[1, 2, 3]);
+    assert_eq!(roles(&bench, "t"), (Some(2), vec![2, 3]));
+}
+
+#[test]
 fn an_isolated_leader_that_has_evicted_its_followers_steps_down_despite_its_longer_log() {
     for order in [[1, 2], [2, 1]] {
         let mut bench = cluster(3);
