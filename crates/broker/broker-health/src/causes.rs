@@ -158,11 +158,26 @@ impl Diagnosis<'_> {
             }
             None => image.controllers().map(|one| (one.id.0, &*one.grpc_address, one.is_voter)).collect(),
         };
-        let (mut states, mut voters, mut unavailable) = (Vec::new(), 0, Vec::new());
+        // A majority that follows one leader is a quorum, also if this broker cannot reach that leader. If it is dead, they elect another.
+        let voter_ids = || members.iter().filter(|(.., is_voter)| *is_voter).map(|(id, ..)| *id);
+        let follows = |voter, id| {
+            responses().any(|one| (one.controller_id, one.leader_id) == (voter, id) && !one.refilling)
+        };
+        let voters = voter_ids().count();
+        let is_followed =
+            voter_ids().any(|id| voter_ids().filter(|voter| follows(*voter, id)).count() > voters / 2);
+        let (mut states, mut unavailable) = (Vec::new(), Vec::new());
         for (id, address, is_voter) in members {
             let subject = HealthSubject::Controller(ControllerId(id));
             let state = match responses().find(|one| one.controller_id == id) {
-                Some(response) => self.controller(subject, response, leader),
+                Some(response) => match self.controller(subject, response, leader) {
+                    ControllerState::Leaderless
+                        if leader.is_none() && is_followed && response.leader_id != 0 =>
+                    {
+                        ControllerState::Follower
+                    }
+                    state => state,
+                },
                 None => {
                     let why = match quorum.get(address) {
                         Some(Err(error)) => &error.message,
@@ -178,15 +193,20 @@ impl Diagnosis<'_> {
                     ControllerState::Unreachable
                 }
             };
-            voters += usize::from(is_voter);
             if is_voter && matches!(state, ControllerState::Unreachable | ControllerState::Refilling) {
                 unavailable.push(subject);
             }
             states.push(v1::ControllerHealth { id, state: state.into() });
         }
-        if leader.is_none() {
+        if leader.is_none() && !is_followed {
+            let could_elect = voters - unavailable.len() > voters / 2;
+            let finding = if could_elect {
+                "the controllers have not elected a leader"
+            } else {
+                "there is no controller quorum"
+            };
             let message = format!(
-                "there is no controller quorum: {} of {voters} voters can vote, as seen from broker {}, and the quorum is {}; partition leaders keep \
+                "{finding}: {} of {voters} voters can vote, as seen from broker {}, and the quorum is {}; partition leaders keep \
                  serving, but failed brokers are not replaced and metadata cannot change",
                 voters - unavailable.len(),
                 self.facts.me,

@@ -83,6 +83,25 @@ fn failed<T>(code: ErrorCode) -> Probed<T> {
 }
 
 #[test]
+fn a_leader_that_only_this_broker_cannot_reach_has_a_quorum() {
+    let cut = |facts: &mut Facts, followed| {
+        let mut image = (*facts.image).clone();
+        for id in 1..=3 {
+            let (id, grpc_address) = (ControllerId(id), format!("c{id}").into());
+            image.apply(
+                MetadataIndex(4 + id.0),
+                &Record::ControllerJoined { id, grpc_address, is_voter: true },
+            );
+        }
+        facts.image = Arc::new(image);
+        facts.quorum.insert("c1".into(), failed(ErrorCode::RequestTimedOut));
+        controller(facts, 2).leader_id = followed;
+    };
+    check(|facts| cut(facts, 1), "controller_unreachable");
+    check(|facts| cut(facts, 0), "no_quorum controller_unreachable");
+}
+
+#[test]
 fn only_a_leader_that_says_so_itself_is_a_quorum() {
     check(|_| (), "");
     check(|facts| drop(facts.quorum.insert("c1".into(), failed(ErrorCode::NetworkException))), "no_quorum");

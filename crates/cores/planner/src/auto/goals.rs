@@ -97,9 +97,14 @@ fn evacuate(draft: &mut Draft<'_>, goal: Goal, from: BrokerId, is_due: &dyn Fn(T
         }
     }
     if homeless > 0 {
-        let obstacle = format!(
-            "no other broker can take {homeless} of the replicas of broker {from}: add a broker, or disk space"
-        );
+        let has_spare = draft.image.drained_brokers().any(|id| id != from);
+        let remedy = if has_spare {
+            "undrain or add a broker, or add disk space"
+        } else {
+            "add a broker, or disk space"
+        };
+        let obstacle =
+            format!("no other broker can take {homeless} of the replicas of broker {from}: {remedy}");
         draft.plan.obstacles.push(obstacle);
     }
 }

@@ -162,7 +162,9 @@ fn a_drained_broker_is_emptied_and_stays_empty() {
     assert_eq!(cluster.run(60), 0);
     assert_eq!(
         cluster.last.obstacles,
-        ["no other broker can take 12 of the replicas of broker 2: add a broker, or disk space"]
+        [
+            "no other broker can take 12 of the replicas of broker 2: undrain or add a broker, or add disk space"
+        ]
     );
 }
 
