@@ -4,10 +4,10 @@ use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use semel_client::{
-    Config, Connector, ConsumerConfig, Offset, PartitionIndex, ProducerRecord, ReadOptions, TopicPartition,
-    TransactionalConfig,
+    Config, Connector, ConsumerConfig, Offset, PartitionIndex, ProducerConfig, ProducerRecord, ReadOptions,
+    TopicPartition, TransactionalConfig,
 };
 use semel_tests::batch::batches;
 use semel_tests::cluster::{Cluster, Kind, Node};
@@ -145,6 +145,50 @@ fn a_controller_that_most_brokers_cannot_reach_is_replaced() -> Result<()> {
     wait::until("another leader", LIMIT, || Ok((cluster.leader()? != leader).then_some(())))?;
     cluster.await_in_sync("t", 3)?;
     append(&cluster, "b", 2)
+}
+
+/// Cuts the active controller and broker 1 off from the other controllers and from `brokers`. Clients still reach every node.
+fn clients_leave_a_broker_that_is_cut_off_from(brokers: &[&str]) -> Result<()> {
+    let net = Net::new();
+    let cluster = Cluster::on(&net, 3, 3, &SETTINGS)?;
+    fill(&cluster)?;
+    let partition = (0..3).find(|index| cluster.leader_of("t", *index).is_ok_and(|leader| leader == 0));
+    let partition: i32 = partition.context("broker 1 leads nothing")?.try_into()?;
+    let (deposed, mut kafka) = (cluster.leader()?, Conn::open(cluster.kafka_of(0))?);
+    let others = (0..3).filter(|index| *index != deposed).map(|index| cluster.name(Node::Controller(index)));
+    let majority: Vec<String> = others.chain(brokers.iter().map(|name| (*name).to_owned())).collect();
+    let hour = Duration::from_secs(3600);
+    let config = Config {
+        metadata_max_age: hour,
+        request_timeout: hour,
+        operation_timeout: hour,
+        ..Config::default()
+    };
+    let work = async {
+        let client = Connector::new(config).connect(&[cluster.grpc_of(0).to_string()]).await?;
+        let mut consumer = client.consumer(ConsumerConfig::default())?;
+        let assigned = TopicPartition::new("t", partition);
+        consumer.assign([assigned.clone()])?;
+        consumer.seek(&assigned, semel_client::Seek::Offset(Offset::ZERO))?;
+        while consumer.poll().await?.is_empty() {}
+        let producer = client.producer(ProducerConfig::default()).await?;
+        net.between(&[cluster.name(Node::Controller(deposed)), "b1".to_owned()], &majority, Fault::Silence);
+        producer.send(ProducerRecord::to("t").partition(PartitionIndex(partition)).value("b")).await?.await?;
+        while consumer.poll().await?.is_empty() {}
+        anyhow::Ok(())
+    };
+    tokio::runtime::Runtime::new()?.block_on(async { tokio::time::timeout(LIMIT, work).await? })?;
+    wait::until("the end of a Kafka connection", LIMIT, || Ok(kafka.read_all("t", partition).err().map(drop)))
+}
+
+#[test]
+fn clients_leave_a_broker_that_reaches_only_a_deposed_controller() -> Result<()> {
+    clients_leave_a_broker_that_is_cut_off_from(&[])
+}
+
+#[test]
+fn clients_leave_a_host_that_is_cut_off_from_the_others() -> Result<()> {
+    clients_leave_a_broker_that_is_cut_off_from(&["b2", "b3"])
 }
 
 #[test]

@@ -18,6 +18,7 @@ use semel_metadata::{
     },
 };
 use semel_transport::grpc::Server;
+use tokio::sync::Notify;
 
 use crate::config::Config;
 
@@ -66,6 +67,8 @@ pub struct FrontDoor {
     pub(crate) storage: StorageApi,
     leader: Arc<Gate<Leader>>,
     authentication: AuthenticationApi,
+    /// Closes the server's connections.
+    pub(crate) disconnects: Arc<Notify>,
 }
 
 impl Default for FrontDoor {
@@ -92,13 +95,15 @@ impl FrontDoor {
             storage: StorageApi::default(),
             leader: Arc::default(),
             authentication: AuthenticationApi::default(),
+            disconnects: Arc::default(),
         }
     }
 
     /// Adds the services to a server.
     #[must_use]
     pub fn add_to(&self, server: Server) -> Server {
-        let server = self.storage.add_to(self.backups.add_to(server));
+        let server =
+            self.storage.add_to(self.backups.add_to(server.disconnecting_on(self.disconnects.clone())));
         let gate = self.leader.clone();
         let replication = Replication { closed: gate.closed(), leader: Arc::new(move || gate.get()) };
         self.api

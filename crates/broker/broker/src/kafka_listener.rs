@@ -14,6 +14,7 @@ use semel_kafka_gateway::{
 };
 use semel_metadata::{config::Effective, listeners::GRPC};
 use semel_metrics::Registry;
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -126,7 +127,7 @@ impl KafkaListeners {
         Ok(Self { listening, config, limits, open_files })
     }
 
-    /// The future that serves until `stop`, and then answers the requests in flight.
+    /// The future that serves until `stop`, and then answers the requests in flight; and the signal that closes all connections.
     pub(crate) fn serve(
         self,
         operations: Operations,
@@ -134,7 +135,7 @@ impl KafkaListeners {
         clock: Arc<dyn Clock>,
         registry: &Registry,
         stop: CancellationToken,
-    ) -> Result<impl Future<Output = ()> + use<>, StartError> {
+    ) -> Result<(impl Future<Output = ()> + use<>, Arc<Notify>), StartError> {
         let sessions = SessionCache::new(startup::session_config(settings), RealEntropy.next_u64());
         let gateway = Gateway::with_limits(
             self.config,
@@ -142,12 +143,14 @@ impl KafkaListeners {
             KafkaBackend::new(operations, sessions, clock),
             registry,
         )?;
-        Ok(async move {
+        let disconnects = gateway.disconnects();
+        let serving = async move {
             match gateway.serve(self.listening, stop).await {
                 Ok(0) => {}
                 Ok(cut) => tracing::warn!(connections = cut, "closed connections with requests in flight"),
                 Err(error) => tracing::error!(%error, "kafka listener failed"),
             }
-        })
+        };
+        Ok((serving, disconnects))
     }
 }

@@ -15,7 +15,7 @@ use semel_metadata::{ClusterImage, config::broker::SEMEL_PRODUCER_STATE_MAX_ENTR
 use semel_metrics::Registry;
 use semel_model::BrokerEpoch;
 use semel_runtime::shutdown::ShutdownTracker;
-use tokio::task::JoinHandle;
+use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -37,6 +37,7 @@ pub(crate) struct Layers {
     pub(crate) relocations: Arc<Relocations>,
     pub(crate) leader: Arc<Leader>,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) unreachable_peers: watch::Receiver<Vec<Peer>>,
     pub(crate) tasks: ShutdownTracker,
     /// Ends the tasks.
     pub(crate) stop: CancellationToken,
@@ -76,7 +77,8 @@ impl Layers {
                 traffic.bytes_moved(),
             )
         };
-        let probes = probe_peers(membership.controller.clone(), Box::new(prober));
+        let (silent, unreachable_peers) = watch::channel(Vec::new());
+        let probes = probe_peers(membership.controller.clone(), Box::new(prober), silent);
         let parts = Parts {
             clock: clock.clone(),
             entropy: Arc::new(RealEntropy),
@@ -131,6 +133,7 @@ impl Layers {
             relocations,
             leader,
             clock,
+            unreachable_peers,
             tasks,
             stop,
             fetchers,

@@ -9,6 +9,7 @@ mod advertised;
 mod checkpoint_reports;
 mod config;
 mod config_file;
+mod cut_off;
 mod error;
 mod front_door;
 mod inventory;
@@ -170,8 +171,18 @@ impl Broker {
         );
         tasks.spawn_critical("tiering", &layers.stop, tiering);
         let stop_listeners = CancellationToken::new();
-        let serving =
+        let (serving, disconnects) =
             listener.serve(operations.clone(), &own, clock.clone(), &registry, stop_listeners.clone())?;
+        let sending_away = cut_off::send_clients_away(
+            membership.clone(),
+            layers.unreachable_peers.clone(),
+            [disconnects, door.disconnects.clone()],
+        );
+        tasks.spawn_critical(
+            "cut off",
+            &layers.stop,
+            layers.stop.clone().run_until_cancelled_owned(sending_away),
+        );
         let maintenance = Maintenance::start(&layers).map_err(StartError::Thread)?;
         tasks.spawn_critical("health", &layers.stop, monitor(check, &registry, &health, &layers.stop));
         let resuming = operations.shares.clone().resume_dead_letters();

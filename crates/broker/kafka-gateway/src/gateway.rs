@@ -15,7 +15,7 @@ use semel_metrics::Registry;
 use semel_runtime::critical;
 use semel_tls::{Socket, Speaks, Tls};
 use semel_transport::net::{accept_backoff, is_connection_error};
-use tokio::net::TcpListener;
+use tokio::{net::TcpListener, sync::Notify};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
@@ -96,6 +96,7 @@ pub(crate) struct Shared<B> {
     /// What ApiVersions shows, by key.
     pub(crate) apis: Vec<ApiRange>,
     limits: ConnectionLimits,
+    disconnects: Arc<Notify>,
     next_id: AtomicU64,
 }
 
@@ -136,9 +137,17 @@ impl<B: Backend> Gateway<B> {
                 metrics,
                 pool,
                 apis,
+                disconnects: Arc::default(),
                 next_id: AtomicU64::new(1),
             }),
         })
+    }
+
+    /// All connections are closed whenever the waiters of this are notified.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn disconnects(&self) -> Arc<Notify> {
+        self.shared.disconnects.clone()
     }
 
     /// Serves clients of `listeners` until `stop` is cancelled; then accepts and reads no more, lets the requests in
@@ -205,8 +214,9 @@ async fn accept<B: Backend>(
     let mut failures = 0_u32;
     let has_logins =
         security.tls.is_some() || security.users.as_ref().is_some_and(|users| users.policy().requires_sasl);
+    let (cut_all, mut cut_present) = (&cut, cut.child_token());
     loop {
-        let cut = cut.child_token();
+        let cut = cut_present.child_token();
         let accepted = async {
             let (stream, peer) = listener.accept().await?;
             // Over the bound it waits here, and those behind it in the kernel's queue. Not before `accept`: a quiet
@@ -216,6 +226,10 @@ async fn accept<B: Backend>(
         };
         let result = tokio::select! {
             () = stop.cancelled() => return,
+            () = shared.disconnects.notified() => {
+                std::mem::replace(&mut cut_present, cut_all.child_token()).cancel();
+                continue;
+            }
             result = accepted => result,
         };
         match result {

@@ -16,7 +16,10 @@ use semel_proto::availability_v1::{
     ping_service_client::PingServiceClient,
 };
 use semel_transport::grpc::{Channel, ChannelPool};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep_until, timeout},
+};
 use tonic::Code;
 
 use super::{ControllerClient, Repeat};
@@ -24,9 +27,13 @@ use super::{ControllerClient, Repeat};
 /// A node as it is now: its metadata, its identity, and a count that changes while it serves clients.
 pub type Prober = Box<dyn Fn() -> (ClusterImage, Peer, u64) + Send>;
 
-/// Probes until it is dropped.
+/// Probes until it is dropped. `silent` has the peers that are unreachable.
 #[must_use]
-pub fn probe_peers(controllers: ControllerClient, prober: Prober) -> BoxFuture<'static, ()> {
+pub fn probe_peers(
+    controllers: ControllerClient,
+    prober: Prober,
+    silent: watch::Sender<Vec<Peer>>,
+) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         // Of its own, so that a probe does not queue behind records.
         let (channels, mut probes) = (ChannelPool::default(), Probes::default());
@@ -56,6 +63,7 @@ pub fn probe_peers(controllers: ControllerClient, prober: Prober) -> BoxFuture<'
                         pings.push(response.map(move |has_response| (peer, address, has_response)));
                     }
                     if let Some(unreachable) = round.report {
+                        silent.send_replace(unreachable.clone());
                         reporting.set(report(&controllers, me, unreachable, interval * 9 / 10).fuse());
                     }
                 }

@@ -100,6 +100,11 @@ impl Acceptor {
         }
     }
 
+    /// Ends the connections that it has accepted so far. `cut` ends those that follow.
+    pub(crate) fn cut_and_go_on(&mut self, cut: CancellationToken) {
+        std::mem::replace(&mut self.cut, cut).cancel();
+    }
+
     /// Its connections are encrypted with these certificates.
     #[must_use]
     pub fn with_tls(self, tls: Tls, speaks: Speaks) -> Self {

@@ -163,7 +163,7 @@ impl<R: Role> Host<R> {
         let (image, me, appends) =
             (inner.image.subscribe(), Peer::Coordinator(inner.id), supervisor.metrics.append_bytes.clone());
         let prober = move || (image.borrow().clone(), me, appends.get_sample_count());
-        let probes = probe_peers(controllers, Box::new(prober));
+        let probes = probe_peers(controllers, Box::new(prober), tokio::sync::watch::Sender::default());
         inner.tasks.spawn("probes", stop.clone().run_until_cancelled_owned(critical::task("probes", probes)));
         inner.tasks.spawn(
             "coordinator metadata",

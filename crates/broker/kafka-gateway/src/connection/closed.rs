@@ -31,7 +31,9 @@ pub(crate) enum Closed {
     BadAnswer { key: ApiKey, cause: BadAnswer },
     #[error("server is stopping")]
     Stopped,
-    #[error("server has stopped, or closed the connection to admit another client")]
+    #[error(
+        "server has stopped, is cut off from its cluster, or closed the connection to admit another client"
+    )]
     Cut,
 }
 

@@ -19,7 +19,7 @@ use semel_proto::{
     internal::v1::process_probe_service_server::ProcessProbeServiceServer,
 };
 use semel_runtime::health::Health;
-use tokio::net::TcpListener;
+use tokio::{net::TcpListener, sync::Notify};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{
     body::Body,
@@ -108,6 +108,7 @@ pub struct Server {
     routes: RoutesBuilder,
     names: Vec<&'static str>,
     verifier: Option<Arc<dyn LoginVerifier>>,
+    disconnects: Arc<Notify>,
 }
 
 impl Server {
@@ -121,6 +122,7 @@ impl Server {
             routes: Routes::builder(),
             names: Vec::new(),
             verifier: None,
+            disconnects: Arc::default(),
         }
     }
 
@@ -128,6 +130,13 @@ impl Server {
     #[must_use]
     pub fn verify_logins_by(self, verifier: Arc<dyn LoginVerifier>) -> Self {
         Self { verifier: Some(verifier), ..self }
+    }
+
+    /// Closes all connections whenever the waiters of `disconnects` are notified.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn disconnecting_on(self, disconnects: Arc<Notify>) -> Self {
+        Self { disconnects, ..self }
     }
 
     /// Adds a generated service. Its decode limit is its own: see [`MESSAGE_BYTES_MAX`](super::MESSAGE_BYTES_MAX).
@@ -152,10 +161,11 @@ impl Server {
         listener: TcpListener,
         stop: CancellationToken,
     ) -> impl Future<Output = Result<(), GrpcError>> + Send {
-        let Self { config, health, registry, mut routes, names, verifier } = self;
+        let Self { config, health, registry, mut routes, names, verifier, disconnects } = self;
         let cut = CancellationToken::new();
         let mut acceptor =
-            Acceptor::shared("grpc_connections", listener, config.connections_max, cut.clone()).for_grpc();
+            Acceptor::shared("grpc_connections", listener, config.connections_max, cut.child_token())
+                .for_grpc();
         let guard = cut.clone().drop_guard();
         semel_runtime::boxed(async move {
             let _guard = guard;
@@ -175,7 +185,16 @@ impl Server {
             });
             let server = async {
                 let connections = TaskTracker::new();
-                while let Some(connection) = stop.run_until_cancelled(acceptor.next()).await {
+                loop {
+                    let connection = tokio::select! {
+                        biased;
+                        () = stop.cancelled() => break,
+                        () = disconnects.notified() => {
+                            acceptor.cut_and_go_on(cut.child_token());
+                            continue;
+                        }
+                        connection = acceptor.next() => connection,
+                    };
                     connections.spawn(super::connection::serve(
                         connection,
                         service.clone(),

@@ -1,0 +1,85 @@
+//! A broker that gets no metadata any more does not learn of its successors, so its clients would wait for it for ever.
+//!
+//! It cannot refuse them, since the controllers may simply be down, and then nobody else serves its partitions. It closes their
+//! connections instead. Every client then asks for metadata again, and prefers another broker for that.
+
+use std::{sync::Arc, time::Duration};
+
+use semel_broker_membership::Membership;
+use semel_metadata::{
+    ClusterImage,
+    probes::{Peer, Serving},
+};
+use semel_model::{BrokerId, MetadataIndex};
+use semel_proto::v1::{DescribeClusterRequest, admin_service_client::AdminServiceClient};
+use semel_transport::grpc::ChannelPool;
+use tokio::{
+    sync::{Notify, watch},
+    time::{sleep, timeout},
+};
+
+/// Between two checks, and for another broker's response.
+const ROUND: Duration = Duration::from_secs(1);
+/// A client that has no better broker is served for so long between two reconnects.
+const RESPITE: Duration = Duration::from_secs(4);
+
+/// Runs for as long as the broker. `disconnects` close the connections of its listeners.
+pub(crate) async fn send_clients_away(
+    membership: Arc<Membership>,
+    unreachable: watch::Receiver<Vec<Peer>>,
+    disconnects: [Arc<Notify>; 2],
+) {
+    let (mut fenced_at, mut is_logged) = (None, false);
+    for round in 0.. {
+        sleep(ROUND).await;
+        if membership.has_session() {
+            (fenced_at, is_logged) = (None, false);
+            continue;
+        }
+        let image = membership.metadata.image();
+        // A fenced broker that follows some controller has had a round to apply that index.
+        let reason = if fenced_at.is_some_and(|index| index > image.index()) {
+            "another broker says that this one is fenced"
+        } else if is_outnumbered(&image, membership.id, &unreachable.borrow()) {
+            "at least half of the other brokers are unreachable"
+        } else {
+            fenced_at = ask_if_fenced(&image, membership.id, round).await;
+            continue;
+        };
+        if !std::mem::replace(&mut is_logged, true) {
+            tracing::warn!(
+                reason,
+                "cut off from the controllers: closing client connections every few seconds, so that clients try other brokers"
+            );
+        }
+        disconnects.iter().for_each(|listeners| listeners.notify_waiters());
+        drop(image);
+        sleep(RESPITE).await;
+    }
+}
+
+fn other_brokers(image: &ClusterImage, me: BrokerId) -> Vec<Serving<'_>> {
+    Serving::all(image).filter(|one| matches!(one.peer, Peer::Broker(id, _) if id != me)).collect()
+}
+
+/// Whether enough brokers are unreachable to go on without this one.
+fn is_outnumbered(image: &ClusterImage, me: BrokerId, unreachable: &[Peer]) -> bool {
+    let others = other_brokers(image, me);
+    let silent = others.iter().filter(|one| unreachable.contains(&one.peer)).count();
+    silent > 0 && silent * 2 >= others.len()
+}
+
+/// Asks one other broker, a different one in each round. Returns the index of its metadata, if this broker is out of service there.
+async fn ask_if_fenced(image: &ClusterImage, me: BrokerId, round: usize) -> Option<MetadataIndex> {
+    let others = other_brokers(image, me);
+    let channel = ChannelPool::default().get(others[round.checked_rem(others.len())?].address).ok()?;
+    let mut client = AdminServiceClient::new(channel);
+    let described = timeout(ROUND, client.describe_cluster(DescribeClusterRequest::default()))
+        .await
+        .ok()?
+        .ok()?
+        .into_inner();
+    let is_serving = described.brokers.iter().any(|one| one.id == me.get() && !one.fenced);
+    (image.cluster_id() == Some(&described.cluster_id) && !is_serving)
+        .then_some(MetadataIndex(described.metadata_index))
+}
