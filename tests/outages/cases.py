@@ -18,6 +18,8 @@ Figures = dict[str, object]
 FAULT_S = 20
 # A client that has not committed by then stands still.
 STALL_S = 100
+# How full the machine's own disk is does not matter here.
+PROMPT_REPAIR: dict[str, object] = {"semel.auto.reassign.delay.ms": 15_000, "semel.auto.reassign.disk.percent": 100}
 CONTROLLERS = ("active", "standby", "standby-2")
 BROKERS = tuple(f"broker-{host}" for host in HOSTS)
 COORDINATORS = tuple(f"{kind}-coordinator-{host}" for kind in ("transaction", "group") for host in (1, 2))
@@ -45,9 +47,15 @@ def isolations(hosts: Hosts) -> int:
 
 
 def link(dialler: str, listener: str, hosts: Hosts, load: Load) -> Figures:
-    with hosts.cut(hosts.named(dialler), hosts.named(listener)):
+    with hosts.cut((hosts.named(dialler), hosts.named(listener))):
         figures = outlast(load, time.time())
         return figures | ({} if hosts.is_kafka else {"health": sorted({cause.name for cause in hosts.health()})})
+
+
+def split(host: int, hosts: Hosts, load: Load) -> Figures:
+    """One host is cut off from the others. The clients reach all three."""
+    with hosts.cut(*((one, other) for one, other in itertools.permutations(hosts.nodes, 2) if (one.number == host) != (other.number == host))):
+        return outlast(load, time.time())
 
 
 def power_cut(first: int, second: int, hosts: Hosts, load: Load) -> Figures:
@@ -66,7 +74,12 @@ def freeze(host: int, hosts: Hosts, load: Load) -> Figures:
     with ExitStack() as stack:
         for node in hosts.on(host):
             stack.enter_context(node.frozen())
-        return outlast(load, time.time())
+        since = time.time()
+        if hosts.is_kafka:
+            return outlast(load, since)
+        # The clients' pauses are mostly their own timeouts, one after the other.
+        until("an isolation", lambda: isolations(hosts), 0.1)
+        return {"isolated after s": round(time.time() - since, 1)} | outlast(load, since)
 
 
 def recovery(hosts: Hosts, load: Load) -> Figures:
@@ -84,7 +97,7 @@ def flapping(hosts: Hosts, load: Load) -> Figures:
     """For ten minutes, a link is broken half of the time."""
     since = time.time()
     while time.time() < since + 600:
-        with hosts.cut(hosts.broker(1), hosts.broker(2)):
+        with hosts.cut((hosts.broker(1), hosts.broker(2))):
             time.sleep(8)
         time.sleep(8)
     if isolations(hosts) > 5:
@@ -141,10 +154,11 @@ def all_cases() -> list[Case]:
     return [
         *(Case(f"link/{kind_of(one)}>{kind_of(other)}/{one}>{other}", partial(link, one, other), one in BROKERS and other in BROKERS)
           for one, other in links),
+        *(Case(f"split/{host}", partial(split, host)) for host in HOSTS),
         *(Case(f"power-cut/{first},{second}", partial(power_cut, first, second)) for first, second in itertools.permutations(HOSTS, 2)),
         *(Case(f"freeze/{host}", partial(freeze, host)) for host in HOSTS),
         Case("recovery/metadata", recovery, has_kafka_form=False),
         Case("overload/cpu", overload, has_kafka_form=False),
         Case("flapping/link", flapping, has_kafka_form=False),
-        Case("broker-lost/4", broker_lost, has_kafka_form=False, brokers=4, settings={"semel.auto.reassign.delay.ms": 15_000}),
+        Case("broker-lost/4", broker_lost, has_kafka_form=False, brokers=4, settings=PROMPT_REPAIR),
     ]

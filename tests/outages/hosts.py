@@ -63,13 +63,13 @@ class Hosts(Cluster):
         return next(node for node in self.nodes if node.name == name)
 
     @contextmanager
-    def cut(self, dialler: Node, listener: Node) -> Iterator[None]:
-        """Drops what one node sends to the other's listeners, as a firewall does. Connections in the other direction go on."""
-        ports = [port_of(address) for address in listener.listeners.values()]
-        group = FIRST_GROUP + self.nodes.index(dialler)
+    def cut(self, *links: tuple[Node, Node]) -> Iterator[None]:
+        """Drops what the first node of each pair sends to the second one's listeners, as a firewall does."""
+        dropped = ", ".join(f"{FIRST_GROUP + self.nodes.index(dialler)} . {port_of(address)}"
+                            for dialler, listener in links for address in listener.listeners.values())
         # Marked when sent and dropped when received, or the sender would be told.
         rules = f"""table inet cut {{
-            chain sent {{ type filter hook output priority 0; meta skgid {group} tcp dport {{ {str(ports)[1:-1]} }} meta mark set 1; }}
+            chain sent {{ type filter hook output priority 0; meta skgid . tcp dport {{ {dropped} }} meta mark set 1; }}
             chain received {{ type filter hook input priority 0; meta mark 1 drop; }}
         }}"""
         subprocess.run(["nft", "--file=-"], input=rules, text=True, check=True)

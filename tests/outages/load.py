@@ -19,7 +19,7 @@ STEP = re.compile(r"(?m)^= (\S+) (\d+) (\w+) (\S+)\n")
 SHORT_TIMEOUTS = {
     "java": ["request.timeout.ms=5000", "socket.connection.setup.timeout.ms=2000"],
     "librdkafka": ["socket.timeout.ms=5000", "request.timeout.ms=5000", "socket.connection.setup.timeout.ms=2000",
-                   "reconnect.backoff.max.ms=1000", "metadata.recovery.strategy=none"],
+                   "reconnect.backoff.max.ms=1000", "metadata.recovery.strategy=none", "connections.max.idle.ms=5000"],
 }
 
 

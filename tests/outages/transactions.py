@@ -43,7 +43,6 @@ def write(settings: dict[str, str], name: str, topic: str, partitions: int) -> N
                 producer.begin_transaction()
                 for partition in range(partitions):
                     producer.produce(topic, f"{name} {number}", partition=partition)
-                # As the manual advises: it can hang.
                 producer.send_offsets_to_transaction([kafka.TopicPartition(topic, 0, number)], group, OFFSETS_TIMEOUT_S)
                 if number % 5 == 0:
                     producer.flush(60)
