@@ -118,7 +118,7 @@ def overload(hosts: Hosts, load: Load) -> Figures:
 
 
 def broker_lost(hosts: Hosts, load: Load) -> Figures:
-    """A fourth broker is killed, beside a topic of 200 MB. The p99 is compared from the first move to the last."""
+    """A fourth broker is killed, beside a topic of 1 GB. The p99 is compared from the first move to the last."""
     def status() -> str:
         return str(hosts.query("auto-reassign", "status")["state"])
 
@@ -127,7 +127,7 @@ def broker_lost(hosts: Hosts, load: Load) -> Figures:
         return all(len(one["isr"]) == len(one["replicas"]) == 3 for topic in topics for one in topic["partitions"])
 
     hosts.semel("topic", "create", "filled", "--partitions=8")
-    hosts.semel("bench", "produce", "filled", "--records=2000", "--record-size=100000")
+    hosts.semel("bench", "produce", "filled", "--records=10000", "--record-size=100000")
     began = time.time()
     time.sleep(30)
     killed = time.time()

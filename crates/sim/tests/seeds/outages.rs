@@ -21,7 +21,9 @@ fn two_of_three_hosts_serve_after_a_power_cut() {
 
 #[test]
 fn a_majority_serves_around_broken_links() {
-    for (outage, seed) in [(Outage::UnreachableBroker, 2), (Outage::BrokenLink, 1)] {
+    for (outage, seed) in
+        [(Outage::UnreachableBroker, 2), (Outage::UnreachableBroker, 3012), (Outage::BrokenLink, 1)]
+    {
         assert_eq!(run_outage(seed, outage, 0).violation, None, "{outage:?}, seed {seed}");
     }
 }

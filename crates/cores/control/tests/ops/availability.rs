@@ -122,6 +122,25 @@ fn of_two_isolated_brokers_the_one_is_used_that_reaches_the_leader() {
 }
 
 #[test]
+fn a_successor_that_has_crashed_replaces_an_isolated_leader_after_the_timeout_unless_it_lacks_committed_records()
+ {
+    for (end, leader) in [(5, 2), (4, 1)] {
+        let mut bench = cluster(3);
+        bench.isr("t", &[1, 2]);
+        bench.isr("t", &[1]);
+        isolate(&mut bench, 1, true);
+        bench.report(bench.first("t"), 1, log(Completeness::Complete, 6), false);
+        let crashed = ReplicaLog { high_watermark: Offset(3), ..log(Completeness::Unverified, end) };
+        bench.report(bench.first("t"), 2, crashed.clone(), false);
+        if leader == 2 {
+            assert_eq!(roles(&bench, "t").0, None);
+            bench.report(bench.first("t"), 2, crashed, true);
+        }
+        assert_eq!(roles(&bench, "t").0, Some(leader));
+    }
+}
+
+#[test]
 fn an_isolated_leader_that_has_evicted_its_followers_steps_down_despite_its_longer_log() {
     for order in [[1, 2], [2, 1]] {
         let mut bench = cluster(3);

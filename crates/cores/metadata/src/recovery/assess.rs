@@ -142,6 +142,26 @@ pub fn assess_state(image: &ClusterImage, id: TopicPartition, state: &Partition)
         return Assessment { candidate: None, verdict, awaited, lost_offsets: 0, may_lose_more: true };
     };
 
+    // Nobody may be able to copy an isolated replica's tail. So a witness that has crashed leads as it would if that replica were down.
+    let connected =
+        witnesses.iter().filter(|(one, _)| !is_isolated(one.broker)).max_by_key(|(_, tip)| order(*tip));
+    if let Some((Reported { broker, report: LogReport { log, has_timed_out, .. }, .. }, _)) = connected
+        && is_isolated(best.broker)
+        && !is_contested
+        && log.completeness == Completeness::Unverified
+        && !log.is_damaged
+        && lost_by(log) == 0
+    {
+        let verdict = if *has_timed_out { Verdict::Unverified } else { Verdict::Waiting };
+        return Assessment {
+            candidate: Some(*broker),
+            verdict,
+            awaited,
+            lost_offsets: 0,
+            may_lose_more: false,
+        };
+    }
+
     let log = &best.report.log;
     let (lost_offsets, has_all_reports) = (lost_by(log), awaited.is_empty());
     let has_timed_out = proof.map_or(best, |(one, _)| one).report.has_timed_out;
