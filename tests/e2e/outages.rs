@@ -178,7 +178,16 @@ fn clients_leave_a_broker_that_is_cut_off_from(brokers: &[&str]) -> Result<()> {
         anyhow::Ok(())
     };
     tokio::runtime::Runtime::new()?.block_on(async { tokio::time::timeout(LIMIT, work).await? })?;
-    wait::until("the end of a Kafka connection", LIMIT, || Ok(kafka.read_all("t", partition).err().map(drop)))
+    wait::until("the end of a Kafka connection", LIMIT, || {
+        Ok(kafka.read_all("t", partition).err().map(drop))
+    })?;
+    for is_served in [true, false, true] {
+        let read = || Conn::open(cluster.kafka_of(0))?.read_all("t", partition);
+        wait::until("a change between refusing and serving", LIMIT, || {
+            Ok((read().is_ok() == is_served).then_some(()))
+        })?;
+    }
+    Ok(())
 }
 
 #[test]

@@ -54,7 +54,8 @@ def link(dialler: str, listener: str, hosts: Hosts, load: Load) -> Figures:
 
 def split(host: int, hosts: Hosts, load: Load) -> Figures:
     """One host is cut off from the others. The clients reach all three."""
-    with hosts.cut(*((one, other) for one, other in itertools.permutations(hosts.nodes, 2) if (one.number == host) != (other.number == host))):
+    pairs = itertools.permutations(hosts.nodes, 2)
+    with hosts.cut(*((one, other) for one, other in pairs if (one.number == host) != (other.number == host))):
         return outlast(load, time.time())
 
 

@@ -1,7 +1,7 @@
 //! A broker that gets no metadata any more does not learn of its successors, so its clients would wait for it for ever.
 //!
-//! It cannot refuse them, since the controllers may simply be down, and then nobody else serves its partitions. It closes their
-//! connections instead. Every client then asks for metadata again, and prefers another broker for that.
+//! It cannot refuse them for good, since the controllers may simply be down, and then nobody else serves its partitions. It refuses them
+//! for a moment, again and again. Every client then asks another broker for metadata, if there is one.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,20 +20,23 @@ use tokio::{
 
 /// Between two checks, and for another broker's response.
 const ROUND: Duration = Duration::from_secs(1);
+/// Longer than a Kafka client waits to reconnect, or it would get its metadata here again.
+const REFUSAL: Duration = Duration::from_secs(3);
 /// A client that has no better broker is served for so long between two reconnects.
 const RESPITE: Duration = Duration::from_secs(4);
 
-/// Runs for as long as the broker. `disconnects` close the connections of its listeners.
+/// Runs for as long as the broker.
 pub(crate) async fn send_clients_away(
     membership: Arc<Membership>,
     unreachable: watch::Receiver<Vec<Peer>>,
-    disconnects: [Arc<Notify>; 2],
+    is_kafka_closed: watch::Sender<bool>,
+    grpc_disconnects: Arc<Notify>,
 ) {
-    let (mut fenced_at, mut is_logged) = (None, false);
+    let (mut fenced_at, mut refusals) = (None, 0_u64);
     for round in 0.. {
         sleep(ROUND).await;
         if membership.has_session() {
-            (fenced_at, is_logged) = (None, false);
+            (fenced_at, refusals) = (None, 0);
             continue;
         }
         let image = membership.metadata.image();
@@ -46,14 +49,21 @@ pub(crate) async fn send_clients_away(
             fenced_at = ask_if_fenced(&image, membership.id, round).await;
             continue;
         };
-        if !std::mem::replace(&mut is_logged, true) {
+        drop(image);
+        refusals += 1;
+        if refusals == 1 {
             tracing::warn!(
                 reason,
                 "cut off from the controllers: closing client connections every few seconds, so that clients try other brokers"
             );
         }
-        disconnects.iter().for_each(|listeners| listeners.notify_waiters());
-        drop(image);
+        // Ever more rarely, as operators need this listener now. Its clients change brokers after one failure.
+        if refusals.is_power_of_two() {
+            grpc_disconnects.notify_waiters();
+        }
+        is_kafka_closed.send_replace(true);
+        sleep(REFUSAL).await;
+        is_kafka_closed.send_replace(false);
         sleep(RESPITE).await;
     }
 }

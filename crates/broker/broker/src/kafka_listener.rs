@@ -14,7 +14,7 @@ use semel_kafka_gateway::{
 };
 use semel_metadata::{config::Effective, listeners::GRPC};
 use semel_metrics::Registry;
-use tokio::sync::Notify;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -127,7 +127,7 @@ impl KafkaListeners {
         Ok(Self { listening, config, limits, open_files })
     }
 
-    /// The future that serves until `stop`, and then answers the requests in flight; and the signal that closes all connections.
+    /// The future that serves until `stop`, and then answers the requests in flight; and the switch that closes all connections.
     pub(crate) fn serve(
         self,
         operations: Operations,
@@ -135,7 +135,7 @@ impl KafkaListeners {
         clock: Arc<dyn Clock>,
         registry: &Registry,
         stop: CancellationToken,
-    ) -> Result<(impl Future<Output = ()> + use<>, Arc<Notify>), StartError> {
+    ) -> Result<(impl Future<Output = ()> + use<>, watch::Sender<bool>), StartError> {
         let sessions = SessionCache::new(startup::session_config(settings), RealEntropy.next_u64());
         let gateway = Gateway::with_limits(
             self.config,
@@ -143,7 +143,7 @@ impl KafkaListeners {
             KafkaBackend::new(operations, sessions, clock),
             registry,
         )?;
-        let disconnects = gateway.disconnects();
+        let is_closed = gateway.closing_switch();
         let serving = async move {
             match gateway.serve(self.listening, stop).await {
                 Ok(0) => {}
@@ -151,6 +151,6 @@ impl KafkaListeners {
                 Err(error) => tracing::error!(%error, "kafka listener failed"),
             }
         };
-        Ok((serving, disconnects))
+        Ok((serving, is_closed))
     }
 }

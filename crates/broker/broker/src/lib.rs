@@ -171,12 +171,13 @@ impl Broker {
         );
         tasks.spawn_critical("tiering", &layers.stop, tiering);
         let stop_listeners = CancellationToken::new();
-        let (serving, disconnects) =
+        let (serving, is_kafka_closed) =
             listener.serve(operations.clone(), &own, clock.clone(), &registry, stop_listeners.clone())?;
         let sending_away = cut_off::send_clients_away(
             membership.clone(),
             layers.unreachable_peers.clone(),
-            [disconnects, door.disconnects.clone()],
+            is_kafka_closed,
+            door.disconnects.clone(),
         );
         tasks.spawn_critical(
             "cut off",

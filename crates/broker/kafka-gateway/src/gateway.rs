@@ -15,7 +15,7 @@ use semel_metrics::Registry;
 use semel_runtime::critical;
 use semel_tls::{Socket, Speaks, Tls};
 use semel_transport::net::{accept_backoff, is_connection_error};
-use tokio::{net::TcpListener, sync::Notify};
+use tokio::{net::TcpListener, sync::watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
@@ -96,7 +96,7 @@ pub(crate) struct Shared<B> {
     /// What ApiVersions shows, by key.
     pub(crate) apis: Vec<ApiRange>,
     limits: ConnectionLimits,
-    disconnects: Arc<Notify>,
+    is_closed: watch::Sender<bool>,
     next_id: AtomicU64,
 }
 
@@ -137,17 +137,17 @@ impl<B: Backend> Gateway<B> {
                 metrics,
                 pool,
                 apis,
-                disconnects: Arc::default(),
+                is_closed: watch::Sender::new(false),
                 next_id: AtomicU64::new(1),
             }),
         })
     }
 
-    /// All connections are closed whenever the waiters of this are notified.
+    /// While this is true, every connection is closed at once.
     #[doc(hidden)]
     #[must_use]
-    pub fn disconnects(&self) -> Arc<Notify> {
-        self.shared.disconnects.clone()
+    pub fn closing_switch(&self) -> watch::Sender<bool> {
+        self.shared.is_closed.clone()
     }
 
     /// Serves clients of `listeners` until `stop` is cancelled; then accepts and reads no more, lets the requests in
@@ -214,7 +214,7 @@ async fn accept<B: Backend>(
     let mut failures = 0_u32;
     let has_logins =
         security.tls.is_some() || security.users.as_ref().is_some_and(|users| users.policy().requires_sasl);
-    let (cut_all, mut cut_present) = (&cut, cut.child_token());
+    let (cut_all, mut cut_present, mut is_closed) = (&cut, cut.child_token(), shared.is_closed.subscribe());
     loop {
         let cut = cut_present.child_token();
         let accepted = async {
@@ -226,13 +226,16 @@ async fn accept<B: Backend>(
         };
         let result = tokio::select! {
             () = stop.cancelled() => return,
-            () = shared.disconnects.notified() => {
-                std::mem::replace(&mut cut_present, cut_all.child_token()).cancel();
+            _ = is_closed.changed() => {
+                if *is_closed.borrow() {
+                    std::mem::replace(&mut cut_present, cut_all.child_token()).cancel();
+                }
                 continue;
             }
             result = accepted => result,
         };
         match result {
+            Ok(_) if *is_closed.borrow() => {}
             Ok((stream, peer, permit)) => {
                 failures = 0;
                 shared.metrics.accepted.inc();
