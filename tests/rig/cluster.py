@@ -169,7 +169,7 @@ class Cluster:
             leader = json.loads(self.run("cluster", "status").stdout or "{}").get("controller_leader")
             return next((node for node in self.controllers if node.number == leader and node.is_running()), None)
 
-        return until("a leading controller", find)
+        return until("a leading controller", find, timeout_s=40)
 
     def metric(self, pattern: str) -> float:
         """The sum over the brokers that run."""
