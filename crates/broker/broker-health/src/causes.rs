@@ -170,14 +170,7 @@ impl Diagnosis<'_> {
         for (id, address, is_voter) in members {
             let subject = HealthSubject::Controller(ControllerId(id));
             let state = match responses().find(|one| one.controller_id == id) {
-                Some(response) => match self.controller(subject, response, leader) {
-                    ControllerState::Leaderless
-                        if leader.is_none() && is_followed && response.leader_id != 0 =>
-                    {
-                        ControllerState::Follower
-                    }
-                    state => state,
-                },
+                Some(response) => self.controller(subject, response, leader, is_followed),
                 None => {
                     let why = match quorum.get(address) {
                         Some(Err(error)) => &error.message,
@@ -227,6 +220,7 @@ impl Diagnosis<'_> {
         subject: HealthSubject<'_>,
         own: &DescribeQuorumResponse,
         leader: Option<&DescribeQuorumResponse>,
+        is_followed: bool,
     ) -> ControllerState {
         if own.disk_full {
             let message =
@@ -239,7 +233,10 @@ impl Diagnosis<'_> {
             self.add(kind::CONTROLLER_REFILLING, subject, message.to_owned(), None);
             return ControllerState::Refilling;
         }
-        let Some(leader) = leader else { return ControllerState::Leaderless };
+        let Some(leader) = leader else {
+            let follows = is_followed && own.leader_id != 0;
+            return if follows { ControllerState::Follower } else { ControllerState::Leaderless };
+        };
         if own.controller_id == leader.controller_id {
             if self.facts.stalled_controllers.contains(&own.controller_id) {
                 let message = "it is the leader, but a majority does not store its records: failed brokers are not replaced and metadata cannot change";

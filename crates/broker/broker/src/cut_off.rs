@@ -12,14 +12,16 @@ use semel_metadata::{
 };
 use semel_model::{BrokerId, MetadataIndex};
 use semel_proto::v1::{DescribeClusterRequest, admin_service_client::AdminServiceClient};
-use semel_transport::grpc::ChannelPool;
+use semel_transport::grpc::{ChannelConfig, channel};
 use tokio::{
     sync::{Notify, watch},
     time::{sleep, timeout},
 };
 
-/// Between two checks, and for another broker's response.
+/// Between two checks.
 const ROUND: Duration = Duration::from_secs(1);
+/// For a connection to another broker and its response, also over a slow link.
+const RESPONSE_WITHIN: Duration = Duration::from_secs(3);
 /// Longer than a Kafka client waits to reconnect, or it would get its metadata here again.
 const REFUSAL: Duration = Duration::from_secs(3);
 /// A client that has no better broker is served for so long between two reconnects.
@@ -82,9 +84,9 @@ fn is_outnumbered(image: &ClusterImage, me: BrokerId, unreachable: &[Peer]) -> b
 /// Asks one other broker, a different one in each round. Returns the index of its metadata, if this broker is out of service there.
 async fn ask_if_fenced(image: &ClusterImage, me: BrokerId, round: usize) -> Option<MetadataIndex> {
     let others = other_brokers(image, me);
-    let channel = ChannelPool::default().get(others[round.checked_rem(others.len())?].address).ok()?;
-    let mut client = AdminServiceClient::new(channel);
-    let described = timeout(ROUND, client.describe_cluster(DescribeClusterRequest::default()))
+    let address = others[round.checked_rem(others.len())?].address;
+    let mut client = AdminServiceClient::new(channel(address, &ChannelConfig::default()).ok()?);
+    let described = timeout(RESPONSE_WITHIN, client.describe_cluster(DescribeClusterRequest::default()))
         .await
         .ok()?
         .ok()?

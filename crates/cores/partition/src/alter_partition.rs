@@ -45,8 +45,8 @@ pub struct AlterPartitionTracker<C> {
     awaiting_metadata: Vec<(MetadataIndex, C)>,
     /// Each with whether it is isolated.
     eligible_brokers: Vec<(BrokerId, BrokerEpoch, bool)>,
-    /// How many links between brokers are marked as broken.
-    broken_links: usize,
+    /// The links between brokers that are marked as broken.
+    broken_links: Vec<(BrokerId, BrokerId)>,
 }
 
 /// What newly applied metadata means for the ISRs of a broker's partitions.
@@ -61,7 +61,7 @@ pub struct MetadataEffects<C> {
 
 impl<C> Default for AlterPartitionTracker<C> {
     fn default() -> Self {
-        Self { awaiting_metadata: Vec::new(), eligible_brokers: Vec::new(), broken_links: 0 }
+        Self { awaiting_metadata: Vec::new(), eligible_brokers: Vec::new(), broken_links: Vec::new() }
     }
 }
 
@@ -96,8 +96,8 @@ impl<C> AlterPartitionTracker<C> {
             Some((broker.id, eligible_epoch(image, broker.id)?, image.is_isolated(broker.id)))
         });
         let before = std::mem::replace(&mut self.eligible_brokers, eligible.collect());
-        let broken_links = image.unreachable_brokers().map(|(_, others)| others.len()).sum();
-        let has_other_links = std::mem::replace(&mut self.broken_links, broken_links) != broken_links;
+        let links = image.unreachable_brokers().flat_map(|(from, all)| all.iter().map(move |to| (from, *to)));
+        let has_other_links = std::mem::replace(&mut self.broken_links, links.collect()) != self.broken_links;
         MetadataEffects { settled, check_all: has_other_links || before != self.eligible_brokers }
     }
 }

@@ -102,7 +102,7 @@ fn a_leader_that_only_this_broker_cannot_reach_has_a_quorum() {
 }
 
 #[test]
-fn only_a_leader_that_says_so_itself_is_a_quorum() {
+fn a_leader_that_no_majority_follows_is_no_quorum() {
     check(|_| (), "");
     check(|facts| drop(facts.quorum.insert("c1".into(), failed(ErrorCode::NetworkException))), "no_quorum");
     check(
