@@ -117,14 +117,13 @@ fn causes(cluster: &Cluster) -> Result<Vec<String>> {
         .collect())
 }
 
-#[test]
-fn a_broker_that_only_the_controller_reaches_is_isolated_until_its_links_work() -> Result<()> {
+fn a_broker_is_isolated_while_its_links_have(fault: Fault) -> Result<()> {
     let net = Net::new();
     // No follower may be evicted for its lag.
     let cluster =
         Cluster::on(&net, 1, 3, &[&SETTINGS[..], &[("replica.lag.time.max.ms", "3600000")]].concat())?;
     fill(&cluster)?;
-    net.between(&["b3"], &["b1", "b2"], Fault::Silence);
+    net.between(&["b3"], &["b1", "b2"], fault);
     cluster.await_in_sync("t", 2)?;
     append(&cluster, "b", 2)?;
     assert_eq!(causes(&cluster)?, ["node_isolated broker 3", "partitions_under_replicated cluster"]);
@@ -133,6 +132,16 @@ fn a_broker_that_only_the_controller_reaches_is_isolated_until_its_links_work() 
     cluster.await_in_sync("t", 3)?;
     wait::until("no causes", LIMIT, || Ok(causes(&cluster)?.is_empty().then_some(())))?;
     (0..3).try_for_each(|partition| cluster.await_same_bytes("t", partition))
+}
+
+#[test]
+fn a_broker_that_only_the_controller_reaches_is_isolated_until_its_links_work() -> Result<()> {
+    a_broker_is_isolated_while_its_links_have(Fault::Silence)
+}
+
+#[test]
+fn a_broker_behind_slow_links_is_isolated_until_they_are_fast() -> Result<()> {
+    a_broker_is_isolated_while_its_links_have(Fault::Slow(Duration::from_millis(700)))
 }
 
 #[test]

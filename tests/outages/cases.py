@@ -59,6 +59,19 @@ def split(host: int, hosts: Hosts, load: Load) -> Figures:
         return outlast(load, time.time())
 
 
+def slow(seconds: float, controller: str, others: int, hosts: Hosts, load: Load) -> Figures:
+    """A round trip takes so long between the host of `controller` and so many others. The clients' links are fast."""
+    host = 1 if hosts.is_kafka else hosts.named(controller).number
+    far = [other for other in HOSTS if other != host][:others]
+    pairs = [pair for other in far for pair in itertools.product(hosts.on(host), hosts.on(other))]
+    with hosts.slow(seconds, *pairs, *((other, one) for one, other in pairs)):
+        figures = outlast(load, time.time())
+        # Slow commits would count as a flow, so the cluster must also be as fast as without the link.
+        if not hosts.is_kafka and not wait_for(lambda: max(load.pauses(time.time() - 5).values()) < 2, STALL_S, 1, 1):
+            raise CheckError(f"clients stay slow: {load.pauses(time.time() - 20)}")
+        return figures
+
+
 def power_cut(first: int, second: int, hosts: Hosts, load: Load) -> Figures:
     """The pause counts from the start of the second host."""
     hosts.cut_power()
@@ -156,6 +169,8 @@ def all_cases() -> list[Case]:
         *(Case(f"link/{kind_of(one)}>{kind_of(other)}/{one}>{other}", partial(link, one, other), one in BROKERS and other in BROKERS)
           for one, other in links),
         *(Case(f"split/{host}", partial(split, host)) for host in HOSTS),
+        *(Case(f"slow-{kind}/{controller},{seconds}s", partial(slow, seconds, controller, others), controller == "active")
+          for kind, others in [("link", 1), ("host", 2)] for controller in ("active", "standby") for seconds in (0.7, 2, 5)),
         *(Case(f"power-cut/{first},{second}", partial(power_cut, first, second)) for first, second in itertools.permutations(HOSTS, 2)),
         *(Case(f"freeze/{host}", partial(freeze, host)) for host in HOSTS),
         Case("recovery/metadata", recovery, has_kafka_form=False),

@@ -2,7 +2,7 @@
 import signal
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -12,6 +12,8 @@ from tests.rig.nodes import BROKER, COORDINATORS, KafkaNode, Node
 from tests.rig.process import stop_all
 from tests.rig.shapes import Separate, listen
 from tests.sweep.disks import Volume
+
+from .delay import delayed
 
 HOSTS = (1, 2, 3)
 # Packets are matched by their sender's group.
@@ -62,21 +64,30 @@ class Hosts(Cluster):
             return ordered[["active", "standby", "standby-2"].index(name)]
         return next(node for node in self.nodes if node.name == name)
 
-    @contextmanager
-    def cut(self, *links: tuple[Node, Node]) -> Iterator[None]:
+    def cut(self, *links: tuple[Node, Node]) -> AbstractContextManager[None]:
         """Drops what the first node of each pair sends to the second one's listeners, as a firewall does."""
-        dropped = ", ".join(f"{FIRST_GROUP + self.nodes.index(dialler)} . {port_of(address)}"
-                            for dialler, listener in links for address in listener.listeners.values())
-        # Marked when sent and dropped when received, or the sender would be told.
-        rules = f"""table inet cut {{
-            chain sent {{ type filter hook output priority 0; meta skgid . tcp dport {{ {dropped} }} meta mark set 1; }}
-            chain received {{ type filter hook input priority 0; meta mark 1 drop; }}
+        # Dropped when received, or the sender would be told.
+        return self._marked(links, "chain received { type filter hook input priority 0; meta mark 1 drop; }")
+
+    @contextmanager
+    def slow(self, seconds: float, *links: tuple[Node, Node]) -> Iterator[None]:
+        """Delays what the first node of each pair sends to the second one's listeners."""
+        with delayed(seconds), self._marked(links):
+            yield
+
+    @contextmanager
+    def _marked(self, links: tuple[tuple[Node, Node], ...], chain: str = "") -> Iterator[None]:
+        marked = ", ".join(f"{FIRST_GROUP + self.nodes.index(dialler)} . {port_of(address)}"
+                           for dialler, listener in links for address in listener.listeners.values())
+        rules = f"""table inet links {{
+            chain sent {{ type route hook output priority 0; meta skgid . tcp dport {{ {marked} }} meta mark set 1; }}
+            {chain}
         }}"""
         subprocess.run(["nft", "--file=-"], input=rules, text=True, check=True)
         try:
             yield
         finally:
-            subprocess.run(["nft", "delete", "table", "inet", "cut"], check=True)
+            subprocess.run(["nft", "delete", "table", "inet", "links"], check=True)
 
     @contextmanager
     def own_disks(self) -> Iterator[None]:

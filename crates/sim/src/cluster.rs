@@ -454,7 +454,7 @@ impl Cluster {
 
     fn datagram(&mut self, from: NodeId, to: NodeId, body: Datagram) {
         let link =
-            if matches!(body, Datagram::Answer(..) | Datagram::Pong(_)) { (to, from) } else { (from, to) };
+            if matches!(body, Datagram::Answer(..) | Datagram::Pong(..)) { (to, from) } else { (from, to) };
         let is_blocked = self.world.is_blocked(from, to) || self.world.broken_links.contains(&link);
         let is_delivered = self.world.machines[to.at()].is_up && !is_blocked;
         if matches!(body, Datagram::Raft { is_snapshot: true, .. }) {
@@ -463,8 +463,8 @@ impl Cluster {
         if !is_delivered {
             return;
         }
-        if let Datagram::Ping(peer) = body {
-            return self.world.cast(to, from, Datagram::Pong(peer));
+        if let Datagram::Ping(peer, began) = body {
+            return self.world.cast(to, from, Datagram::Pong(peer, began));
         }
         match self.process(to) {
             Process::Controller(controller, world) => controller.datagram(from, body, world),

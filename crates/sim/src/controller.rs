@@ -219,7 +219,7 @@ impl Controller {
             Datagram::Moves(change) => {
                 self.call(world, |node, moment| node.change_auto_moves(moment, &change, Caller::Nobody))
             }
-            Datagram::Answer(..) | Datagram::Ping(_) | Datagram::Pong(_) => {}
+            Datagram::Answer(..) | Datagram::Ping(..) | Datagram::Pong(..) => {}
         }
     }
 

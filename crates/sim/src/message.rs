@@ -289,9 +289,9 @@ pub(crate) enum Datagram {
     Ask(u64, Box<Request>),
     /// A controller's answer; who leads, if it is another.
     Answer(u64, Box<Result<Reply, semel_control::Error>>, Option<NodeId>),
-    /// A probe of that peer.
-    Ping(Peer),
-    Pong(Peer),
+    /// A probe of that peer, and when it began.
+    Ping(Peer, Duration),
+    Pong(Peer, Duration),
     /// To a controller: a node cannot reach these others.
     Links(Peer, Vec<Peer>),
     /// To a controller: automatic moves begin or are cancelled.

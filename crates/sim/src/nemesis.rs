@@ -347,6 +347,7 @@ impl Cluster {
         self.world.settings.request_timeout = self.world.settings.request_timeout.max(Duration::from_secs(2));
         self.world.cuts.clear();
         self.world.broken_links.clear();
+        self.world.slow_links.clear();
         for machine in &mut self.world.machines {
             machine.stays_down = false;
             (machine.lag, machine.disk_lag) = (Duration::ZERO, Duration::ZERO);

@@ -53,6 +53,10 @@ pub enum Outage {
     BrokenHostLink,
     /// One of four brokers is lost. Its replicas are replaced, and later it is filled again.
     BrokerLost,
+    /// A round trip between two hosts takes seconds.
+    SlowLink,
+    /// A round trip between one host and any other takes seconds.
+    SlowHost,
 }
 
 /// Each partition's committed end, and for the source also the workers' committed offsets.
@@ -179,6 +183,16 @@ impl Cluster {
                 let links =
                     on(hosts[0]).flat_map(|dialler| on(lost).map(move |listener| (dialler, listener)));
                 self.world.broken_links.extend(links);
+            }
+            Outage::SlowLink | Outage::SlowHost => {
+                let delay = self.world.random.spread(Duration::from_millis(300), Duration::from_secs(3));
+                hosts.truncate(if outage == Outage::SlowLink { 1 } else { 2 });
+                for (one, other) in
+                    hosts.into_iter().flat_map(on).flat_map(|one| on(lost).map(move |other| (one, other)))
+                {
+                    self.world.slow_links.extend([((one, other), delay), ((other, one), delay)]);
+                }
+                self.world.history.note(self.world.now, None, None, || format!("each way takes {delay:?}"));
             }
             Outage::BrokerLost => {}
         }

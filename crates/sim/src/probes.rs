@@ -14,7 +14,7 @@ use crate::{
 pub(crate) struct Probing {
     probes: probes::Probes,
     next_round: Duration,
-    /// With the time at which each fails.
+    /// With the time at which each began.
     in_flight: BTreeMap<Peer, (NodeId, Duration)>,
 }
 
@@ -26,17 +26,18 @@ impl Probing {
         let (image, now) = (controllers.session.image(), world.now);
         let interval = probes::interval(image);
         self.next_round = now + interval;
-        for (peer, _) in self.in_flight.extract_if(.., |_, (_, fails_at)| *fails_at <= now) {
-            self.probes.ended(peer, false);
+        let timeout = interval * ROUNDS_PER_SESSION;
+        for (peer, _) in self.in_flight.extract_if(.., |_, (_, began)| *began + timeout <= now) {
+            self.probes.failed(peer);
         }
         // Every simulated cluster has clients.
         let round = self.probes.round(image, me.1, now.as_secs());
         for (peer, address) in round.probes {
-            self.in_flight.insert(peer, (NodeId::of(&address), now + interval * ROUNDS_PER_SESSION));
+            self.in_flight.insert(peer, (NodeId::of(&address), now));
         }
         // A connection sends again what was lost.
-        for (peer, (to, _)) in &self.in_flight {
-            world.cast(me.0, *to, Datagram::Ping(*peer));
+        for (peer, (to, began)) in &self.in_flight {
+            world.cast(me.0, *to, Datagram::Ping(*peer, *began));
         }
         if let Some(unreachable) = round.report {
             // Only the leader takes it, and a node finds that one within a round.
@@ -46,8 +47,10 @@ impl Probing {
         }
     }
 
-    pub(crate) fn responded(&mut self, peer: Peer) {
-        self.in_flight.remove(&peer);
-        self.probes.ended(peer, true);
+    pub(crate) fn responded(&mut self, peer: Peer, began: Duration, now: Duration) {
+        if self.in_flight.get(&peer).is_some_and(|(_, current)| *current == began) {
+            self.in_flight.remove(&peer);
+            self.probes.responded(peer, now - began, Duration::ZERO);
+        }
     }
 }

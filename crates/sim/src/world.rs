@@ -187,6 +187,8 @@ pub(crate) struct World {
     pub(crate) cuts: BTreeMap<u64, Cut>,
     /// By dialler and listener: these connections carry nothing, and those that the listener opens work.
     pub(crate) broken_links: BTreeSet<(NodeId, NodeId)>,
+    /// How much longer everything takes from the first node to the second.
+    pub(crate) slow_links: BTreeMap<(NodeId, NodeId), Duration>,
     /// What each broker tells clients of the cluster, by node.
     pub(crate) images: BTreeMap<NodeId, ClusterImage>,
     /// Where tombstones and markers do not expire yet, as with a `delete.retention.ms` that is long enough for a mirror.
@@ -219,6 +221,7 @@ impl World {
             machines: vec![Machine::default(); nodes],
             cuts: BTreeMap::new(),
             broken_links: BTreeSet::new(),
+            slow_links: BTreeMap::new(),
             images: BTreeMap::new(),
             tombstones_from: BTreeMap::new(),
             compaction_bounds: BTreeMap::new(),
@@ -306,7 +309,7 @@ impl World {
         let (low, high) = self.settings.latency;
         let lag = self.machines[from.at()].lag + self.machines[to.at()].lag;
         let lag = if lag.is_zero() { lag } else { self.random.between(Duration::ZERO, lag) };
-        self.random.between(low, high) + lag
+        self.random.between(low, high) + lag + self.slow_links.get(&(from, to)).copied().unwrap_or_default()
     }
 
     // Datagrams

@@ -39,15 +39,17 @@ pub fn probe_peers(
         let (channels, mut probes) = (ChannelPool::default(), Probes::default());
         let mut pings = FuturesUnordered::new();
         let mut reporting = Box::pin(Fuse::terminated());
-        let mut next_round = Instant::now();
+        let (mut next_round, mut own_delay) = (Instant::now(), Duration::ZERO);
         loop {
             tokio::select! {
                 biased;
-                Some((peer, address, has_response)) = pings.next() => {
+                Some((peer, address, response)) = pings.next() => {
                     let address: Arc<str> = address;
-                    probes.ended(peer, has_response);
-                    // A connection that has lost packets backs off, and would hide that the link works again.
-                    if !has_response {
+                    if let Some((took, scheduling_delay)) = response {
+                        probes.responded(peer, took, own_delay.max(scheduling_delay));
+                    } else {
+                        probes.failed(peer);
+                        // A connection that has lost packets backs off, and would hide that the link works again.
                         channels.retain(|other| other != &*address);
                     }
                 }
@@ -55,12 +57,13 @@ pub fn probe_peers(
                 () = sleep_until(next_round) => {
                     let (image, me, traffic) = prober();
                     let (round, interval) = (probes.round(&image, me, traffic), interval(&image));
-                    next_round = Instant::now() + interval;
+                    let now = Instant::now();
+                    (own_delay, next_round) = (now - next_round, now + interval);
                     let addresses: BTreeSet<&str> = Serving::all(&image).map(|one| &**one.address).collect();
                     channels.retain(|address| addresses.contains(address));
                     for (peer, address) in round.probes {
                         let response = ping(channels.get(&address).ok(), interval * ROUNDS_PER_SESSION);
-                        pings.push(response.map(move |has_response| (peer, address, has_response)));
+                        pings.push(response.map(move |delay| (peer, address, delay.map(|delay| (now.elapsed(), delay)))));
                     }
                     if let Some(unreachable) = round.report {
                         silent.send_replace(unreachable.clone());
@@ -72,14 +75,12 @@ pub fn probe_peers(
     })
 }
 
-/// Whether the node behind `channel` responds.
-pub(super) async fn ping(channel: Option<Channel>, within: Duration) -> bool {
-    let Some(channel) = channel else { return false };
-    match timeout(within, PingServiceClient::new(channel).ping(PingRequest {})).await {
-        Ok(Ok(_)) => true,
-        // An earlier release.
-        Ok(Err(status)) => status.code() == Code::Unimplemented,
-        Err(_) => false,
+/// The scheduling delay of the node behind `channel`, if it responds.
+pub(super) async fn ping(channel: Option<Channel>, within: Duration) -> Option<Duration> {
+    match timeout(within, PingServiceClient::new(channel?).ping(PingRequest {})).await.ok()? {
+        Ok(response) => Some(Duration::from_millis(response.get_ref().scheduling_delay_ms.into())),
+        // An earlier release may be overloaded, for all that this node knows.
+        Err(status) => (status.code() == Code::Unimplemented).then_some(within),
     }
 }
 

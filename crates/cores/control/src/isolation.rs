@@ -1,12 +1,13 @@
 //! Which nodes the cluster does without, because links between brokers and coordinators are broken.
 //!
-//! Nodes report the peers that do not answer their [probes](semel_metadata::probes). The leader isolates one end of each broken link.
-//! An isolated node leads, owns and is in sync only where no other can be. It is not fenced: it may have the only replica of something.
+//! Nodes report the peers that do not answer their [probes](semel_metadata::probes) in time.
+//! The leader isolates one end of each broken link. An isolated node leads, owns and is in sync only where no other can be. It is not
+//! fenced: it may have the only replica of something.
 //!
 //! All of this is soft state of one leadership, by its monotonic clock. Only the resulting marks are replicated.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     time::Duration,
 };
 
@@ -46,6 +47,8 @@ struct History {
     last_broken: Duration,
     /// How often it was isolated although it sent heartbeats.
     isolations: usize,
+    /// Whether it was isolated when it last served. A node loses its mark with its session.
+    was_isolated: bool,
 }
 
 /// A connection that `from` cannot make to `to`.
@@ -89,7 +92,8 @@ impl Isolation {
         is_heard: &dyn Fn(Peer) -> bool,
     ) -> Vec<Mark> {
         let has_marks = image.link_faults().next().is_some() || image.unreachable_brokers().next().is_some();
-        if now < self.due_at || self.reports.is_empty() && !has_marks {
+        let awaits_node = self.history.values().any(|history| history.was_isolated);
+        if now < self.due_at || self.reports.is_empty() && !has_marks && !awaits_node {
             return Vec::new();
         }
         let round = probes::interval(image);
@@ -117,10 +121,14 @@ impl Isolation {
             }
         }
         for peer in isolated.iter().filter(|peer| !image.is_peer_isolated(**peer)) {
-            let history = self.history.entry(*peer).or_insert(History { last_broken: now, isolations: 0 });
+            let first = History { last_broken: now, isolations: 0, was_isolated: false };
+            let history = self.history.entry(*peer).or_insert(first);
+            history.last_broken = history.last_broken.max(now);
             // A node that was frozen is back when its heartbeats are. A link that fails now and then has to prove itself.
-            *history =
-                History { last_broken: now, isolations: history.isolations + usize::from(is_heard(*peer)) };
+            history.isolations += usize::from(is_heard(*peer) && !history.was_isolated);
+        }
+        for (peer, history) in self.history.iter_mut().filter(|(peer, _)| network.nodes.contains_key(peer)) {
+            history.was_isolated = isolated.contains(peer) && history.isolations > 0;
         }
         [network.unreachable_marks(&isolated), network.marks(&isolated)].concat()
     }
@@ -128,10 +136,21 @@ impl Isolation {
     /// The isolated nodes whose links have not worked for long enough.
     fn held(&mut self, network: &Network<'_>, now: Duration, round: Duration) -> BTreeSet<Peer> {
         let (image, mut held) = (network.image, BTreeSet::new());
-        for peer in network.nodes.keys().copied().filter(|peer| image.is_peer_isolated(*peer)) {
-            // An earlier leader isolated it. The nodes may need a session to find this one.
-            let inherited = History { last_broken: now + round * ROUNDS_PER_SESSION, isolations: 1 };
-            let history = self.history.entry(peer).or_insert(inherited);
+        // The nodes may need a session to find a new leader, or to probe a node that has returned.
+        let reported_by = now + round * ROUNDS_PER_SESSION;
+        for peer in network.nodes.keys().copied() {
+            let history = match (self.history.entry(peer), image.is_peer_isolated(peer)) {
+                (entry, true) => {
+                    entry.or_insert(History { last_broken: reported_by, isolations: 1, was_isolated: true })
+                }
+                // Its link to the controller is bad too, so it may come and go for as long as the fault lasts.
+                (Entry::Occupied(entry), false) if entry.get().was_isolated => {
+                    let history = entry.into_mut();
+                    history.last_broken = reported_by;
+                    history
+                }
+                (_, false) => continue,
+            };
             if network
                 .links
                 .iter()
@@ -261,10 +280,12 @@ impl Network<'_> {
                 Some(_) => {}
             }
         }
-        marks.extend(wanted.into_iter().filter_map(|(peer, (is_isolated, link))| {
-            let [from, to] = [link?.from, link?.to].map(|end| self.nodes[&end].subject());
-            let reason = format!("{from} cannot reach {to}").into();
-            Some(Mark::Link(peer, Some(LinkFault { is_isolated, reason })))
+        marks.extend(wanted.into_iter().map(|(peer, (is_isolated, link))| {
+            let reason = match link.map(|link| [link.from, link.to].map(|end| self.nodes[&end].subject())) {
+                Some([from, to]) => format!("{from} cannot reach {to} in time").into(),
+                None => "it had a broken link when it last lost its session".into(),
+            };
+            Mark::Link(peer, Some(LinkFault { is_isolated, reason }))
         }));
         marks
     }

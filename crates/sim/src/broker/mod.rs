@@ -277,7 +277,7 @@ impl Broker {
         let Some(running) = self.running_at(world) else { return };
         match body {
             Datagram::Answer(number, answer, leader) => running.answered(number, *answer, leader, world),
-            Datagram::Pong(peer) => running.probing.responded(peer),
+            Datagram::Pong(peer, began) => running.probing.responded(peer, began, world.now),
             _ => {}
         }
     }

@@ -241,7 +241,9 @@ impl Coordinator {
             Datagram::Answer(number, answer, leader) => {
                 hosting!(running, hosting => hosting.hear(number, Heard::Controllers(answer, leader), world));
             }
-            Datagram::Pong(peer) => hosting!(running, hosting => hosting.probing.responded(peer)),
+            Datagram::Pong(peer, began) => {
+                hosting!(running, hosting => hosting.probing.responded(peer, began, world.now))
+            }
             _ => {}
         }
         self.settle(world);

@@ -29,6 +29,13 @@ fn a_majority_serves_around_broken_links() {
 }
 
 #[test]
+fn a_majority_serves_around_slow_links() {
+    for (outage, seed) in [(Outage::SlowLink, 1), (Outage::SlowHost, 2)] {
+        assert_eq!(run_outage(seed, outage, 0).violation, None, "{outage:?}, seed {seed}");
+    }
+}
+
+#[test]
 fn a_lost_brokers_replicas_are_replaced_and_the_moves_come_to_rest() {
     assert_eq!(run_outage(1, Outage::BrokerLost, 0).violation, None);
 }

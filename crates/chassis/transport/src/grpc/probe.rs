@@ -39,7 +39,11 @@ impl ProcessProbeService for ProcessProbe {
 #[tonic::async_trait]
 impl PingService for ProcessProbe {
     async fn ping(&self, _: Request<PingRequest>) -> Result<Response<PingResponse>, Status> {
-        Ok(Response::new(PingResponse {}))
+        // The caller must tell an overloaded machine from a slow link.
+        let due = Instant::now() + Duration::from_millis(1);
+        tokio::time::sleep_until(due).await;
+        let scheduling_delay_ms = u32::try_from(due.elapsed().as_millis()).unwrap_or(u32::MAX);
+        Ok(Response::new(PingResponse { scheduling_delay_ms }))
     }
 }
 

@@ -132,6 +132,26 @@ fn a_link_that_flaps_for_ten_minutes_causes_at_most_five_isolations() {
 }
 
 #[test]
+fn a_node_that_loses_its_session_while_it_is_isolated_returns_isolated() {
+    for (was_frozen, expected) in [(false, ["b2", "b2", ""]), (true, [""; 3])] {
+        let mut bench = Bench::new(CHART);
+        bench.unheard.extend(was_frozen.then(|| peer("b2")));
+        let fence = |bench: &mut Bench, fenced| {
+            let (broker, epoch) = (BrokerId(2), BrokerEpoch(1));
+            bench.image.apply(
+                MetadataIndex(3),
+                &Record::BrokerFence { broker, epoch, fenced, shutting_down: false },
+            );
+        };
+        assert_eq!(bench.after(2, "b1>b2"), "b2");
+        fence(&mut bench, true);
+        assert_eq!(bench.after(60, ""), "");
+        fence(&mut bench, false);
+        assert_eq!([1, 12, 1].map(|seconds| bench.after(seconds, "")), expected);
+    }
+}
+
+#[test]
 fn a_new_leader_keeps_a_mark_until_the_nodes_have_found_it() {
     let mut bench = Bench::new(CHART);
     bench.after(2, "b1>b2");
