@@ -168,6 +168,22 @@ pageTest("a broker has disks, replicas and settings", `${home}/brokers`, async (
   await audit(page, "broker-settings");
 });
 
+pageTest("automatic reassignment is paused and resumed, and its moves are listed", `${home}/brokers`, async (page) => {
+  for (const [verb, said] of Object.entries({ Pause: "is paused", Resume: "is resumed" })) {
+    await press(page, verb);
+    await submit(page, {}, verb);
+    await sees(page, said);
+  }
+  // No real move lasts long enough.
+  const moving = { state: "moving", drainedBrokers: [2], moves: [{ topic: "orders", partition: 1, goal: "drain", from: 2, to: 1 }] };
+  await page.route("**/api/auto-reassign?*", async (route) => {
+    await route.fulfill({ json: { ...(await (await route.fetch()).json()), ...moving } });
+  });
+  await rows(page, "Moves in progress", "orders", "drain").waitFor();
+  await audit(page, "moves");
+  await page.unrouteAll({ behavior: "wait" });
+});
+
 pageTest("an incomplete explanation is never an all-clear", `${home}/topics`, async (page) => {
   const json = { summary: "all is well", findings: [], gaps: ["broker 2 did not respond"] };
   await page.route("**/api/explain?*", (route) => route.fulfill({ json }), { times: 1 });
