@@ -406,8 +406,9 @@ impl HealthCheck {
         transactions.sort_by_key(|one| std::cmp::Reverse(one.age_ms));
         transactions.truncate(LISTED_MAX);
         let is_under_min_isr = |one: &&Arc<Partition>| {
-            led(one.id)
-                .is_some_and(|state| state.isr.len() < one.min_insync_replicas().min(state.replicas.len()))
+            led(one.id).is_some_and(|state| {
+                state.isr.len() < one.min_insync_replicas().min(state.replication_factor())
+            })
         };
         let faults = self.faults();
         let at_limit = (self.connection_limit)()

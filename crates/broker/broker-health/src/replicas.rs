@@ -115,7 +115,8 @@ impl ReplicaState {
             return Some((FaultKind::Unserved, reason.clone()));
         }
         // Too small an ISR holds the high watermark too, and is a cause of its own.
-        let can_commit = assignment.isr.len() >= self.min_insync_replicas.min(assignment.replicas.len());
+        let can_commit =
+            assignment.isr.len() >= self.min_insync_replicas.min(assignment.replication_factor());
         let stood = (can_commit && self.high_watermark < self.log_end_offset)
             .then(|| stood_at(self.high_watermark))?;
         (stood >= STALLED).then(|| (FaultKind::Stalled, self.stall(stood)))

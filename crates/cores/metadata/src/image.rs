@@ -209,6 +209,13 @@ impl Partition {
     pub fn is_reassigning(&self) -> bool {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
     }
+
+    /// Its replicas without those that a reassignment adds. No write needs more in sync, or a move would stop writes until its end.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn replication_factor(&self) -> usize {
+        self.replicas.len().saturating_sub(self.adding_replicas.len())
+    }
 }
 
 impl Default for ClusterImage {

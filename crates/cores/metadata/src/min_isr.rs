@@ -32,7 +32,7 @@ pub fn counts_files(image: &ClusterImage) -> bool {
 pub fn is_under(image: &ClusterImage, id: TopicPartition) -> bool {
     image.topic(id.topic).zip(image.partition(id)).is_some_and(|(topic, state)| {
         let minimum = of_topic(topic).unwrap_or_else(|| lowest(image, &state.replicas));
-        state.isr.len() < minimum.min(state.replicas.len() - state.adding_replicas.len())
+        state.isr.len() < minimum.min(state.replication_factor())
     })
 }
 

@@ -67,6 +67,8 @@ pub struct IsrChange {
 pub(crate) struct Leadership {
     isr: BTreeSet<BrokerId>,
     replicas: BTreeSet<BrokerId>,
+    /// How many of them a reassignment is adding.
+    adding: usize,
     /// Asked of the controller and not answered. Until then whoever is in either set counts as in sync.
     asked: Option<BTreeSet<BrokerId>>,
     /// The log's end when this leadership began.
@@ -143,6 +145,16 @@ impl Replica {
     /// Errors: [`Error::FencedLeaderEpoch`], [`Error::StalePartitionEpoch`], [`Error::KafkaStorageError`];
     /// [`Error::NotLeaderOrFollower`] once it has [retired](Self::retire).
     pub fn become_leader(&mut self, state: LeaderState, now: Timestamp) -> Result<Option<Offset>, Error> {
+        self.lead(state, 0, now)
+    }
+
+    /// As [`become_leader`](Self::become_leader), while a reassignment is `adding` so many of the replicas.
+    pub(crate) fn lead(
+        &mut self,
+        state: LeaderState,
+        adding: usize,
+        now: Timestamp,
+    ) -> Result<Option<Offset>, Error> {
         self.check_newer(state.leader_epoch, state.partition_epoch)?;
         if state.partition_epoch == self.partition_epoch && state.leader_epoch == self.leader_epoch {
             return Ok(None);
@@ -166,6 +178,7 @@ impl Replica {
         self.role = Role::Leader(Leadership {
             isr: state.isr,
             replicas: state.replicas,
+            adding,
             asked: None,
             epoch_start_offset,
             followers,
@@ -407,8 +420,9 @@ impl Replica {
         })
     }
 
+    /// See [`Partition::replication_factor`](semel_metadata::Partition::replication_factor).
     pub(crate) fn replicas_needed(&self, leadership: &Leadership) -> usize {
-        self.config.min_insync_replicas.min(leadership.replicas.len())
+        self.config.min_insync_replicas.min(leadership.replicas.len().saturating_sub(leadership.adding))
     }
 
     /// Moves a leader's high watermark to the smallest kept end among the in-sync replicas; `Some(new)` if it moved.

@@ -30,7 +30,11 @@ impl Replica {
         let outcome = if leader == Some(self.broker) {
             let (isr, replicas) =
                 (state.isr.iter().copied().collect(), state.replicas.iter().copied().collect());
-            self.become_leader(LeaderState { leader_epoch, partition_epoch, isr, replicas }, now)
+            self.lead(
+                LeaderState { leader_epoch, partition_epoch, isr, replicas },
+                state.adding_replicas.len(),
+                now,
+            )
         } else {
             let leader = leader.unwrap_or(BrokerId::NONE);
             self.become_follower(FollowerState { leader_epoch, partition_epoch, leader }).map(|()| None)

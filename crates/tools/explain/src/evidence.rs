@@ -130,9 +130,10 @@ impl Partition {
         v1::PartitionQuery { topic: self.topic.clone(), partition: self.index(), count_from }
     }
 
-    /// A leader requires no more in-sync replicas than the partition has replicas.
+    /// A leader requires no more in-sync replicas than the partition has replicas, without those that a reassignment adds.
     pub(crate) fn min_isr(&self) -> usize {
-        usize::try_from(self.log.min_insync_replicas).unwrap_or(0).min(self.placement.replicas.len())
+        let factor = self.placement.replicas.len().saturating_sub(self.placement.adding_replicas.len());
+        usize::try_from(self.log.min_insync_replicas).unwrap_or(0).min(factor)
     }
 
     /// Its offsets, if its leader has told them.
