@@ -187,11 +187,15 @@ impl AutoReassign {
 fn throttle_note(image: &ClusterImage) -> Option<String> {
     let is_throttled =
         |id: &_| [LEADER_RATE, FOLLOWER_RATE].iter().any(|name| throttled_rate(image, *id, name).is_some());
-    let broker = image.brokers().map(|one| one.id).find(is_throttled)?;
-    Some(format!(
-        "broker {broker} has a replication throttle, which also slows moves and restarted replicas; to remove it: semel config unset \
-         --broker {broker} {LEADER_RATE} {FOLLOWER_RATE}"
-    ))
+    let brokers: Vec<String> =
+        image.brokers().map(|one| one.id).filter(is_throttled).map(|id| id.to_string()).collect();
+    (!brokers.is_empty()).then(|| {
+        format!(
+            "a replication throttle on broker {} also slows moves and restarted replicas; to remove it, run for each: semel config \
+             unset --broker ID {LEADER_RATE} {FOLLOWER_RATE}",
+            brokers.join(",")
+        )
+    })
 }
 
 fn usage(directory: &DirectoryInfo) -> Usage {

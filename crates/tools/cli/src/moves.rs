@@ -35,7 +35,7 @@ pub struct Pace {
     /// The maximum number of partitions to reassign at the same time
     #[arg(long, value_name = "COUNT", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) at_once: u32,
-    /// The replication throttle of each broker, per second: 50MB. After an interruption, run the command again to remove it
+    /// The replication throttle of each broker, per second: 50MB. After an interruption, run the command again with this flag to remove it
     #[arg(long, value_name = "SIZE", value_parser = flags::byte_rate)]
     pub(crate) throttle: Option<u64>,
 }
@@ -219,8 +219,14 @@ pub(crate) async fn carry_out(
     pace: Pace,
     io: &mut Io,
 ) -> Result<(), Failure> {
-    let Some(rate) = pace.throttle else { return copy(cluster, moves, pace.at_once, io).await };
+    let Some(rate) = pace.throttle else {
+        throttle::tell_if_set(cluster, io).await;
+        return copy(cluster, moves, pace.at_once, io).await;
+    };
     if !moves.is_empty() {
+        io.tell_line(
+            "note: if you interrupt this command, the throttle stays until you run it again with --throttle",
+        );
         throttle::hold(cluster, moves, rate).await?;
     }
     let copied = copy(cluster, moves, pace.at_once, io).await;

@@ -7,7 +7,7 @@ use semel_client::{Cluster, ConfigChange, Resource};
 use semel_model::BrokerId;
 use semel_planner::Move;
 
-use crate::failure::Failure;
+use crate::{failure::Failure, output::Io};
 
 const RATES: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 const LISTS: [&str; 2] = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
@@ -41,6 +41,18 @@ pub(crate) async fn lift(cluster: &Cluster, moves: &[Move]) -> Result<(), Failur
         cluster.admin().alter_configs(&Resource::Topic(topic.clone()), &changes, false).await?;
     }
     Ok(())
+}
+
+/// Warns of a throttle that an interrupted command may have left. Says nothing to a user who may not read the brokers' settings.
+pub(crate) async fn tell_if_set(cluster: &Cluster, io: &mut Io) {
+    let Some(broker) = cluster.brokers().iter().find(|broker| !broker.fenced).map(|broker| broker.id) else {
+        return;
+    };
+    let entries = cluster.admin().describe_configs(&Resource::Broker(broker)).await.unwrap_or_default();
+    let is_limit = |value: &str| value.parse::<i64>().is_ok_and(|rate| rate < i64::MAX);
+    if entries.iter().any(|entry| RATES.contains(&&*entry.name) && is_limit(&entry.value)) {
+        io.tell_line("note: a replication throttle is in force; to replace and then remove it, run this with --throttle");
+    }
 }
 
 async fn change_brokers(cluster: &Cluster, changes: &[ConfigChange]) -> Result<(), Failure> {
