@@ -59,6 +59,7 @@ fn a_lost_brokers_replicas_are_replaced_and_it_fills_again() -> Result<()> {
     // Each leader may send one batch beyond the rate, and every partition has two.
     let paused = cluster.json(&["auto-reassign", "pause", "--cancel"])?;
     ensure!(paused["state"] == "paused" && paused["moves"] == json!([]), "{paused}");
+    wait::for_text("its 6 replicas are not being replaced", LIMIT, || Ok(status(&cluster)?.to_string()))?;
     let on_4 = |one: &&Value| one["replicas"].as_array().unwrap().contains(&json!(4));
     assert_eq!(cluster.partitions("t")?.iter().filter(on_4).count(), 6);
 
@@ -67,10 +68,43 @@ fn a_lost_brokers_replicas_are_replaced_and_it_fills_again() -> Result<()> {
     await_counts(&cluster, [8, 8, 8, 0])?;
     cluster.start_broker(3)?;
     await_counts(&cluster, [6; 4])?;
+    let directories = cluster.json(&["cluster", "log-dirs"])?.to_string();
+    ensure!(!directories.contains("-truncated"), "{directories}");
     for partition in 0..PARTITIONS {
         let leader = cluster.kafka_of(cluster.leader_of("t", partition)?);
         assert_eq!(batches(&Conn::open(leader)?.read_all("t", partition.try_into()?)?).count(), 2);
     }
+    Ok(())
+}
+
+#[test]
+fn a_move_stops_no_writes_and_outlives_its_target() -> Result<()> {
+    let settings = [
+        ("min.insync.replicas", "2"),
+        ("semel.auto.reassign.delay.ms", "1000"),
+        ("semel.auto.reassign.balance", "false"),
+        ("semel.auto.reassign.enable", "false"),
+        ("semel.auto.reassign.disk.percent", "100"),
+    ];
+    let mut cluster = Cluster::of(1, 3, &settings)?;
+    cluster.create_topic("t", 1, 1)?;
+    cluster.await_in_sync("t", 1)?;
+    let source = cluster.leader_of("t", 0)?;
+    let [target, spare] = [1, 2].map(|step| (source + step) % 3);
+    cluster.kill_broker(target)?;
+    cluster.json(&["topic", "reassign", "t", "--partition=0", &format!("--replicas={}", target + 1)])?;
+    wait::until("the move", LIMIT, || {
+        let said = cluster.semel_beside(source, 30, &["topic", "reassignments"])?;
+        Ok(said.stdout.contains("adding_replicas").then_some(()))
+    })?;
+    append_once(|| Ok(cluster.kafka_of(source)), "t", 0, "during the move")?;
+
+    cluster.json(&["config", "set", "semel.auto.reassign.enable=true"])?;
+    wait::until("another target", LIMIT, || {
+        Ok((cluster.partitions("t")?[0]["replicas"] == json!([spare + 1])).then_some(()))
+    })?;
+    append_once(|| Ok(cluster.kafka_of(spare)), "t", 0, "after the move")?;
+    assert_eq!(batches(&Conn::open(cluster.kafka_of(spare))?.read_all("t", 0)?).count(), 2);
     Ok(())
 }
 

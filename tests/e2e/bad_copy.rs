@@ -150,6 +150,25 @@ fn a_follower_gives_up_committed_records_only_for_an_operator_and_keeps_them() -
 }
 
 #[test]
+fn a_replica_that_is_removed_while_it_is_down_keeps_what_an_election_gave_up() -> Result<()> {
+    let mut cluster = with_silent_loss(("semel.unclean.recovery.timeout.ms", "0"))?;
+    produce(&cluster, 0, "x")?;
+    cluster.semel(30, &["topic", "reassign", "t", "--partition", "0", "--replicas", "1"])?.ok()?;
+    wait::until("the move", LIMIT, || {
+        Ok((cluster.partitions("t")?[0]["replicas"][1].is_null()).then_some(()))
+    })?;
+    cluster.start_broker(1)?;
+    assert_eq!(wait::until("the log", LIMIT, || Ok(set_aside(&cluster, "b2").ok()))?, "abcdef");
+
+    cluster.stop_broker(1)?;
+    for verb in ["delete", "purge"] {
+        cluster.semel(30, &["topic", verb, "t", "--yes"])?.ok()?;
+    }
+    cluster.start_broker(1)?;
+    wait::until("its removal", LIMIT * 3, || Ok(set_aside(&cluster, "b2").err().map(drop)))
+}
+
+#[test]
 fn the_only_replica_waits_for_its_disk_or_for_an_operator() -> Result<()> {
     let mut cluster = Cluster::of(1, 1, &[])?;
     cluster.create_topic("t", 1, 1)?;

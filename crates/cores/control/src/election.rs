@@ -18,6 +18,7 @@ use semel_metadata::{
     ClusterImage, Partition, Record, Topic,
     config::{broker, topic as keys},
     feature::ELIGIBLE_LEADER_REPLICAS,
+    marks::Mark,
     min_isr,
     recovery::{Verdict, assess, assess_state},
 };
@@ -103,7 +104,7 @@ impl Rules {
     }
 
     /// Whether the high watermark stands still with `in_sync` of `counted` replicas, whichever of `replicas` leads. Leaders ask for
-    /// as many or more, never for fewer: they also count replicas that a reassignment adds.
+    /// as many or more, never for fewer: those of earlier releases also count replicas that a reassignment adds.
     fn are_too_few(
         &self,
         image: &ClusterImage,
@@ -179,7 +180,7 @@ fn settled(
     };
     let elect = |next: &Partition, isr: &[BrokerId]| {
         let lacks_followers = |leader: BrokerId| {
-            let counted = next.replicas.len() - next.adding_replicas.len();
+            let counted = next.replication_factor();
             let able = next.replicas.iter().filter(|one| lives(one) && !image.cannot_follow(**one, leader));
             next.replicas.iter().any(|one| image.cannot_follow(*one, leader))
                 && rules.are_too_few(image, &next.replicas, able.count(), counted)
@@ -196,8 +197,7 @@ fn settled(
     if isr.iter().any(|broker| image.is_isolated(*broker))
         && let Some(leader) = elect(&next, &isr)
     {
-        let (counted, has_connected) =
-            (next.replicas.len() - next.adding_replicas.len(), isr.iter().any(is_connected));
+        let (counted, has_connected) = (next.replication_factor(), isr.iter().any(is_connected));
         let is_dispensable =
             |broker: &BrokerId| has_connected && *broker != leader && image.is_isolated(*broker);
         while let Some(at) = isr
@@ -214,7 +214,7 @@ fn settled(
     }
     let is_lossy = matches!(risk, Risk::Lossy | Risk::Unclean);
     let eligible = |next: &Partition, isr: &[BrokerId]| -> Vec<BrokerId> {
-        let counted = next.replicas.len() - next.adding_replicas.len();
+        let counted = next.replication_factor();
         let stands_still = rules.are_too_few(image, &next.replicas, isr.len(), counted);
         if !rules.keeps_elr || !stands_still || is_lossy {
             return Vec::new();
@@ -444,6 +444,9 @@ fn record(changes: &mut Changes<'_>, id: TopicPartition, next: &Partition, risk:
         recovery.forced_epoch = Some(staying.unwrap_or(next).leader_epoch);
         recovery.forced_at = Some(changes.now());
     }
+    let loses_replica = image
+        .partition(id)
+        .is_some_and(|current| current.replicas.iter().any(|one| !next.replicas.contains(one)));
     changes.push(Record::PartitionState(next.to_state(id)));
     if !changes.image().has_recoveries() {
         return;
@@ -455,6 +458,10 @@ fn record(changes: &mut Changes<'_>, id: TopicPartition, next: &Partition, risk:
             recovery.unclean_epoch = Some(next.leader_epoch);
             recovery.objections.clear();
         }
+    }
+    // These epochs are dropped once the remaining replicas are in sync, and the one that left may hear of it only later.
+    if let Some(epoch) = recovery.unclean_epoch.max(recovery.unverified_epoch).filter(|_| loses_replica) {
+        changes.push(Mark::GivenUp(id, Some(epoch)).record());
     }
     recovery.settle(next);
     if recovery != before {

@@ -1,12 +1,12 @@
 //! What the controller notes about nodes and reassignments: broken links, drained brokers, and its automatic moves.
 //!
 //! [`Record`] is released and gains no variant, so a mark is stored as a setting of a broker id that cannot register. Every release
-//! keeps such settings, and no record's safety depends on a mark. So marks need no `metadata.version`.
+//! keeps such settings, and no partition's records depend on a mark. So marks need no `metadata.version`.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use imbl::{OrdMap, OrdSet};
-use semel_model::{BrokerEpoch, BrokerId, PartitionIndex, TopicId, TopicPartition};
+use semel_model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 
 use crate::{Broker, ClusterImage, ConfigResource, CoordinatorId, Partition, Record, min_isr, probes::Peer};
 
@@ -24,6 +24,9 @@ pub enum Mark {
     Drained(BrokerId, bool),
     /// A partition's reassignment is automatic. Stored as `move.TOPIC_ID.PARTITION`.
     Move(TopicPartition, Option<AutoMove>),
+    /// A replica left the partition, and may have records that the election of this leader epoch gave up. Stored as
+    /// `given-up.TOPIC_ID.PARTITION`.
+    GivenUp(TopicPartition, Option<LeaderEpoch>),
     /// No automatic reassignment begins. Stored as `paused`.
     Paused(bool),
 }
@@ -108,6 +111,10 @@ impl Mark {
                 format!("move.{:x}.{}", hex(id.topic.to_bytes()), id.partition.0),
                 moved.map(|AutoMove { goal, from, to }| format!("{} {} {}", goal.name(), from.0, to.0)),
             ),
+            Self::GivenUp(id, epoch) => (
+                format!("given-up.{:x}.{}", hex(id.topic.to_bytes()), id.partition.0),
+                epoch.map(|epoch| epoch.0.to_string()),
+            ),
             Self::Paused(is_set) => ("paused".to_owned(), is_set.then(|| "true".to_owned())),
         };
         let resource = ConfigResource::Broker(OWNER);
@@ -118,6 +125,12 @@ impl Mark {
     fn parse(key: &str, value: Option<&str>) -> Option<Self> {
         let bytes = |hex: &str| u128::from_str_radix(hex, 16).ok().map(u128::to_be_bytes);
         let broker = |id: &str| id.parse().ok().map(BrokerId);
+        let partition = |topic: &str, index: &str| {
+            Some(TopicPartition {
+                topic: TopicId::from_bytes(bytes(topic)?),
+                partition: PartitionIndex(index.parse().ok()?),
+            })
+        };
         let fault = || {
             let (state, reason) = value?.split_once(' ')?;
             Some(LinkFault { is_isolated: state == "isolated", reason: reason.into() })
@@ -136,11 +149,11 @@ impl Mark {
                 Self::Unreachable(broker(id)?, value.unwrap_or("").split(' ').filter_map(broker).collect())
             }
             ["drained", id] => Self::Drained(broker(id)?, value.is_some()),
-            ["move", topic, index] => {
-                let (topic, partition) =
-                    (TopicId::from_bytes(bytes(topic)?), PartitionIndex(index.parse().ok()?));
-                Self::Move(TopicPartition { topic, partition }, moved())
-            }
+            ["move", topic, index] => Self::Move(partition(topic, index)?, moved()),
+            ["given-up", topic, index] => Self::GivenUp(
+                partition(topic, index)?,
+                value.and_then(|epoch| epoch.parse().ok()).map(LeaderEpoch),
+            ),
             ["paused"] => Self::Paused(value.is_some()),
             _ => return None,
         })
@@ -154,6 +167,7 @@ pub(crate) struct Marks {
     unreachable: OrdMap<BrokerId, BTreeSet<BrokerId>>,
     drained: OrdSet<BrokerId>,
     moves: OrdMap<TopicPartition, AutoMove>,
+    given_up: OrdMap<TopicPartition, LeaderEpoch>,
     is_paused: bool,
 }
 
@@ -170,6 +184,8 @@ impl Marks {
             Some(Mark::Drained(broker, false)) => _ = self.drained.remove(&broker),
             Some(Mark::Move(id, Some(moved))) => _ = self.moves.insert(id, moved),
             Some(Mark::Move(id, None)) => _ = self.moves.remove(&id),
+            Some(Mark::GivenUp(id, Some(epoch))) => _ = self.given_up.insert(id, epoch),
+            Some(Mark::GivenUp(id, None)) => _ = self.given_up.remove(&id),
             Some(Mark::Paused(is_set)) => self.is_paused = is_set,
             None => {}
         }
@@ -267,6 +283,30 @@ impl ClusterImage {
         let (moved, state) = (*self.marks.moves.get(&id)?, self.partition(id)?);
         (state.adding_replicas[..] == [moved.to] && state.removing_replicas[..] == [moved.from])
             .then_some(moved)
+    }
+
+    /// Whether an automatic move may replace a partition's replica on `broker`. In an operator's reassignment it may only choose
+    /// another target for a replica that has not arrived.
+    #[must_use]
+    pub fn may_replace(&self, id: TopicPartition, state: &Partition, broker: BrokerId) -> bool {
+        if state.is_reassigning() {
+            state.adding_replicas.contains(&broker)
+                && !state.isr.contains(&broker)
+                && self.auto_move(id).is_none()
+        } else {
+            state.replicas.contains(&broker)
+        }
+    }
+
+    /// The epoch of a partition's [`Mark::GivenUp`].
+    #[must_use]
+    pub fn given_up_in(&self, id: TopicPartition) -> Option<LeaderEpoch> {
+        self.marks.given_up.get(&id).copied()
+    }
+
+    /// The partitions that have a [`Mark::GivenUp`].
+    pub fn marked_given_up(&self) -> impl Iterator<Item = TopicPartition> {
+        self.marks.given_up.keys().copied()
     }
 
     /// Every partition that has the mark of a move, with its [`auto_move`](Self::auto_move).

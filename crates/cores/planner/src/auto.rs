@@ -217,7 +217,12 @@ impl Watch {
     pub fn plan(&self, image: &ClusterImage, disks: &BTreeMap<BrokerId, Disk>, now: Duration) -> Plan {
         let policy = Policy::of(image);
         if !policy.is_enabled || image.are_auto_moves_paused() {
-            return Plan::default();
+            let due = self.absent().filter(|(_, since)| now >= *since + policy.delay);
+            let obstacles = due.map(|(broker, _)| {
+                let count = image.replica_count(broker);
+                format!("broker {broker} stays unavailable, and its {count} replicas are not being replaced")
+            });
+            return Plan { obstacles: obstacles.collect(), ..Plan::default() };
         }
         match self.obstacle(image) {
             Some(obstacle) => Plan { obstacles: vec![obstacle], ..Plan::default() },

@@ -151,10 +151,20 @@ impl<D: Disk> LogDir<D> {
     /// Removes the records that were cut off before `time`. Reads the directory.
     #[doc(hidden)]
     pub fn remove_truncated_before(&self, time: Timestamp) -> Result<(), StorageError> {
+        self.remove_truncated(|_, cut_at| cut_at < time)
+    }
+
+    /// Removes the records that were cut off, if they are due by their topic and the time of the cut. Reads the directory.
+    #[doc(hidden)]
+    pub fn remove_truncated(&self, is_due: impl Fn(TopicId, Timestamp) -> bool) -> Result<(), StorageError> {
+        let parse = |name: &str| {
+            let mut parts = name.strip_suffix(TRUNCATED)?.rsplit('.');
+            let (cut_at, topic) =
+                (parts.next()?.parse().ok()?, u128::from_str_radix(parts.next()?, 16).ok()?);
+            Some((TopicId::from_bytes(topic.to_be_bytes()), Timestamp(cut_at)))
+        };
         for entry in self.disk().read_dir(self.path()).doing("list", self.path())? {
-            let cut_at =
-                entry.name.strip_suffix(TRUNCATED).and_then(|stem| stem.rsplit_once('.')?.1.parse().ok());
-            if entry.is_dir && cut_at.is_some_and(|cut_at| Timestamp(cut_at) < time) {
+            if entry.is_dir && parse(&entry.name).is_some_and(|(topic, cut_at)| is_due(topic, cut_at)) {
                 self.remove_doomed(&self.path().join(&entry.name))?;
             }
         }

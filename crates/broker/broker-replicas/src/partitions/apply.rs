@@ -272,7 +272,9 @@ impl Partitions {
             .partition(id)
             .and_then(|state| partition.with_store(|store| store.is_uncompared(state.leader_epoch)))
             == Some(true);
-        let remains = Remains { known: known.flatten(), end, precedes_restore: false, is_uncompared };
+        let last_epoch = partition.with_store(|store| store.tip().leader_epoch);
+        let remains =
+            Remains { known: known.flatten(), end, precedes_restore: false, is_uncompared, last_epoch };
         partition.retire();
         let name = PartitionName { topic: partition.topic.clone(), partition: id.partition };
 

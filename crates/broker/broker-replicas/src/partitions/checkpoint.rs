@@ -81,7 +81,8 @@ impl Partitions {
         }
     }
 
-    /// Now and then: has damaged manifests written again, and removes truncated records that have been kept for long enough.
+    /// Now and then: has damaged manifests written again, and removes truncated records that have been kept for long enough, or whose
+    /// topic is gone.
     pub(super) fn sweep_directories(&self) {
         let now = self.clock.monotonic();
         if self.swept_at.lock().is_some_and(|at| now < at + SWEEP_INTERVAL) {
@@ -89,10 +90,14 @@ impl Partitions {
         }
         let Some(wall) = self.metadata.expiry_time(self.clock.now()) else { return };
         *self.swept_at.lock() = Some(now);
-        let oldest = wall.plus(Millis(-TRUNCATED_RETENTION.0));
+        let (oldest, image) = (wall.plus(Millis(-TRUNCATED_RETENTION.0)), self.metadata.image());
+        // Restored metadata may be wrong about a deletion.
+        let is_purged = |topic| image.was_deleted(topic) && !image.history().awaits_inventory(self.me);
         for directory in self.directories.iter().filter(|directory| !directory.dir.has_failed()) {
             directory.dir.scrub_manifest();
-            if let Err(error) = directory.dir.remove_truncated_before(oldest) {
+            if let Err(error) =
+                directory.dir.remove_truncated(|topic, cut_at| cut_at < oldest || is_purged(topic))
+            {
                 tracing::warn!(error = one_line(&error), "cannot remove truncated records");
             }
         }

@@ -11,7 +11,7 @@ use std::{
 use semel_env::RealDisk;
 use semel_log::{Known, LogDir, NotedEnd, PartitionName, StorageError, TrashedLog};
 use semel_metadata::{ClusterImage, CoordinatorKind, Partition, Topic, history::Restore};
-use semel_model::{Millis, Offset, PartitionIndex, TopicId, TopicPartition, causes::one_line};
+use semel_model::{LeaderEpoch, Millis, Offset, PartitionIndex, TopicId, TopicPartition, causes::one_line};
 use semel_store::ClosedLog;
 
 use super::{FoundLog, Partitions};
@@ -27,6 +27,8 @@ pub(super) struct Remains {
     pub(super) precedes_restore: bool,
     /// See [`semel_store::Store::is_uncompared`].
     pub(super) is_uncompared: bool,
+    /// The leader epoch of its last batch, or an earlier one.
+    pub(super) last_epoch: Option<LeaderEpoch>,
 }
 
 impl Remains {
@@ -36,7 +38,8 @@ impl Remains {
             None => true,
         };
         let precedes_restore = image.history().restore().is_some_and(precedes);
-        Self { known: Some(log.known), end: Some(log.end_to_note()), precedes_restore, is_uncompared: false }
+        let (end, last_epoch) = (Some(log.end_to_note()), log.history.tip.map(|tip| tip.leader_epoch));
+        Self { known: Some(log.known), end, precedes_restore, is_uncompared: false, last_epoch }
     }
 }
 
@@ -47,7 +50,7 @@ impl Partitions {
         directory: &Arc<Directory>,
         name: &PartitionName,
         topic: Option<TopicId>,
-        Remains { known, end, precedes_restore, is_uncompared }: Remains,
+        Remains { known, end, precedes_restore, is_uncompared, last_epoch }: Remains,
         image: &ClusterImage,
     ) -> Result<(), anyhow::Error> {
         let (dir, reserve) = (&directory.dir, directory.reserve());
@@ -56,13 +59,9 @@ impl Partitions {
             image.partition(id).is_some() && !precedes_restore && self.is_placement_certain(id, image);
         // A controller that ran on a backup may have purged a topic that was restored and written to since.
         let is_deleted = image.was_deleted(id.topic) && self.is_placement_certain(id, image);
-        if is_elsewhere && is_uncompared && image.has_recoveries() {
-            let path = reserve.cover(|| dir.keep_partition(name, id.topic, self.clock.now()))?;
-            tracing::warn!(
-                partition = %name, path = %path.display(),
-                "partition was removed from this broker; its log is set aside because it may have records that were lost in an \
-                 election"
-            );
+        if is_elsewhere && is_uncompared && image.has_recoveries() && may_have_given_up(id, last_epoch, image)
+        {
+            tell_of_given_up(name, &reserve.cover(|| dir.keep_partition(name, id.topic, self.clock.now()))?);
             return Ok(());
         }
         if topic.is_some() && (is_deleted || is_elsewhere) {
@@ -184,7 +183,7 @@ impl Partitions {
             if let Some(topic) = image.topic(id.topic).filter(|_| has_left && image.has_recoveries()) {
                 let name = PartitionName { topic: topic.name.clone(), partition: id.partition };
                 if directory.dir.take_partition_back(&name, id.topic)? {
-                    self.retire_unused(directory, &name, Some(id.topic), image);
+                    self.retire_unused(directory, &name, Some(id.topic), None, image);
                     continue;
                 }
             }
@@ -239,34 +238,47 @@ impl Partitions {
                 .and_then(|topic| topic.partition(name.partition))
                 .is_some_and(|state| !is_wanted || is_assigned(state))
             {
-                self.retire_unused(&directory, &name, log.topic_id, image);
+                self.retire_unused(&directory, &name, log.topic_id, remains.last_epoch, image);
             } else if let Err(error) = self.discard(&directory, &name, log.topic_id, remains, image) {
                 tracing::warn!(partition = %name, error = format!("{error:#}"), "cannot remove log");
             }
         }
     }
 
-    /// A log of a partition that has left this broker while it was down is kept for a while, as nobody has compared it with the others.
-    /// It does not stay under its name: restored metadata would take it for a replica.
+    /// Removes the log of a partition that has left this broker while it was down. Nobody has compared it with the others, so it is kept
+    /// for a while if an election may have given up its records. It does not stay under its name: restored metadata would take it for
+    /// a replica.
     fn retire_unused(
         &self,
-        directory: &Directory,
+        directory: &Arc<Directory>,
         name: &PartitionName,
         topic: Option<TopicId>,
+        last_epoch: Option<LeaderEpoch>,
         image: &ClusterImage,
     ) {
-        let has_left = |topic: &TopicId| {
-            let id = TopicPartition { topic: *topic, partition: name.partition };
-            image.has_recoveries() && self.has_left(id, image)
-        };
-        let Some(topic) = topic.filter(has_left) else {
-            let path = directory.dir.path().join(name.to_string());
+        let (dir, id) =
+            (&directory.dir, topic.map(|topic| TopicPartition { topic, partition: name.partition }));
+        let Some(id) = id.filter(|id| image.has_recoveries() && self.has_left(*id, image)) else {
+            let path = dir.path().join(name.to_string());
             return tracing::warn!(partition = %name, path = %path.display(), "log is not in use, leaving it unchanged");
         };
-        match directory.reserve().cover(|| directory.dir.keep_partition(name, topic, self.clock.now())) {
-            Ok(path) => {
-                tracing::info!(partition = %name, path = %path.display(), "partition was removed from this broker, its log is set aside")
+        let retired = directory.reserve().cover(|| {
+            if may_have_given_up(id, last_epoch, image) {
+                let path = dir.keep_partition(name, id.topic, self.clock.now())?;
+                tell_of_given_up(name, &path);
+            } else {
+                self.remove_later(
+                    directory.clone(),
+                    dir.doom_partition(name, self.entropy.uuid().as_u128())?,
+                );
+                tracing::info!(partition = %name, "partition was removed from this broker, deleting its log");
             }
+            // If the partition returns, its empty log has lost nothing.
+            dir.forget_ends(|noted| noted == id);
+            Ok::<_, StorageError>(())
+        });
+        match retired {
+            Ok(()) => directory.checkpoint_soon(),
             Err(error) => tracing::warn!(partition = %name, error = one_line(&error), "cannot remove log"),
         }
     }
@@ -294,6 +306,19 @@ impl Partitions {
             }
         }
     }
+}
+
+/// Whether a log that has left its partition may have records that an election or a metadata recovery gave up.
+fn may_have_given_up(id: TopicPartition, last_epoch: Option<LeaderEpoch>, image: &ClusterImage) -> bool {
+    let restored_in = image.history().restore().map(|restore| LeaderEpoch(restore.first_epoch));
+    image.given_up_in(id).max(restored_in).is_some_and(|epoch| last_epoch.is_none_or(|last| last < epoch))
+}
+
+fn tell_of_given_up(name: &PartitionName, path: &std::path::Path) {
+    tracing::warn!(
+        partition = %name, path = %path.display(),
+        "partition was removed from this broker; its log is set aside because it may have records that were lost in an election"
+    );
 }
 
 fn tell_of_stray(id: TopicPartition, path: &std::path::Path, image: &ClusterImage) {

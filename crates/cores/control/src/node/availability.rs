@@ -55,7 +55,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
             .collect()
     }
 
-    /// Isolates and readmits nodes, and clears the marks of moves that have ended.
+    /// Isolates and readmits nodes, and clears the marks of moves that have ended and of topics that are gone.
     pub(super) fn settle_marks(&mut self, moment: &Moment) -> Result<(), NodeError> {
         let (image, now) = (self.driver.latest_state().image(), moment.monotonic);
         let is_heard = |peer| match peer {
@@ -67,6 +67,8 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         let ended =
             image.marked_moves().filter(|(id, moved)| moved.is_none() && image.trashed(id.topic).is_none());
         marks.extend(ended.map(|(id, _)| Mark::Move(id, None)));
+        let purged = image.marked_given_up().filter(|id| image.topic_or_trashed(id.topic).is_none());
+        marks.extend(purged.map(|id| Mark::GivenUp(id, None)));
         if marks.is_empty() {
             return Ok(());
         }

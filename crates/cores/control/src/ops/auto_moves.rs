@@ -65,16 +65,19 @@ fn begin(changes: &mut Changes<'_>, partition: TopicPartition, epoch: PartitionE
     let Some(state) = image.partition(partition).filter(|state| state.partition_epoch == epoch) else {
         return;
     };
-    let fits = !state.is_reassigning() && state.replicas.contains(&from) && !state.replicas.contains(&to);
+    let fits = image.may_replace(partition, state, from) && !state.replicas.contains(&to);
     if !fits || image.are_auto_moves_paused() || !is_eligible(image, to) || image.is_drained(to) {
         return;
     }
-    let target: Vec<BrokerId> = state.replicas.iter().map(|id| if *id == from { to } else { *id }).collect();
+    let staying = state.replicas.iter().filter(|id| !state.removing_replicas.contains(id));
+    let target: Vec<BrokerId> = staying.map(|id| if *id == from { to } else { *id }).collect();
     if image.irreplaceable(partition, &target, &[from]).is_none() {
-        let moving = moving_to(state, &target);
+        let (moving, is_operators) = (moving_to(state, &target), state.is_reassigning());
         tracing::info!(partition = name(image, partition), goal = moved.goal.name(), %from, %to, "automatic reassignment begins");
         settle_one(changes, partition, Draft::of(moving));
-        changes.push(Mark::Move(partition, Some(moved)).record());
+        if !is_operators {
+            changes.push(Mark::Move(partition, Some(moved)).record());
+        }
     }
 }
 

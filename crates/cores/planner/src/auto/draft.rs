@@ -84,11 +84,10 @@ impl<'a> Draft<'a> {
         let phase = self.image.mirror_of(topic.id).map(|mirror| mirror.phase);
         let is_cutting_over = matches!(phase, Some(Phase::Promoting | Phase::Forcing | Phase::RollingBack));
         for (id, state) in topic.iter() {
-            let may_move =
-                !is_cutting_over && !state.is_reassigning() && hold(self.image, topic, id, state).is_none();
+            let may_move = !is_cutting_over && hold(self.image, topic, id, state).is_none();
             for broker in state.replicas.iter().filter(|broker| !state.removing_replicas.contains(broker)) {
                 self.count(id, *broker, state.replicas[0] == *broker, true);
-                if may_move {
+                if may_move && self.image.may_replace(id, state, *broker) {
                     self.movable.entry(*broker).or_default().insert(id, state);
                 }
             }

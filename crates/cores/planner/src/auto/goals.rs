@@ -73,6 +73,9 @@ pub(super) fn plan(
         let stable_at = quiet_at(policy.delay / 3).max(watch.brokers_changed_at + policy.delay / 3);
         postpone(&mut draft.plan, planned, "balancing", stable_at.saturating_sub(now));
     }
+    // A broker may be both unavailable and drained.
+    let mut told = std::collections::BTreeSet::new();
+    draft.plan.obstacles.retain(|obstacle| told.insert(obstacle.clone()));
     draft.plan
 }
 
