@@ -9,10 +9,12 @@ use semel_client::{
     Config, Connector, ConsumerConfig, Offset, PartitionIndex, ProducerConfig, ProducerRecord, ReadOptions,
     TopicPartition, TransactionalConfig,
 };
+use semel_kafka_wire::messages::metadata::MetadataRequest;
 use semel_tests::batch::batches;
 use semel_tests::cluster::{Cluster, Kind, Node};
 use semel_tests::net::{Fault, Net};
 use semel_tests::node::{Process, binary};
+use semel_tests::typed::Client;
 use semel_tests::wait;
 use semel_tests::wire::{Conn, LIMIT, append_once};
 use serde_json::Value;
@@ -142,6 +144,24 @@ fn a_broker_that_only_the_controller_reaches_is_isolated_until_its_links_work() 
 #[test]
 fn a_broker_behind_slow_links_is_isolated_until_they_are_fast() -> Result<()> {
     a_broker_is_isolated_while_its_links_have(Fault::Slow(Duration::from_millis(700)))
+}
+
+#[test]
+fn a_client_keeps_its_brokers_while_all_are_fenced() -> Result<()> {
+    let net = Net::new();
+    // Heartbeats are lost, and the metadata still arrives.
+    let cluster = Cluster::on(&net, 1, 1, &[("broker.session.timeout.ms", "2000")])?;
+    fill(&cluster)?;
+    let mut client = Client::open(cluster.kafka_of(0))?;
+    net.one_way("b1", "c1", Fault::Silence);
+    let fenced = wait::until("a partition without a leader", LIMIT, || {
+        let metadata = client.ask(9, MetadataRequest { topics: None, ..Default::default() })?;
+        let is_leaderless =
+            metadata.topics.iter().flat_map(|topic| &topic.partitions).any(|one| one.leader_id < 0);
+        Ok(is_leaderless.then_some(metadata))
+    })?;
+    assert_eq!(fenced.brokers.len(), 1);
+    Ok(())
 }
 
 #[test]

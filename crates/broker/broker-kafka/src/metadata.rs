@@ -19,7 +19,7 @@ use semel_kafka_wire::{
         },
     },
 };
-use semel_metadata::{ClusterImage, Partition, Topic};
+use semel_metadata::{Broker, ClusterImage, Partition, Topic};
 use semel_model::{BrokerId, TopicId, TopicName};
 
 use crate::{call::Call, errors::code_for_name, range::Range, topics::auto_create};
@@ -82,8 +82,7 @@ fn describe(cluster: &Cluster, call: &Call, request: &MetadataRequest) -> Metada
             .collect(),
     };
     let mut response = MetadataResponse {
-        brokers: image
-            .alive_brokers()
+        brokers: listed_brokers(&image, cluster.broker_id())
             .filter_map(|broker| Some((broker, image.kafka_address(broker, &call.context.listener)?)))
             .map(|(broker, (host, port))| MetadataResponseBroker {
                 node_id: broker.id.get(),
@@ -109,6 +108,12 @@ fn describe(cluster: &Cluster, call: &Call, request: &MetadataRequest) -> Metada
         response.cluster_authorized_operations = cluster_operations(call);
     }
     response
+}
+
+/// The brokers that are not fenced, or all while most are. librdkafka forgets every other broker, and would have nobody left to ask.
+fn listed_brokers(image: &ClusterImage, me: BrokerId) -> impl Iterator<Item = &Broker> {
+    let lists_all = !image.is_alive(me) && image.alive_brokers().count() * 2 < image.brokers().count();
+    image.brokers().filter(move |broker| lists_all || broker.is_alive())
 }
 
 /// Clients may send controller requests to any broker: it carries them on. As Kafka does, name one that lives.
