@@ -390,7 +390,17 @@ async fn quorum(global: &Global, io: &mut Io) -> Result<(), Failure> {
     }
     io.print(&table.render())?;
     let index = i64::try_from(described.metadata_index).unwrap_or(i64::MAX);
-    let quorum = if has_leader { "" } else { "; no quorum: see semel cluster health" };
+    // That broker may be the one that is cut off.
+    let quorum = match &checked {
+        _ if has_leader => String::new(),
+        Ok(checked) if checked.causes.iter().all(|cause| cause.kind != "no_quorum") => {
+            format!("; there is a quorum, but broker {} does not reach its leader", checked.broker_id)
+        }
+        Ok(checked) => {
+            format!("; no quorum as seen from broker {}: see semel cluster health", checked.broker_id)
+        }
+        Err(_) => "; no quorum: see semel cluster health".to_owned(),
+    };
     io.print(&format!("epoch {}, metadata index {}{quorum}\n", described.controller_epoch, count(index)))
 }
 
