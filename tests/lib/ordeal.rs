@@ -15,6 +15,7 @@ use crate::load::{append, conditional, keyed, set};
 use crate::net::{CLIENTS, Fault, Net};
 use crate::rng::Rng;
 use crate::typed::READ_COMMITTED;
+use crate::wait;
 
 /// How long the cluster has to serve again once everything is whole.
 const HEALING: Duration = Duration::from_secs(60);
@@ -256,7 +257,9 @@ impl Ordeal {
                 bail!("{}", reasons.join("; "));
             }
         };
-        self.cluster.await_in_sync(&plain, 3)?;
+        // A broker whose links have failed again and again stays isolated for up to five minutes.
+        wait::until("the end of isolations", HEALING * 5, || Ok(self.cluster.await_in_sync(&plain, 3).ok()))
+            .or_else(|_| self.cluster.await_in_sync(&plain, 3))?;
         let records = written.check(&bootstrap)?;
         for partition in 0..PARTITIONS.unsigned_abs() as usize {
             self.cluster.await_same_bytes(&plain, partition)?;

@@ -45,8 +45,9 @@ struct Report {
 #[derive(Clone, Copy, Debug)]
 struct History {
     last_broken: Duration,
-    /// How often it was isolated although it sent heartbeats.
-    isolations: usize,
+    /// Two for each isolation while it sent heartbeats, and one for each other: a host that was frozen is back when its heartbeats are,
+    /// unless that keeps happening.
+    strikes: usize,
     /// Whether it was isolated when it last served. A node loses its mark with its session.
     was_isolated: bool,
 }
@@ -121,14 +122,15 @@ impl Isolation {
             }
         }
         for peer in isolated.iter().filter(|peer| !image.is_peer_isolated(**peer)) {
-            let first = History { last_broken: now, isolations: 0, was_isolated: false };
+            let first = History { last_broken: now, strikes: 0, was_isolated: false };
             let history = self.history.entry(*peer).or_insert(first);
             history.last_broken = history.last_broken.max(now);
-            // A node that was frozen is back when its heartbeats are. A link that fails now and then has to prove itself.
-            history.isolations += usize::from(is_heard(*peer) && !history.was_isolated);
+            if !history.was_isolated {
+                history.strikes += 1 + usize::from(is_heard(*peer));
+            }
         }
         for (peer, history) in self.history.iter_mut().filter(|(peer, _)| network.nodes.contains_key(peer)) {
-            history.was_isolated = isolated.contains(peer) && history.isolations > 0;
+            history.was_isolated = isolated.contains(peer) && history.strikes > 1;
         }
         [network.unreachable_marks(&isolated), network.marks(&isolated)].concat()
     }
@@ -141,7 +143,7 @@ impl Isolation {
         for peer in network.nodes.keys().copied() {
             let history = match (self.history.entry(peer), image.is_peer_isolated(peer)) {
                 (entry, true) => {
-                    entry.or_insert(History { last_broken: reported_by, isolations: 1, was_isolated: true })
+                    entry.or_insert(History { last_broken: reported_by, strikes: 2, was_isolated: true })
                 }
                 // Its link to the controller is bad too, so it may come and go for as long as the fault lasts.
                 (Entry::Occupied(entry), false) if entry.get().was_isolated => {
@@ -159,7 +161,7 @@ impl Isolation {
             {
                 history.last_broken = now;
             }
-            let rounds = HOLD_ROUNDS[history.isolations.clamp(1, HOLD_ROUNDS.len()) - 1];
+            let rounds = HOLD_ROUNDS[history.strikes.div_ceil(2).clamp(1, HOLD_ROUNDS.len()) - 1];
             if now < history.last_broken + round * rounds && network.can_spare(peer, &held) {
                 held.insert(peer);
             }

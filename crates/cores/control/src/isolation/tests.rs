@@ -120,8 +120,10 @@ fn an_isolation_that_hit_the_wrong_end_is_corrected() {
 
 #[test]
 fn a_link_that_flaps_for_ten_minutes_causes_at_most_five_isolations() {
-    for working in [1, 3, 5, 10, 37, 60, 145] {
+    // The whole host's network may be what flaps.
+    for (working, is_heard) in [1, 3, 5, 10, 37, 60, 145].into_iter().flat_map(|s| [(s, true), (s, false)]) {
         let mut bench = Bench::new(CHART);
+        bench.unheard.extend((!is_heard).then(|| peer("b2")));
         while bench.now < Duration::from_secs(600) {
             bench.after(2, "b1>b2");
             bench.after(working, "");
