@@ -12,6 +12,7 @@ use semel_env::RealDisk;
 use semel_log::{Known, LogDir, NotedEnd, PartitionName, StorageError, TrashedLog};
 use semel_metadata::{ClusterImage, CoordinatorKind, Partition, Topic, history::Restore};
 use semel_model::{LeaderEpoch, Millis, Offset, PartitionIndex, TopicId, TopicPartition, causes::one_line};
+use semel_planner::auto::Policy;
 use semel_store::ClosedLog;
 
 use super::{FoundLog, Partitions};
@@ -308,16 +309,20 @@ impl Partitions {
     }
 }
 
-/// Whether a log that has left its partition may have records that an election or a metadata recovery gave up.
+/// Whether a log that has left its partition may have records that an election or a metadata recovery gave up. Controllers of earlier
+/// releases mark no such election, and automatic reassignment is on only without those.
 fn may_have_given_up(id: TopicPartition, last_epoch: Option<LeaderEpoch>, image: &ClusterImage) -> bool {
     let restored_in = image.history().restore().map(|restore| LeaderEpoch(restore.first_epoch));
-    image.given_up_in(id).max(restored_in).is_some_and(|epoch| last_epoch.is_none_or(|last| last < epoch))
+    let forced_in = image.recovery(id).and_then(|recovery| recovery.forced_epoch);
+    let given_up_in = image.given_up_in(id).max(restored_in).max(forced_in);
+    !Policy::of(image).is_enabled
+        || given_up_in.is_some_and(|epoch| last_epoch.is_none_or(|last| last < epoch))
 }
 
 fn tell_of_given_up(name: &PartitionName, path: &std::path::Path) {
     tracing::warn!(
         partition = %name, path = %path.display(),
-        "partition was removed from this broker; its log is set aside because it may have records that were lost in an election"
+        "partition was removed from this broker; its log is set aside in case it has records that were lost in an election"
     );
 }
 
