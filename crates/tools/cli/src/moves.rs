@@ -356,7 +356,7 @@ impl Moving<'_> {
                     (now, looks.saturating_add(1))
                 });
             }
-            Some(one) if one.replicas == self.planned.to => return Ok(true),
+            Some(one) if has_arrived(self.planned, &one.replicas) => return Ok(true),
             // Also a topic that was deleted: it may as well be one that this broker has yet to hear of.
             Some(_) | None => {
                 self.still += 1;
@@ -371,6 +371,13 @@ impl Moving<'_> {
         }
         Ok(false)
     }
+}
+
+/// Repair replaces a target that stays unavailable, so other new replicas will do.
+fn has_arrived(Move { from, to, .. }: &Move, replicas: &[i32]) -> bool {
+    let will_do =
+        |(planned, now): (&i32, &i32)| planned == now || !from.contains(planned) && !from.contains(now);
+    to.len() == replicas.len() && to.iter().zip(replicas).all(will_do)
 }
 
 /// The leader of a moved partition stays who it was, if it could.
@@ -399,4 +406,16 @@ fn progress(moves: &[Move], io: &Io) -> ProgressBar {
     let bar = progress_bar(Some(moves.len() as u64), template);
     bar.enable_steady_tick(LOOK);
     bar
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_move_has_arrived_also_at_another_new_broker() {
+        let planned = Move { topic: "t".into(), index: 0, from: vec![1, 2], to: vec![4, 2], bytes: 0 };
+        let ends = [&[4, 2][..], &[5, 2], &[1, 2], &[4, 5], &[4]];
+        assert_eq!(ends.map(|replicas| has_arrived(&planned, replicas)), [true, true, false, false, false]);
+    }
 }
