@@ -169,6 +169,23 @@ fn a_replica_that_is_removed_while_it_is_down_keeps_what_an_election_gave_up() -
 }
 
 #[test]
+fn a_replica_that_was_removed_keeps_its_log_while_the_partition_has_no_leader() -> Result<()> {
+    let (mut cluster, _) = written(&[])?;
+    cluster.kill_broker(1)?;
+    cluster.semel(30, &["topic", "reassign", "t", "--partition", "0", "--replicas", "1"])?.ok()?;
+    wait::until("the move", LIMIT, || {
+        Ok((cluster.partitions("t")?[0]["replicas"][1].is_null()).then_some(()))
+    })?;
+    cluster.stop_broker(0)?;
+    fs::remove_dir_all(cluster.path("b1").join("t-0"))?;
+    cluster.start_broker(0)?;
+    await_cause(&cluster, "election_needed")?;
+    cluster.start_broker(1)?;
+    assert_eq!(wait::until("the log", LIMIT, || Ok(set_aside(&cluster, "b2").ok()))?, "abcdef");
+    Ok(())
+}
+
+#[test]
 fn the_only_replica_waits_for_its_disk_or_for_an_operator() -> Result<()> {
     let mut cluster = Cluster::of(1, 1, &[])?;
     cluster.create_topic("t", 1, 1)?;

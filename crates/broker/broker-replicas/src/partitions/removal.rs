@@ -309,13 +309,18 @@ impl Partitions {
     }
 }
 
-/// Whether a log that has left its partition may have records that an election or a metadata recovery gave up. Controllers of earlier
-/// releases mark no such election, and automatic reassignment is on only without those.
+/// Whether a log that has left its partition may have records that an election or a metadata recovery gave up, or that the partition
+/// lacks now. Controllers of earlier releases mark no such election, and automatic reassignment is on only without those.
 fn may_have_given_up(id: TopicPartition, last_epoch: Option<LeaderEpoch>, image: &ClusterImage) -> bool {
+    let recovery = image.recovery(id);
+    let is_sound = image.partition(id).is_some_and(|state| state.leader.is_some())
+        && recovery.is_none_or(|recovery| recovery.damaged.is_empty() && recovery.objections.is_empty());
+    let elected_in =
+        recovery.and_then(|one| one.forced_epoch.max(one.unclean_epoch).max(one.unverified_epoch));
     let restored_in = image.history().restore().map(|restore| LeaderEpoch(restore.first_epoch));
-    let forced_in = image.recovery(id).and_then(|recovery| recovery.forced_epoch);
-    let given_up_in = image.given_up_in(id).max(restored_in).max(forced_in);
+    let given_up_in = image.given_up_in(id).max(elected_in).max(restored_in);
     !Policy::of(image).is_enabled
+        || !is_sound
         || given_up_in.is_some_and(|epoch| last_epoch.is_none_or(|last| last < epoch))
 }
 
