@@ -20,8 +20,8 @@ use semel_model::BrokerId;
 
 /// A report is repeated each round, and counts for this many.
 const REPORT_ROUNDS: u32 = 5;
-/// For how many rounds a node stays isolated after its last broken link, by the number of its relapses. The last is about 5 minutes.
-const HOLD_ROUNDS: [u32; 4] = [4, 36, 144, 288];
+/// For how many rounds a node stays isolated after its last broken link, by the number of its relapses. The last is under 5 minutes.
+const HOLD_ROUNDS: [u32; 4] = [4, 36, 144, 270];
 /// After this many rounds without a broken link, about an hour, a node's relapses are forgotten.
 const FORGET_ROUNDS: u32 = 3600;
 /// Enough for every choice among nine nodes. The search runs on the controller's loop.
@@ -33,6 +33,8 @@ pub(crate) struct Isolation {
     reports: BTreeMap<Peer, Report>,
     history: BTreeMap<Peer, History>,
     due_at: Duration,
+    /// When the isolated nodes may next be exchanged for others.
+    exchange_due_at: Duration,
 }
 
 #[derive(Debug)]
@@ -111,14 +113,15 @@ impl Isolation {
 
         let held = self.held(&network, now, round);
         let mut isolated = network.cover(held);
-        if network.left(&isolated).next().is_some() {
-            // An earlier choice may have hit the wrong end, and used up what the cluster can spare.
+        if now >= self.exchange_due_at && network.left(&isolated).next().is_some() {
+            // An earlier choice may have hit the wrong end, and used up what the cluster can spare. But if the whole network is bad, the
+            // best choice changes with every report, and each exchange moves leaders.
             let mut fresh = network.cover(BTreeSet::new());
             if network.left(&fresh).next().is_some() {
                 fresh = network.search(BTreeSet::new(), &mut { SEARCH_STEPS }).unwrap_or(fresh);
             }
             if network.left(&fresh).count() < network.left(&isolated).count() {
-                isolated = fresh;
+                (isolated, self.exchange_due_at) = (fresh, now + round * ROUNDS_PER_SESSION);
             }
         }
         for peer in isolated.iter().filter(|peer| !image.is_peer_isolated(**peer)) {

@@ -119,6 +119,15 @@ fn an_isolation_that_hit_the_wrong_end_is_corrected() {
 }
 
 #[test]
+fn reports_that_keep_changing_exchange_the_isolated_nodes_once_in_a_session() {
+    let mut bench = Bench::new(CHART);
+    for links in ["b1>b2 b3>b2", "b1>b3 b2>b3", "b2>b1 b3>b1"].into_iter().cycle().take(45) {
+        bench.after(2, links);
+    }
+    assert!((2..=11).contains(&bench.isolations), "{}", bench.isolations);
+}
+
+#[test]
 fn a_link_that_flaps_for_ten_minutes_causes_at_most_five_isolations() {
     // The whole host's network may be what flaps.
     for (working, is_heard) in [1, 3, 5, 10, 37, 60, 145].into_iter().flat_map(|s| [(s, true), (s, false)]) {
