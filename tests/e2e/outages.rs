@@ -147,6 +147,25 @@ fn a_broker_behind_slow_links_is_isolated_until_they_are_fast() -> Result<()> {
 }
 
 #[test]
+fn a_leader_that_may_have_been_replaced_reports_no_sequence_error() -> Result<()> {
+    let net = Net::new();
+    let cluster = Cluster::on(&net, 1, 2, &[])?;
+    cluster.semel(30, &["topic", "create", "t", "--assign", "0=1,2"])?.ok()?;
+    cluster.await_in_sync("t", 2)?;
+    let mut writer = crate::keys::writer::Writer::idempotent(cluster.kafka_of(0), "t")?;
+    assert_eq!(writer.send("a")?, "0");
+    let mut skip = || {
+        writer.sequence = 5;
+        writer.send("b")
+    };
+    let out_of_order = skip()?;
+    ensure!(out_of_order.to_lowercase().contains("order"), "{out_of_order}");
+    net.between(&["b1"], &["c1"], Fault::Silence);
+    assert_ne!(skip()?, out_of_order);
+    Ok(())
+}
+
+#[test]
 fn a_client_keeps_its_brokers_while_all_are_fenced() -> Result<()> {
     let net = Net::new();
     // Heartbeats are lost, and the metadata still arrives.

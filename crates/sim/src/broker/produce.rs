@@ -157,6 +157,13 @@ impl Running {
             (Refused::Rejected(_, final_at), Some(hosted)) => {
                 hosted.waiting.insert(final_at, (stream, call, Waiting::Refused(refused)));
             }
+            // A real leader first has the controllers confirm its leadership. Only the outcome for a replaced one is modelled.
+            (Refused::Partition(semel_partition::Error::OutOfOrderSequenceNumber { .. }), Some(hosted))
+                if hosted.store.replica.may_lie_with_a_successor(world.truth.end(id)) =>
+            {
+                let refused = Refused::Code(ErrorCode::NotLeaderOrFollower);
+                self.answers.send(self.me, stream, Message::Produced(call, Err(refused)), world);
+            }
             _ => self.answers.send(self.me, stream, Message::Produced(call, Err(refused)), world),
         }
     }

@@ -337,7 +337,10 @@ impl Appender<'_> {
             return Err(failure);
         }
         let replica = &state.store.replica;
-        let is_doubtful = expected_offset.is_some_and(|offset| replica.may_lie_with_a_successor(offset));
+        // The batches that this leader misses may have gone to a successor too, and clients take a sequence error for a loss.
+        let is_out_of_order = failure.code == ErrorCode::OutOfOrderSequenceNumber;
+        let missing = if is_out_of_order { Some(replica.log_end_offset().next()) } else { expected_offset };
+        let is_doubtful = missing.is_some_and(|offset| replica.may_lie_with_a_successor(offset));
         let unconfirmed = is_doubtful.then(|| (self.0.clone(), replica.leader_epoch()));
         match (self.0.ack_at(state, final_at), unconfirmed) {
             (None, None) => Err(failure),
