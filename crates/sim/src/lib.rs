@@ -81,7 +81,7 @@ pub enum Flaw {
     GenerationUnchecked,
     /// A member is told offsets that an open transaction may change.
     UnstableOffsetsTold,
-    /// A client goes back to leaders that were deposed, if a broker still tells of them.
+    /// A client goes back to leaders that were deposed, if a broker still tells of them. They refuse its batches as out of order.
     OldLeadersBelieved,
     /// A client takes requests whose answers are lost for such that never left.
     LostTakenForUnsent,

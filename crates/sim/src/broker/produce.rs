@@ -159,7 +159,8 @@ impl Running {
             }
             // A real leader first has the controllers confirm its leadership. Only the outcome for a replaced one is modelled.
             (Refused::Partition(semel_partition::Error::OutOfOrderSequenceNumber { .. }), Some(hosted))
-                if hosted.store.replica.may_lie_with_a_successor(world.truth.end(id)) =>
+                if hosted.store.replica.may_lie_with_a_successor(world.truth.end(id))
+                    && !world.has(Flaw::OldLeadersBelieved) =>
             {
                 let refused = Refused::Code(ErrorCode::NotLeaderOrFollower);
                 self.answers.send(self.me, stream, Message::Produced(call, Err(refused)), world);

@@ -163,9 +163,9 @@ fn known_flaws_are_found() {
     const SEEDS: u64 = 200;
     for flaw in Flaw::ALL {
         let pinned = match flaw {
-            Flaw::VerificationOff => 8,
-            Flaw::OldLeadersBelieved => 300,
-            Flaw::LateRequestsTaken => 41,
+            Flaw::VerificationOff => 13,
+            Flaw::OldLeadersBelieved => 346,
+            Flaw::LateRequestsTaken => 3,
             Flaw::UnstableOffsetsTold => 22,
             Flaw::IsrAssumed => 4,
             _ => 1,

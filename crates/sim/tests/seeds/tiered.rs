@@ -10,7 +10,7 @@ const DECIDED: &str = "5: readers see what is committed and nothing else";
 #[test]
 fn a_few_seeds_keep_every_promise() {
     let mut total = TieredCounts::default();
-    for seed in [18, 23] {
+    for seed in [1, 18] {
         let outcome = run_tiered(seed, None, 0);
         assert_eq!(outcome.violation, None, "seed {seed}");
         total += outcome.tiered;
