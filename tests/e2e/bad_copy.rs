@@ -314,9 +314,9 @@ fn a_damaged_replica_neither_leads_nor_is_all_that_stays() -> Result<()> {
 }
 
 #[test]
-fn a_log_whose_partition_has_left_while_the_broker_was_down_is_kept_for_a_while() -> Result<()> {
+fn without_automatic_reassignment_a_log_that_has_left_a_stopped_broker_is_kept_for_a_while() -> Result<()> {
     for is_deleted in [false, true] {
-        let (mut cluster, _) = written(&[])?;
+        let (mut cluster, _) = written(&[("semel.auto.reassign.enable", "false")])?;
         cluster.stop_broker(1)?;
         cluster.semel(30, &["topic", "alter", "t", "--replication-factor", "1"])?.ok()?;
         if is_deleted {
