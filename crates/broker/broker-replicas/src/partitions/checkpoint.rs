@@ -91,8 +91,8 @@ impl Partitions {
         let Some(wall) = self.metadata.expiry_time(self.clock.now()) else { return };
         *self.swept_at.lock() = Some(now);
         let (oldest, image) = (wall.plus(Millis(-TRUNCATED_RETENTION.0)), self.metadata.image());
-        // Restored metadata may be wrong about a deletion.
-        let is_purged = |topic| image.was_deleted(topic) && !image.history().awaits_inventory(self.me);
+        // Restored metadata may be wrong about a deletion, and this broker may have slept through its inventory.
+        let is_purged = |topic| image.was_deleted(topic) && image.history().restore().is_none();
         for directory in self.directories.iter().filter(|directory| !directory.dir.has_failed()) {
             directory.dir.scrub_manifest();
             if let Err(error) =
