@@ -345,9 +345,10 @@ impl Hosted {
                     .corrupt_ranges()
                     .iter()
                     .find(|gap| (gap.start..gap.end).contains(&self.compared))
-                && gap.end <= world.truth.end(id)
+                && self.compared < world.truth.end(id)
             {
-                self.compared = gap.end;
+                // It may end with records that were never committed.
+                self.compared = gap.end.min(world.truth.end(id));
                 continue;
             }
             let read = self.store.log.read(self.compared, 1 << 20, high_watermark, true);
