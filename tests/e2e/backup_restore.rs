@@ -1,5 +1,7 @@
 //! `semel backup`: what a restored cluster has, in any size, and what is refused.
 
+mod ordinary_days;
+
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

@@ -98,6 +98,7 @@ fn run(command: Command, global: semel_cli::Global, options: semel_cli::Options)
     match command {
         Command::Client(command) => client(command, global, options),
         Command::Console(arguments) => console::run(arguments, global, &options).map(|()| ExitCode::SUCCESS),
+        Command::Backup(command) if command.needs_cluster() => backup(&command, global, &options),
         // A profile says how to reach a cluster, and must never change a node that is started here.
         _ if options.is_given("profile") || options.is_given("connect_wait") => Err(anyhow::anyhow!(
             "--profile and --connect-wait apply only to commands that connect to a cluster"
@@ -108,7 +109,7 @@ fn run(command: Command, global: semel_cli::Global, options: semel_cli::Options)
         Command::Dev(arguments) => dev::run(&arguments, global.tls().as_ref()).map(|()| ExitCode::SUCCESS),
         Command::Demo(command) => demo(command, &global),
         Command::Import(arguments) => import(&arguments, &global, &options),
-        Command::Backup(command) => backup(&command, &global),
+        Command::Backup(command) => backup(&command, global, &options),
         Command::Log(LogCommand::Read(arguments)) => read_log(&arguments, &global),
         Command::Man(arguments) => {
             man::write(&arguments, semel_cli::refine(Cli::command())).map(|()| ExitCode::SUCCESS)
@@ -143,13 +144,27 @@ fn import(
         .map(|()| ExitCode::SUCCESS)
 }
 
-fn backup(command: &semel_restore::Command, global: &semel_cli::Global) -> anyhow::Result<ExitCode> {
+fn backup(
+    command: &semel_restore::Command,
+    global: semel_cli::Global,
+    options: &semel_cli::Options,
+) -> anyhow::Result<ExitCode> {
+    let json = global.output == semel_cli::Output::Json;
+    let runtime = command.needs_cluster().then(|| semel_runtime::build(None, "semel")).transpose()?;
+    let cluster = runtime.as_ref().map(|runtime| {
+        runtime
+            .block_on(semel_cli::connect(global, options))
+            .map(|cluster| (runtime.handle().clone(), cluster))
+    });
     let terminal = semel_restore::Terminal {
-        json: global.output == semel_cli::Output::Json,
+        json,
         print: &|text| drop(std::io::stdout().write_all(text.as_bytes())),
         parse_time: semel_cli::parse_time,
+        cluster: cluster.transpose().map_err(anyhow::Error::msg)?,
     };
-    semel_restore::run(command, &terminal).map(|()| ExitCode::SUCCESS)
+    let result = semel_restore::run(command, &terminal);
+    runtime.into_iter().for_each(tokio::runtime::Runtime::shutdown_background);
+    result.map(|()| ExitCode::SUCCESS)
 }
 
 fn read_log(

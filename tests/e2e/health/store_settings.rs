@@ -91,3 +91,27 @@ fn workload_identity_exchanges_the_pods_token() -> Result<()> {
     ensure!(head.starts_with("GET /credentials ") && head.contains("pod-token"), "{head}");
     node.stop()
 }
+
+#[test]
+fn uploads_name_the_kms_key() -> Result<()> {
+    const EMPTY_LISTING: &[u8] =
+        b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 19\r\n\r\n<ListBucketResult/>";
+    let (url, uploads) = silent_server(|mut stream| match http::read_head(stream) {
+        head if head.starts_with("PUT ") => Ok(head),
+        _ => Ok(stream.write_all(EMPTY_LISTING).map(|()| String::new())?),
+    })?;
+    let programs = Programs::default()
+        .with_variable("AWS_ACCESS_KEY_ID", "a")
+        .with_variable("AWS_SECRET_ACCESS_KEY", "b");
+    let endpoint = format!("--set=semel.object.store.endpoint={url}");
+    let settings = [
+        "--set=semel.object.store.url=s3://logs",
+        "--set=semel.object.store.s3.kms.key=alias/logs",
+        &endpoint,
+    ];
+    let mut node = Dev::planned(programs, &settings)?;
+    node.launch()?;
+    let head = uploads.recv_timeout(LIMIT)?;
+    ensure!(head.contains("x-amz-server-side-encryption-aws-kms-key-id: alias/logs"), "{head}");
+    node.stop()
+}

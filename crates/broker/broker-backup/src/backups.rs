@@ -3,11 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use semel_backup::{
-    CutName,
-    sweep::{Damage, RetentionClock},
-};
-use semel_broker_bucket::{ObjectStorage, Trouble};
+use semel_backup::{CutName, audit::Damage, sweep::RetentionClock};
+use semel_broker_bucket::{ObjectStorage, Throttle, Trouble};
 use semel_broker_membership::Membership;
 use semel_broker_replicas::Partitions;
 use semel_budget::Budget;
@@ -35,6 +32,9 @@ pub struct Backups {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: Metrics,
     pub(crate) upload_bytes: Budget,
+    pub(crate) throttle: Throttle,
+    /// When this broker last finished its upload for a cut.
+    pub(crate) uploaded_at: Mutex<Option<Timestamp>>,
     /// Calls queue here and not in the thread pool, as a disk may hang.
     pub(crate) held: Arc<tokio::sync::Mutex<HeldLogs>>,
     pub(crate) progress: Mutex<Progress>,
@@ -46,8 +46,10 @@ pub struct Backups {
 pub(crate) struct Progress {
     /// Of the newest complete cut.
     pub(crate) cut_time: Option<Timestamp>,
-    /// The same by the monotonic clock, or when this broker began to take cuts.
+    /// The same by the monotonic clock. Until it is known, an estimate, or when this broker began to take cuts.
     pub(crate) cut_stamp: Option<Timestamp>,
+    /// When this broker began to take cuts.
+    pub(crate) began: Option<Timestamp>,
     pub(crate) cut_error: Option<String>,
     pub(crate) sweep_error: Option<String>,
     /// The newest cut in the sweep's last listing.
@@ -81,6 +83,8 @@ impl Backups {
             clock,
             metrics: Metrics::new(registry),
             upload_bytes: Budget::new("backup_upload_bytes", UPLOAD_BYTES_MAX),
+            throttle: Throttle::default(),
+            uploaded_at: Mutex::default(),
             held: Arc::default(),
             progress: Mutex::default(),
             retention_clock: Mutex::default(),
@@ -129,16 +133,32 @@ impl Backups {
         }
     }
 
+    /// The age of the newest cut, if it is overdue.
+    pub(crate) fn overdue_age(&self) -> Option<Duration> {
+        let age = self.since(self.progress.lock().cut_stamp);
+        (age > self.overdue_after()).then_some(age)
+    }
+
+    fn overdue_after(&self) -> Duration {
+        self.interval() * OVERDUE_INTERVALS + OVERDUE_GRACE
+    }
+
+    fn since(&self, stamp: Option<Timestamp>) -> Duration {
+        let age = stamp.map_or(0, |stamp| self.clock.monotonic_stamp().0.saturating_sub(stamp.0));
+        Duration::from_millis(age.try_into().unwrap_or(0))
+    }
+
     /// Updates the gauges and the health cause.
     pub(crate) fn report(&self) {
         let (progress, interval) = (self.progress.lock(), self.interval());
-        let age =
-            progress.cut_stamp.map_or(0, |stamp| self.clock.monotonic_stamp().0.saturating_sub(stamp.0));
-        let age = Duration::from_millis(age.try_into().unwrap_or(0));
+        let age = self.since(progress.cut_stamp);
+        // An estimate may be outdated, which the first round shows.
+        let is_estimate = progress.cut_time.is_none() && progress.cut_error.is_none();
+        let waited = if is_estimate { self.since(progress.began) } else { age };
         self.metrics.interval.set(interval.as_millis().div_ceil(1000) as i64);
         self.metrics.last_cut_age.set(age.as_secs().cast_signed());
         self.metrics.last_cut_timestamp.set(progress.cut_time.map_or(0, |time| time.0 / 1000));
-        let overdue = (age > interval * OVERDUE_INTERVALS + OVERDUE_GRACE).then(|| {
+        let overdue = (waited > self.overdue_after()).then(|| {
             let why = progress.cut_error.as_deref().unwrap_or("the upload is still in progress");
             format!("no cut has been completed for more than {OVERDUE_INTERVALS} backup intervals: {why}")
         });

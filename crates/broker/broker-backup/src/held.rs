@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use semel_backup::{Copies, PartitionCopy};
 use semel_broker_replicas::{Isolation, Partition};
-use semel_cut::copy::LeaderLog;
+use semel_cut::{copy::LeaderLog, lasting_bytes_min};
 use semel_env::RealDisk;
 use semel_log::{EpochEntry, HeldSlice, LogHold, keys::HeldKeys};
 use semel_metadata::tier::TierPointer;
@@ -35,6 +35,10 @@ pub(crate) struct HeldLog {
     /// When the hold began.
     pub(crate) log: LeaderLog,
     pub(crate) is_compacted: bool,
+    /// Whether its records leave the backup at about the same time as those of its topic's other partitions.
+    pub(crate) can_be_packed: bool,
+    /// See [`semel_cut::lasting_bytes_min`].
+    pub(crate) lasting_bytes_min: u64,
     pub(crate) epochs: Vec<EpochEntry>,
     pub(crate) pointer: Option<TierPointer>,
     pub(crate) keys: Option<HeldKeys<RealDisk>>,
@@ -43,6 +47,13 @@ pub(crate) struct HeldLog {
     /// From then on. They may go beyond `end`.
     pub(crate) slices: Vec<HeldSlice<RealDisk>>,
     pub(crate) end: Offset,
+}
+
+/// How many topics this broker leads, and how many partitions of the one in question.
+#[derive(Clone, Copy)]
+struct Led {
+    topics: usize,
+    partitions: usize,
 }
 
 impl HeldLogs {
@@ -57,8 +68,11 @@ impl HeldLogs {
             self.logs.clear();
         }
         self.attempt = Some((attempt, backups.clock.monotonic()));
-        let hold = |(id, copy)| {
-            let held = HeldLog::new(backups, id, copy, self.repack_below)?;
+        let mut topics = BTreeMap::<_, usize>::new();
+        copies.keys().for_each(|id| *topics.entry(id.topic).or_default() += 1);
+        let hold = |(id, copy): (TopicPartition, _)| {
+            let led = Led { topics: topics.len(), partitions: topics[&id.topic] };
+            let held = HeldLog::new(backups, id, copy, self.repack_below, led)?;
             let start = held.copy.start.0;
             self.logs.insert(id, held);
             Ok(start)
@@ -77,7 +91,13 @@ impl HeldLogs {
         let mut held = match self.logs.remove(&id) {
             Some(held) => held,
             // It is too late to hold a log, unless nothing was ever removed from it: its topic is new.
-            None => match HeldLog::new(backups, id, PartitionCopy::default(), 0)? {
+            None => match HeldLog::new(
+                backups,
+                id,
+                PartitionCopy::default(),
+                0,
+                Led { topics: 1, partitions: 1 },
+            )? {
                 held if held.log.start == Offset::ZERO && held.log.cleaned_to == Offset::ZERO => held,
                 held => return Err(of(&held.partition, "its leader has changed")),
             },
@@ -113,6 +133,7 @@ impl HeldLog {
         id: TopicPartition,
         copy: PartitionCopy,
         repack_below: u64,
+        led: Led,
     ) -> Result<Self, String> {
         let partition = backups.partitions.by_id(id).map_err(|failure| failure.message)?;
         // The keys of tiered records cannot be replayed from the restored log.
@@ -121,10 +142,15 @@ impl HeldLog {
         if let Some(keys) = unsealed.flatten() {
             keys.seal(backups.now()).map_err(|error| of(&partition, &one_line(&error)))?;
         }
-        Self::hold(&partition, copy, repack_below).map_err(|why| of(&partition, &why))
+        Self::hold(&partition, copy, repack_below, led).map_err(|why| of(&partition, &why))
     }
 
-    fn hold(partition: &Arc<Partition>, mut copy: PartitionCopy, repack_below: u64) -> Result<Self, String> {
+    fn hold(
+        partition: &Arc<Partition>,
+        mut copy: PartitionCopy,
+        repack_below: u64,
+        led: Led,
+    ) -> Result<Self, String> {
         let held = partition.tend(|replica, local| {
             let high_watermark =
                 replica.latest_offset(Isolation::ReadUncommitted, None).map_err(|error| one_line(&error))?;
@@ -147,12 +173,19 @@ impl HeldLog {
                 bytes: local.size_in_bytes(),
             };
             copy.follow(&log);
+            let config = local.config();
+            let is_compacted = config.cleanup_policy.compact;
+            // Under a size limit alone, a quiet partition would keep the objects of a busy one for years.
+            let can_be_packed =
+                !is_compacted && (config.retention_ms.is_some() || config.retention_bytes.is_none());
+            let lasting_bytes_min =
+                lasting_bytes_min(led.topics, if can_be_packed { led.partitions } else { 1 });
             let mut hold = local.hold(copy.end).map_err(|error| one_line(&error))?;
             // The backup may have the only intact copy of what would be uploaded again.
             if local.corrupt_ranges().is_empty() {
                 let end = copy.end;
-                copy.repack(&log, hold.bytes(), repack_below);
-                if copy.end < end {
+                copy.repack(&log, hold.bytes(), repack_below, lasting_bytes_min);
+                if copy.end != end {
                     hold = local.hold(copy.end).map_err(|error| one_line(&error))?;
                 }
             }
@@ -175,7 +208,9 @@ impl HeldLog {
                 partition: partition.clone(),
                 copy,
                 log,
-                is_compacted: local.config().cleanup_policy.compact,
+                is_compacted,
+                can_be_packed,
+                lasting_bytes_min,
                 epochs,
                 pointer: tier.pointer.clone(),
                 keys,

@@ -7,6 +7,7 @@
 //!
 //! The taker's decisions are in [`semel_cut`], and `taker.rs` does its I/O. For a leader's part, read `held.rs` and `upload.rs`.
 
+mod age;
 mod api;
 mod backups;
 mod held;

@@ -1,9 +1,9 @@
 //! The taker's requests to the object store.
 
 use futures::TryFutureExt as _;
-use semel_backup::{DataObject, Error, OBJECT_BYTES, list_all_cuts, read_cut, read_image, write_cut};
+use semel_backup::{DataObject, Error, NewestFirst, OBJECT_BYTES, read_cut, read_image, write_cut};
 use semel_broker_bucket::Bucket;
-use semel_cut::{Call, CutManifest, CutName, CutStore, Extent, StoreError};
+use semel_cut::{Call, CutManifest, CutName, CutStore, Extent, PARENT_DISTANCE_MAX, StoreError};
 use semel_metadata::ClusterImage;
 use semel_proto::metadata::encode_image;
 
@@ -16,7 +16,19 @@ pub(crate) struct BucketStore<'a> {
 
 impl CutStore for BucketStore<'_> {
     fn list_cuts(&self) -> Call<'_, Vec<CutName>, StoreError> {
-        Box::pin(list_all_cuts(&self.bucket).err_into())
+        Box::pin(async {
+            let (mut cuts, mut found) = (NewestFirst::new(&self.bucket, 0).await?, Vec::<CutName>::new());
+            while found.len() < PARENT_DISTANCE_MAX
+                && let Some(cut) = cuts.find(|_| true).await?
+            {
+                found.push(cut);
+            }
+            if !found.iter().any(|cut| cut.is_complete) {
+                found.extend(cuts.find(|cut| cut.is_complete).await?);
+            }
+            found.reverse();
+            Ok(found)
+        })
     }
 
     fn probe_cut(&self, name: CutName) -> Call<'_, (), StoreError> {

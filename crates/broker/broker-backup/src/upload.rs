@@ -2,6 +2,7 @@
 
 use std::{
     cell::{Cell, RefCell},
+    collections::BTreeMap,
     hash::{DefaultHasher, Hasher as _},
     ops::Range,
     pin::pin,
@@ -10,15 +11,16 @@ use std::{
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use semel_backup::{Copies, DataObject, Extent, KeyFile, OBJECT_BYTES, ObjectId, encode_copies, write_pages};
+use semel_backup::{Copies, DataObject, Extent, KeyFile, OBJECT_BYTES, ObjectId, encode_copies, fold_pages};
 use semel_broker_bucket::Bucket;
 use semel_broker_replicas::Integrity;
 use semel_budget::{Permit, Principal};
 use semel_cut::OWN_BYTES_MIN;
 use semel_env::{Entropy as _, RealEntropy};
-use semel_metadata::Record;
-use semel_model::causes::one_line;
+use semel_metadata::{Record, config::broker::SEMEL_BACKUP_MAX_BYTES_PER_SECOND};
+use semel_model::{TopicId, causes::one_line};
 use semel_proto::{internal::v1::UploadCutResponse, metadata::encode_batch};
+use tokio::time::timeout;
 
 use crate::{
     Backups,
@@ -29,6 +31,20 @@ use crate::{
 const PARALLEL_PARTITIONS: usize = 32;
 /// Of one partition.
 const PARALLEL_OBJECTS: usize = 8;
+/// A larger extent gets an object of its own, which spares a copy.
+const PACKED_EXTENT_BYTES_MAX: usize = OBJECT_BYTES / 2;
+/// Of all packs that are being filled.
+const PACK_BYTES: usize = 2 * OBJECT_BYTES;
+
+/// Which object an extent goes into.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Place {
+    /// With those of any topic, until it is uploaded again.
+    Shared,
+    /// With those of its topic.
+    Packed(TopicId),
+    Alone,
+}
 
 pub(crate) struct Upload<'a> {
     backups: &'a Backups,
@@ -37,9 +53,9 @@ pub(crate) struct Upload<'a> {
     repack_below: u64,
     /// By the monotonic clock.
     deadline: Cell<Duration>,
-    /// The object that small extents go into.
-    shared: RefCell<Option<DataObject>>,
-    /// Shared objects that lists name already, and that are not known to be stored.
+    /// The objects that small extents go into.
+    packs: RefCell<BTreeMap<Place, DataObject>>,
+    /// Packs that lists name already, and that are not known to be stored.
     unwritten: RefCell<Vec<ObjectId>>,
 }
 
@@ -60,7 +76,7 @@ impl<'a> Upload<'a> {
             number,
             repack_below,
             deadline: Cell::new(backups.clock.monotonic().saturating_add(time_limit)),
-            shared: RefCell::default(),
+            packs: RefCell::default(),
             unwritten: RefCell::default(),
         })
     }
@@ -68,11 +84,20 @@ impl<'a> Upload<'a> {
     pub(crate) async fn run(&self, mut logs: Vec<HeldLog>) -> UploadCutResponse {
         let uploads = stream::iter(&mut logs).map(|held| self.partition(held));
         let mut outcomes: Vec<_> = uploads.buffer_unordered(PARALLEL_PARTITIONS).collect().await;
-        outcomes.push(self.write_shared().await);
+        let packs = stream::iter(self.packs.take().into_values()).map(|pack| self.write_pack(pack));
+        outcomes.extend(packs.buffer_unordered(PARALLEL_PARTITIONS).collect::<Vec<_>>().await);
+        logs.iter_mut().for_each(|held| held.copy.drop_unwritten(&self.unwritten.borrow()));
+        if self.unwritten.borrow().is_empty() {
+            let topics = logs.chunk_by_mut(|one, next| one.partition.id.topic == next.partition.id.topic);
+            let pages = stream::iter(topics).map(|logs| self.pages(logs));
+            outcomes.extend(pages.buffer_unordered(PARALLEL_PARTITIONS).collect::<Vec<_>>().await);
+        }
+        if outcomes.iter().all(Result::is_ok) {
+            *self.backups.uploaded_at.lock() = Some(self.backups.clock.now());
+        }
 
         let (mut copies, mut pointers) = (Copies::new(), Vec::new());
         for HeldLog { partition, mut copy, epochs, pointer, .. } in logs {
-            copy.drop_unwritten(&self.unwritten.borrow());
             copy.last_epoch = epoch_at(&epochs, copy.end.plus(-1));
             copies.insert(partition.id, copy);
             pointers.push(Record::Tier(partition.id, pointer));
@@ -91,8 +116,6 @@ impl<'a> Upload<'a> {
     async fn partition(&self, held: &mut HeldLog) -> Result<(), Stop> {
         let upload = async {
             self.batches(held).await?;
-            let paged = write_pages(&self.bucket, &mut held.copy.log, || new_object(self.number)).await;
-            paged.map_err(|error| self.store_failed(&error))?;
             self.keys(held).await
         };
         upload.await.map_err(|stop| match stop {
@@ -105,6 +128,18 @@ impl<'a> Upload<'a> {
         })
     }
 
+    /// Writes the pages that the lists of one topic fill.
+    async fn pages(&self, logs: &mut [HeldLog]) -> Result<(), Stop> {
+        let mut object = DataObject::new(new_object(self.number));
+        let mut lists: Vec<_> = logs.iter().map(|held| held.copy.log.clone()).collect();
+        lists.iter_mut().for_each(|list| fold_pages(list, &mut object));
+        if !object.is_empty() {
+            self.write(object).await?;
+            logs.iter_mut().zip(lists).for_each(|(held, list)| held.copy.log = list);
+        }
+        Ok(())
+    }
+
     async fn batches(&self, held: &mut HeldLog) -> Result<(), Stop> {
         let reader = BatchReader {
             slices: std::mem::take(&mut held.slices).into(),
@@ -113,7 +148,11 @@ impl<'a> Upload<'a> {
             must_be_dense: held.is_compacted && !held.copy.is_of(&held.log),
             scrub: &|segment| Integrity(&held.partition).scrub_segment(segment).unwrap_or(false),
         };
-        let is_own = held.copy.takes_own_objects(reader.bytes_left() as u64);
+        let place = match held.copy.takes_lasting(reader.bytes_left() as u64, held.lasting_bytes_min) {
+            true if held.can_be_packed => Place::Packed(held.partition.id.topic),
+            true => Place::Alone,
+            false => Place::Shared,
+        };
         // An error takes its turn behind the objects that are being written, so that those count.
         let reads = stream::try_unfold(reader, |mut reader| async move {
             if reader.offsets.is_empty() {
@@ -124,7 +163,7 @@ impl<'a> Upload<'a> {
         });
         let writes = reads.map(|read| async move {
             let ((pieces, offsets), _permit) = read?;
-            self.store(pieces, offsets, is_own).await
+            self.store(pieces, offsets, place).await
         });
         let mut extents = pin!(writes.buffered(PARALLEL_OBJECTS));
         while let Some(extent) = extents.try_next().await? {
@@ -171,7 +210,8 @@ impl<'a> Upload<'a> {
             let _permit = self.reserve((file.size - at) as usize).await?;
             let bytes = read(at).map_err(Stop::Failed)?;
             let covered = at.cast_signed()..at.cast_signed() + bytes.len() as i64;
-            file.extents.push(self.store(vec![bytes], covered, file.size >= OWN_BYTES_MIN).await?);
+            let place = if file.size >= OWN_BYTES_MIN { Place::Alone } else { Place::Shared };
+            file.extents.push(self.store(vec![bytes], covered, place).await?);
         }
         Ok(())
     }
@@ -180,33 +220,43 @@ impl<'a> Upload<'a> {
     async fn reserve(&self, bytes_left: usize) -> Result<Permit, Stop> {
         // Lets the last read's write begin.
         tokio::task::yield_now().await;
-        let permit =
-            self.backups.upload_bytes.of(Principal::Node).acquire(bytes_left.min(OBJECT_BYTES)).await;
-        if self.backups.clock.monotonic() < self.deadline.get() { Ok(permit) } else { Err(Stop::OutOfTime) }
+        let Backups { upload_bytes, throttle, membership, clock, .. } = self.backups;
+        let (bytes, time_left) =
+            (bytes_left.min(OBJECT_BYTES), || self.deadline.get().saturating_sub(clock.monotonic()));
+        let permit = upload_bytes.of(Principal::Node).acquire(bytes).await;
+        let rate = || membership.settings.value(SEMEL_BACKUP_MAX_BYTES_PER_SECOND).unsigned_abs();
+        let is_admitted =
+            !time_left().is_zero() && timeout(time_left(), throttle.admit(bytes as u64, rate)).await.is_ok();
+        if is_admitted && !time_left().is_zero() { Ok(permit) } else { Err(Stop::OutOfTime) }
     }
 
-    async fn store(&self, pieces: Vec<Bytes>, covered: Range<i64>, is_own: bool) -> Result<Extent, Stop> {
-        if is_own {
+    async fn store(&self, pieces: Vec<Bytes>, covered: Range<i64>, place: Place) -> Result<Extent, Stop> {
+        let size: usize = pieces.iter().map(Bytes::len).sum();
+        if place == Place::Alone || place != Place::Shared && size > PACKED_EXTENT_BYTES_MAX {
             let (object, extent) = DataObject::single(new_object(self.number), pieces, covered);
             return self.write(object).await.map(|()| extent);
         }
-        let mut object = self.shared.take().unwrap_or_else(|| DataObject::new(new_object(self.number)));
-        // A piece may be a small part of its buffer.
-        let extent = object.add(vec![pieces.concat().into()], covered);
-        let size = object.size();
-        self.shared.replace(Some(object));
-        if size >= OBJECT_BYTES {
-            let _permit = self.backups.upload_bytes.of(Principal::Node).charge(size);
-            self.write_shared().await?;
+        let (extent, full) = {
+            let mut packs = self.packs.borrow_mut();
+            let pack = packs.entry(place).or_insert_with(|| DataObject::new(new_object(self.number)));
+            // A piece may be a small part of its buffer.
+            let extent = pack.add(vec![pieces.concat().into()], covered);
+            let is_full = packs.values().map(DataObject::size).sum::<usize>() >= PACK_BYTES;
+            let largest =
+                packs.iter().filter(|_| is_full).max_by_key(|(_, pack)| pack.size()).map(|(place, _)| *place);
+            (extent, largest.and_then(|place| packs.remove(&place)))
+        };
+        if let Some(pack) = full {
+            let _permit = self.backups.upload_bytes.of(Principal::Node).charge(pack.size());
+            self.write_pack(pack).await?;
         }
-        Ok(extent)
+        Ok(Extent { is_shared: place == Place::Shared, ..extent })
     }
 
-    async fn write_shared(&self) -> Result<(), Stop> {
-        let Some(object) = self.shared.take() else { return Ok(()) };
-        let id = object.id;
+    async fn write_pack(&self, pack: DataObject) -> Result<(), Stop> {
+        let id = pack.id;
         self.unwritten.borrow_mut().push(id);
-        self.write(object).await?;
+        self.write(pack).await?;
         self.unwritten.borrow_mut().retain(|other| *other != id);
         Ok(())
     }

@@ -9,6 +9,6 @@ mod probe;
 mod settings;
 mod storage;
 
-pub use semel_bucket::Bucket;
+pub use semel_bucket::{Bucket, Throttle};
 pub use settings::{directory, open};
 pub use storage::{ObjectStorage, Trouble};

@@ -20,7 +20,7 @@ pub(crate) fn request_observer(registry: &Registry) -> impl Fn(RequestOutcome<'_
         "Bytes written to (put) and read from (get) the object store",
         &["operation"],
     );
-    move |RequestOutcome { operation, elapsed, result }| {
+    move |RequestOutcome { operation, elapsed, result, .. }| {
         let label = match result {
             Ok(_) => "ok",
             Err(error) if error.is_not_found() => "not_found",

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use semel_broker_membership::Membership;
-use semel_bucket::{Bucket, Error};
+use semel_bucket::{Bucket, Error, RequestOutcome};
 use semel_metadata::{
     config::{
         FileOwner,
@@ -20,11 +20,11 @@ use tokio::{sync::watch, time::Instant};
 use crate::{
     claim::{Claim, Verdict},
     metrics::request_observer,
-    probe::{has_tiered_records, list_markers, members},
+    probe::{Activity, QUIET_INTERVAL, has_tiered_records, list_markers, members},
 };
 
 /// How long writes continue while the claim cannot be checked.
-const VERDICT_AGE_MAX: Duration = Duration::from_mins(2);
+const VERDICT_AGE_MAX: Duration = QUIET_INTERVAL.saturating_add(Duration::from_mins(1));
 /// The probe's requests are tiny, so one that takes this long shows a slow store.
 const SLOW_REQUEST: Duration = Duration::from_secs(5);
 /// A single failed round is not reported.
@@ -49,6 +49,7 @@ pub struct ObjectStorage {
     root: Option<Bucket>,
     pub(crate) verdict: watch::Sender<Option<(Verdict, Instant)>>,
     pub(crate) state: Mutex<ProbeState>,
+    pub(crate) activity: Arc<Activity>,
     reported: Mutex<BTreeMap<Trouble, BTreeMap<String, String>>>,
 }
 
@@ -66,9 +67,15 @@ impl ObjectStorage {
     /// `root` comes from [`open`](crate::open). Nothing is claimed before [`run`](Self::run).
     #[must_use]
     pub fn new(membership: Arc<Membership>, root: Option<Bucket>, registry: &Registry) -> Arc<Self> {
-        let observer = request_observer(registry);
+        let (count, activity) = (request_observer(registry), Arc::<Activity>::default());
+        let noted = activity.clone();
+        let observer = move |outcome: RequestOutcome<'_>| {
+            noted.note(&outcome);
+            count(outcome);
+        };
         let storage = Arc::new(Self {
             membership,
+            activity,
             root: root.map(|root| root.observed(observer)),
             verdict: watch::Sender::new(None),
             state: Mutex::default(),
@@ -118,6 +125,12 @@ impl ObjectStorage {
             // The sender lives in self.
             let _ = verdicts.changed().await;
         }
+    }
+
+    /// Whether deletes are paused because a broker has just started or stopped, which is no fault.
+    #[must_use]
+    pub fn is_settling(&self) -> bool {
+        self.current_verdict() == Some(Verdict::Unsettled)
     }
 
     /// The cluster's prefix, for deleting. It lists the markers again, and fails for a while after any broker has stopped.

@@ -9,7 +9,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use semel_broker_bucket::Trouble;
+use semel_broker_bucket::{Throttle, Trouble};
 use semel_broker_replicas::{Failure, TieredPartition};
 use semel_budget::{Budget, Principal, Share};
 use semel_env::{Disk as _, DiskFile as _, Open, RealDisk, RealFile};
@@ -24,7 +24,7 @@ use tokio::{runtime::Handle, sync::Notify, time::Instant};
 
 use crate::{
     cache::{Cache, Content, LoadError, Slot},
-    node::{Node, Throttle, blocking},
+    node::{Node, blocking},
 };
 
 /// What one topic downloads at once. A download counts as a sixteenth of it at least.
@@ -243,8 +243,12 @@ impl Downloads {
         }
         if entry.kind == Kind::Batches {
             self.throttle
-                .admit(entry.size, || {
-                    self.node.membership.settings.value(REMOTE_LOG_MANAGER_FETCH_MAX_BYTES_PER_SECOND)
+                .admit(entry.size.into(), || {
+                    self.node
+                        .membership
+                        .settings
+                        .value(REMOTE_LOG_MANAGER_FETCH_MAX_BYTES_PER_SECOND)
+                        .unsigned_abs()
                 })
                 .await;
         }

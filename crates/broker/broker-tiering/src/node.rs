@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use parking_lot::Mutex;
 use semel_broker_bucket::{Bucket, ObjectStorage};
 use semel_broker_membership::Membership;
 use semel_env::Clock;
@@ -22,10 +21,6 @@ pub(crate) struct Node {
     pub(crate) stop: CancellationToken,
 }
 
-/// Spaces transfers so that they keep to a rate.
-#[derive(Default)]
-pub(crate) struct Throttle(Mutex<Option<(Instant, u32)>>);
-
 impl Node {
     pub(crate) fn image(&self) -> Arc<ClusterImage> {
         self.membership.metadata.image()
@@ -38,26 +33,6 @@ impl Node {
         while let Some(left) = interval().saturating_mul(intervals).checked_sub(began.elapsed()) {
             tokio::time::sleep(left.min(Duration::from_secs(5))).await;
         }
-    }
-}
-
-impl Throttle {
-    /// `rate` is in bytes per second, and may change meanwhile.
-    pub(crate) async fn admit(&self, bytes: u32, rate: impl Fn() -> i64) {
-        while let Some(left) = self.try_admit(bytes, rate()) {
-            tokio::time::sleep(left.min(Duration::from_secs(1))).await;
-        }
-    }
-
-    fn try_admit(&self, bytes: u32, rate: i64) -> Option<Duration> {
-        let mut last = self.0.lock();
-        let left = last.and_then(|(at, bytes)| {
-            Duration::from_secs_f64(f64::from(bytes) / rate as f64).checked_sub(at.elapsed())
-        });
-        if left.is_none() {
-            *last = Some((Instant::now(), bytes));
-        }
-        left
     }
 }
 

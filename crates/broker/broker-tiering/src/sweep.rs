@@ -67,7 +67,8 @@ impl Sweeper {
             image.topic_or_trashed(id.topic).is_some()
                 && self.swept.get(&id).is_some_and(|(swept, _)| swept == pointer)
         };
-        if !is_sweeper || awaits_settings(&image) || image.tiers().all(is_clean) {
+        if !is_sweeper || awaits_settings(&image) || node.storage.is_settling() || image.tiers().all(is_clean)
+        {
             return Ok(());
         }
         let Ok(bucket) = node.storage.claimed() else { return Ok(()) };

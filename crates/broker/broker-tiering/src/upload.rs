@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use semel_broker_bucket::Bucket;
+use semel_broker_bucket::{Bucket, Throttle};
 use semel_broker_replicas::{Isolation, Markers, Partition, ReadSpec, ServedBy, TierStatus, TieredLog};
 use semel_budget::{Budget, Permit, Principal};
 use semel_metadata::{
@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::{
     downloads::Downloads,
-    node::{Node, Throttle, blocking, stored},
+    node::{Node, blocking, stored},
     reads::Reads,
 };
 
@@ -62,13 +62,23 @@ impl Uploads {
         status: &TierStatus,
         now: Timestamp,
     ) -> Result<bool, String> {
-        let TierStatus { leader_epoch, tier, local_start, due, bound, has_lost_marker, .. } = status.clone();
+        let TierStatus { leader_epoch, tier, local_start, due, bound, has_lost_marker, expired_end, .. } =
+            status.clone();
         // In this order, the settings are no older than the metadata that allows deletions.
         let (id, image, settings) = (partition.id, self.node.image(), partition.settings().tier);
         let retention =
             Retention::new(now, settings.retention_ms, settings.retention_bytes, status.local_bytes);
-        let leader =
-            LeaderState { id, leader_epoch, tier, local_start, due, bound, has_lost_marker, retention };
+        let leader = LeaderState {
+            id,
+            leader_epoch,
+            tier,
+            local_start,
+            due,
+            bound,
+            has_lost_marker,
+            retention,
+            expired_end,
+        };
         let bucket = self.node.storage.claimed();
         let host =
             PartitionHost { uploads: self.clone(), partition: partition.clone(), leader_epoch, bucket };
@@ -153,8 +163,10 @@ impl UploadHost for PartitionHost {
         let (Uploads { node, throttle, .. }, bucket) = (&*self.uploads, self.bucket.as_ref()?);
         let has_records = entry.kind == Kind::Batches;
         if has_records {
-            let rate = || node.membership.settings.value(REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND);
-            throttle.admit(entry.size, rate).await;
+            let rate = || {
+                node.membership.settings.value(REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND).unsigned_abs()
+            };
+            throttle.admit(entry.size.into(), rate).await;
         }
         bucket.put(&entry.key(self.partition.id), parts).await.map_err(|error| error.to_string())?;
         node.metrics.uploaded_bytes.inc_by(if has_records { entry.size.into() } else { 0 });

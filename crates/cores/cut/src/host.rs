@@ -71,7 +71,7 @@ pub trait TakerHost: AttemptHost {
 
 /// The cuts in an object store. A write that fails may be stored all the same.
 pub trait CutStore {
-    /// All cuts, complete or not, oldest first.
+    /// At least the newest [`PARENT_DISTANCE_MAX`](crate::PARENT_DISTANCE_MAX) cuts and the newest complete one, oldest first.
     fn list_cuts(&self) -> Call<'_, Vec<CutName>, StoreError>;
     /// Checks that a cut exists, without reading all of it.
     fn probe_cut(&self, name: CutName) -> Call<'_, (), StoreError>;

@@ -40,7 +40,7 @@ pub use host::{
 };
 pub use manifest::{Copies, CutManifest, Extent, KeyFile, PartitionCopy, covers, total_bytes};
 pub use names::{CUTS, CutName, DATA, ObjectId};
-pub use plan::OWN_BYTES_MIN;
+pub use plan::{OWN_BYTES_MIN, lasting_bytes_min};
 pub use survey::taker;
-pub use taker::take_cuts;
+pub use taker::{PARENT_DISTANCE_MAX, take_cuts};
 pub use void::Void;

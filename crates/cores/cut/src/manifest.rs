@@ -41,7 +41,7 @@ pub struct PartitionCopy {
     pub origin: (LeaderEpoch, Offset),
     /// The producers whose transactions began before `local_start`, and were still open just before the cut.
     pub open_before_start: Vec<(ProducerId, ProducerEpoch)>,
-    /// Pages, then extents with objects of their own, then shared ones.
+    /// Pages, then lasting extents, then shared ones. The data's objects have ascending cut numbers, and no page is older than its entries.
     pub log: Vec<Extent>,
     /// The index of idempotency keys: its manifest, then its runs.
     pub key_files: Vec<KeyFile>,
@@ -79,7 +79,7 @@ pub struct Extent {
     pub depth: u8,
     /// `len`, or for a page the size of all data under it.
     pub bytes: u64,
-    /// Whether the object has other extents too.
+    /// Whether the object may have other topics' extents too. Such an extent is never in a page.
     pub is_shared: bool,
 }
 

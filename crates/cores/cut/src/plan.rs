@@ -1,16 +1,26 @@
 //! How much of a partition's copy the next cut keeps. The leader then uploads from the copy's end on.
 //!
-//! Small increments of many partitions share an object. They are uploaded again from the log, as one extent, when they get many, old,
-//! or large enough for an object of their own. So a list stays short, and no quiet partition keeps a shared object for ever.
+//! Small increments of many topics share an object. They are uploaded again from the log, as one extent, when they get many, old, or
+//! large enough to last. So a list stays short, and no quiet partition keeps a shared object for ever. A lasting extent is in an object
+//! with nothing of other topics.
 
 use semel_model::Offset;
 
 use crate::{Extent, KeyFile, ObjectId, PartitionCopy, copy::LeaderLog, total_bytes};
 
-/// Less than this goes into a shared object.
+/// Less than this always goes into a shared object.
 pub const OWN_BYTES_MIN: u64 = 256 << 10;
 /// Of one log. With fewer, each byte is uploaded more often.
 const SHARED_EXTENTS_MAX: usize = 16;
+
+/// The least bytes of a lasting extent, on a leader of so many `topics`, where so many `partitions` fill its objects together.
+///
+/// With many topics, an upload for each costs more than sending their increments twice.
+#[must_use]
+pub fn lasting_bytes_min(topics: usize, partitions: usize) -> u64 {
+    let object = (OWN_BYTES_MIN / 8 * topics as u64).min(16 * OWN_BYTES_MIN);
+    OWN_BYTES_MIN.max(object / partitions.max(1) as u64)
+}
 
 impl PartitionCopy {
     /// Drops what the log has deleted, or everything if the log does not continue this copy.
@@ -38,12 +48,17 @@ impl PartitionCopy {
         self.origin == log.origin()
     }
 
-    /// Drops the shared extents that are due to be uploaded again, together with `new_bytes`.
-    pub fn repack(&mut self, log: &LeaderLog, new_bytes: u64, repack_below: u64) {
+    /// Drops the extents that are due to be uploaded again, together with `new_bytes`. See [`lasting_bytes_min`].
+    pub fn repack(&mut self, log: &LeaderLog, new_bytes: u64, repack_below: u64, lasting_bytes_min: u64) {
+        // What compaction has erased must leave the backup too.
+        let is_old = self.log.first().is_some_and(|first| first.object.cut < repack_below);
+        if is_old && log.cleaned_to > Offset::ZERO && !self.is_of(log) {
+            return self.restart(log);
+        }
         let own = self.log.iter().take_while(|extent| !extent.is_shared).count();
         let shared = &self.log[own..];
         let mut kept = shared.len();
-        if total_bytes(shared) + new_bytes >= OWN_BYTES_MIN
+        if total_bytes(shared) + new_bytes >= lasting_bytes_min
             || shared.iter().any(|one| one.is_due(repack_below))
         {
             kept = 0;
@@ -69,10 +84,10 @@ impl PartitionCopy {
         self.truncate(0);
     }
 
-    /// Whether the next `bytes` of batches get objects of their own.
+    /// Whether the next `bytes` of batches become lasting extents.
     #[must_use]
-    pub fn takes_own_objects(&self, bytes: u64) -> bool {
-        bytes >= OWN_BYTES_MIN && self.log.last().is_none_or(|last| !last.is_shared)
+    pub fn takes_lasting(&self, bytes: u64, lasting_bytes_min: u64) -> bool {
+        bytes >= lasting_bytes_min && self.log.last().is_none_or(|last| !last.is_shared)
     }
 
     /// Adds the batches from its end on.

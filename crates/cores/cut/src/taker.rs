@@ -20,8 +20,11 @@ const LOG_TARGET: &str = "semel_broker_backup::taker";
 /// An upload's time limit doubles while it is too short, as a compacted log must be copied between two compactions.
 const UPLOAD_TIME_MIN: Duration = Duration::from_secs(30);
 const UPLOAD_TIME_MAX: Duration = Duration::from_secs(16 * 60);
-/// Beyond an upload's time limit, for the objects that it has begun.
-const UPLOAD_GRACE: Duration = Duration::from_secs(180);
+/// Beyond an upload's time limit, for the objects that it has begun. It doubles while a slow link makes it too short.
+const UPLOAD_GRACE_MIN: Duration = Duration::from_secs(180);
+const UPLOAD_GRACE_MAX: Duration = Duration::from_secs(3600);
+/// A cut continues one of so many newest cuts. The sweep relies on that to look only at the oldest ones.
+pub const PARENT_DISTANCE_MAX: usize = 100;
 const ABANDON_TIMEOUT: Duration = Duration::from_millis(500);
 /// Shared objects stay for the retention period, and for so many cuts at least.
 const REPACK_CUTS_MIN: u64 = 32;
@@ -39,6 +42,7 @@ struct Taker<'a> {
     /// By the monotonic clock: until then commits are not paused again.
     rest_until: Duration,
     upload_time: Duration,
+    upload_grace: Duration,
     base: Base,
 }
 
@@ -61,8 +65,8 @@ struct Base {
 /// Takes a cut in each interval. It is to be dropped when `me` is no longer the [`taker`](survey::taker).
 pub async fn take_cuts(host: &dyn TakerHost, me: BrokerId) {
     let (pacing, base) = Default::default();
-    let mut taker =
-        Taker { host, me, pacing, rest_until: Duration::ZERO, upload_time: UPLOAD_TIME_MIN, base };
+    let (upload_time, upload_grace) = (UPLOAD_TIME_MIN, UPLOAD_GRACE_MIN);
+    let mut taker = Taker { host, me, pacing, rest_until: Duration::ZERO, upload_time, upload_grace, base };
     let mut failures = 0_u32;
     loop {
         let began = host.monotonic();
@@ -119,6 +123,7 @@ impl Taker<'_> {
         }
         if is_complete {
             self.upload_time = UPLOAD_TIME_MIN.max(self.upload_time * 7 / 8);
+            self.upload_grace = UPLOAD_GRACE_MIN.max(self.upload_grace * 7 / 8);
             host.report(TakerEvent::NewestCut(time, host.monotonic().saturating_sub(began)));
         } else if uploaded.is_ok() {
             self.upload_time = UPLOAD_TIME_MAX.min(self.upload_time * 2);
@@ -131,7 +136,7 @@ impl Taker<'_> {
         let names = store.list_cuts().await?;
         let number = names.last().map_or(0, |last| last.number).max(self.base.number);
         let mut base = Base { is_current: true, number, ..Base::default() };
-        for name in names.iter().rev() {
+        for name in names.iter().rev().take(PARENT_DISTANCE_MAX) {
             let cut = match store.read_cut(*name).await {
                 Err(StoreError::Damaged(error)) => {
                     tracing::error!(target: LOG_TARGET, %error, "a backup cut cannot be restored");
@@ -165,8 +170,16 @@ impl Taker<'_> {
             saved => saved?,
         };
         let current = self.host.read_index().await.ok();
-        let continues = current.and_then(|current| history::continues(&current, &saved));
-        Ok(continues.ok_or("the controllers have no leader")?)
+        let Some((continues, current)) =
+            current.and_then(|one| Some((history::continues(&one, &saved)?, one)))
+        else {
+            return Err("the controllers have no leader".into());
+        };
+        if history::is_related(&current, &saved) {
+            Ok(continues)
+        } else {
+            Err(history::unrelated(cut.name.number).into())
+        }
     }
 
     fn drop_damaged(&mut self) {
@@ -226,14 +239,17 @@ impl Taker<'_> {
 
     /// Whether the backup has all of the cut now. Whatever was uploaded is in the base, also after an error.
     async fn upload(&mut self, attempt: u64, number: u64, taken: &mut Cut) -> RoundResult<bool> {
-        let (host, limit) = (self.host, self.upload_time);
+        let (host, limit, grace) = (self.host, self.upload_time, self.upload_grace);
         let leaders: BTreeSet<_> = taken.partitions.values().map(|part| part.leader).collect();
         let calls = leaders.into_iter().map(|leader| async move {
-            let call = timeout(host, limit + UPLOAD_GRACE, host.upload(leader, attempt, number, limit));
-            call.await.ok_or_else(|| format!("broker {leader}: its upload timed out"))?
+            (leader, timeout(host, limit + grace, host.upload(leader, attempt, number, limit)).await)
         });
         let (copies, mut is_complete, mut error) = (&mut self.base.copies, true, None);
-        for response in join_all(calls).await {
+        for (leader, response) in join_all(calls).await {
+            let response = response.unwrap_or_else(|| {
+                self.upload_grace = UPLOAD_GRACE_MAX.min(grace * 2);
+                Err(format!("broker {leader}: its upload timed out"))
+            });
             let upload =
                 response.unwrap_or_else(|why| LeaderUpload { error: Some(why), ..Default::default() });
             copies.extend(upload.copies);

@@ -28,6 +28,8 @@ pub struct LeaderState {
     pub has_lost_marker: bool,
     /// What the topic's settings would delete.
     pub retention: Retention,
+    /// Up to where they delete local segments, together with all tiered records.
+    pub expired_end: Offset,
 }
 
 /// The batches for one object.

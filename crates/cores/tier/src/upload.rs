@@ -70,6 +70,26 @@ impl Uploader {
         leader: &LeaderState,
         image: &ClusterImage,
     ) -> Result<bool, String> {
+        let (moved, tier) = (self.step_with_store(host, leader, image).await, &leader.tier);
+        // Records that expire before they could be uploaded must not fill the disk.
+        if moved != Ok(true)
+            && leader.expired_end > tier.end().max(leader.local_start)
+            && tier.mode == TierMode::Copying
+            && !tier.is_stale
+            && image.tier(leader.id) == tier.pointer.as_ref()
+            && self.has_all_settings(image)
+        {
+            host.propose(TierChange::DeleteBefore(leader.expired_end)).await?;
+        }
+        moved
+    }
+
+    async fn step_with_store(
+        &self,
+        host: &impl UploadHost,
+        leader: &LeaderState,
+        image: &ClusterImage,
+    ) -> Result<bool, String> {
         let (step, id, tier) = (Step { host, leader, image }, leader.id, &leader.tier);
         let may_delete = self.has_all_settings(image);
         let empty = TierPointer {

@@ -22,6 +22,9 @@ pub enum Error {
         /// Under the cluster's prefix.
         key: String,
     },
+    /// The cut with this number is not [related](semel_cut::history::is_related) to the cluster that would delete it.
+    #[error("{}", semel_cut::history::unrelated(*.0))]
+    Unrelated(u64),
 }
 
 impl Error {
@@ -31,7 +34,7 @@ impl Error {
         match self {
             Self::Store(error) => error.is_not_found(),
             Self::Damaged { .. } => true,
-            Self::Unsupported { .. } => false,
+            Self::Unsupported { .. } | Self::Unrelated(_) => false,
         }
     }
 }

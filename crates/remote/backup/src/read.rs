@@ -3,29 +3,12 @@
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use semel_bucket::Bucket;
-use semel_cut::{CUTS, covers};
+use semel_cut::covers;
 use semel_metadata::ClusterImage;
 
-use crate::{CutManifest, CutName, Error, Extent, PartitionCopy, decode_cut, format::decode};
+use crate::{CutManifest, CutName, Error, Extent, PartitionCopy, decode_cut, format::decode, oldest_cut};
 
 const CUT_BYTES_MAX: u64 = 1 << 30;
-
-/// The cuts that can be restored, oldest first. Reads none of them.
-pub async fn list_cuts(bucket: &Bucket) -> Result<Vec<CutName>, Error> {
-    let mut names = list_all_cuts(bucket).await?;
-    names.retain(|name| name.is_complete);
-    Ok(names)
-}
-
-/// As [`list_cuts`], with the partial ones.
-pub fn list_all_cuts(bucket: &Bucket) -> BoxFuture<'_, Result<Vec<CutName>, Error>> {
-    Box::pin(async move {
-        let mut names: Vec<_> =
-            bucket.list(CUTS).await?.iter().filter_map(|one| CutName::parse(&one.key)).collect();
-        names.sort_unstable();
-        Ok(names)
-    })
-}
 
 /// Reads and checks a cut's own object.
 pub fn read_cut(bucket: &Bucket, name: CutName) -> BoxFuture<'_, Result<CutManifest, Error>> {
@@ -41,7 +24,11 @@ pub async fn read_extent(bucket: &Bucket, extent: &Extent) -> Result<Bytes, Erro
     let bytes = match bucket.get_range(&key, range.clone()).await {
         Ok(bytes) => bytes,
         // Stores differ in how they refuse a range beyond an object's end.
-        Err(error) if !error.is_not_found() && bucket.get(&key, range.end - 1).await.is_ok() => {
+        Err(error)
+            if !error.is_not_found()
+                && !error.is_unavailable()
+                && bucket.get(&key, range.end - 1).await.is_ok() =>
+        {
             return Err(Error::Damaged { key, reason: "it is truncated" });
         }
         Err(error) => return Err(error.into()),
@@ -69,7 +56,7 @@ pub fn read_image<'a>(
 
 /// The metadata of the oldest cut that can be restored; `None` if there is no such cut.
 pub async fn oldest_image(bucket: &Bucket) -> Result<Option<ClusterImage>, Error> {
-    let Some(&oldest) = list_cuts(bucket).await?.first() else { return Ok(None) };
+    let Some(oldest) = oldest_cut(bucket).await? else { return Ok(None) };
     read_image(bucket, &read_cut(bucket, oldest).await?).await.map(Some)
 }
 
@@ -79,31 +66,48 @@ pub fn log_extents<'a>(
     copy: &'a PartitionCopy,
 ) -> BoxFuture<'a, Result<Vec<Extent>, Error>> {
     Box::pin(async move {
-        let mut extents = expand(bucket, copy).await?;
-        extents.retain(|extent| extent.depth == 0);
+        let (mut walk, mut extents) = (Walk::new(copy), Vec::new());
+        while let Some(extent) = walk.next() {
+            match extent.depth {
+                0 => extents.push(extent),
+                _ => walk.enter(&read_page(bucket, &extent).await?),
+            }
+        }
         Ok(extents)
     })
 }
 
-/// As [`log_extents`], with the pages.
-pub(crate) async fn expand(bucket: &Bucket, copy: &PartitionCopy) -> Result<Vec<Extent>, Error> {
-    let mut found = Vec::new();
-    let mut left: Vec<Extent> = copy.log.iter().rev().copied().collect();
-    while let Some(extent) = left.pop() {
-        // A page outlasts the objects of deleted records.
-        if extent.end <= copy.local_start.0 {
-            continue;
-        }
-        found.push(extent);
-        if extent.depth > 0 {
-            let fits = |entries: &Vec<Extent>| {
-                covers(entries, extent.start, extent.end)
-                    && entries.iter().all(|entry| entry.depth < extent.depth && entry.start >= extent.start)
-            };
-            let entries = decode(&read_extent(bucket, &extent).await?).filter(fits);
-            let damaged = || Error::Damaged { key: extent.object.key(), reason: "it is not the listed page" };
-            left.extend(entries.ok_or_else(damaged)?.into_iter().rev());
-        }
+/// Goes through a partition's extents in the order of their offsets, and into the pages that the caller enters.
+pub(crate) struct Walk {
+    left: Vec<Extent>,
+    start: i64,
+}
+
+impl Walk {
+    pub(crate) fn new(copy: &PartitionCopy) -> Self {
+        Self { left: copy.log.iter().rev().copied().collect(), start: copy.local_start.0 }
     }
-    Ok(found)
+
+    /// `entries` are those of the page that was returned last.
+    pub(crate) fn enter(&mut self, entries: &[Extent]) {
+        self.left.extend(entries.iter().rev());
+    }
+}
+
+impl Iterator for Walk {
+    type Item = Extent;
+
+    fn next(&mut self) -> Option<Extent> {
+        // A page outlasts the objects of deleted records.
+        std::iter::from_fn(|| self.left.pop()).find(|extent| extent.end > self.start)
+    }
+}
+
+pub(crate) async fn read_page(bucket: &Bucket, page: &Extent) -> Result<Vec<Extent>, Error> {
+    let fits = |entries: &Vec<Extent>| {
+        covers(entries, page.start, page.end)
+            && entries.iter().all(|entry| entry.depth < page.depth && entry.start >= page.start)
+    };
+    let entries = decode(&read_extent(bucket, page).await?).filter(fits);
+    entries.ok_or_else(|| Error::Damaged { key: page.object.key(), reason: "it is not the listed page" })
 }

@@ -1,31 +1,76 @@
-//! Retention: which cuts have expired, which objects no cut needs, and whether a cut has all of its own.
+//! Retention: which cuts have expired, and which objects go with them.
 //!
 //! Only the cuts whose parents are gone have to be read, which is usually the oldest alone. Any other cut, finished or not, adds only
-//! objects with higher numbers than the oldest cut's, and those are never deleted.
+//! objects with higher numbers than the oldest cut's, and those are never deleted. A cut is [near](semel_cut::PARENT_DISTANCE_MAX) its
+//! parent, so the first page of the listing has all that matter.
+//!
+//! A round looks at what the former oldest cut named and its successor may not, and at the objects that were written between the two.
+//! What an interrupted round leaves is found by the [`audit`](crate::audit).
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
+use std::{collections::BTreeSet, time::Duration};
+
+use futures::future::LocalBoxFuture;
+use semel_bucket::{Bucket, PAGE_LEN};
+use semel_cut::{DATA, history::is_related};
+use semel_metadata::ClusterImage;
+use semel_model::{Millis, Timestamp, TopicId};
+
+use crate::{
+    CutManifest, CutName, Error, Hold, ObjectId, cuts::CutPage, named::Pages, read::Walk, read_cut,
+    read_image,
 };
 
-use futures::{StreamExt as _, stream};
-use semel_bucket::Bucket;
-use semel_cut::DATA;
-use semel_model::{Millis, Timestamp, TopicPartition};
-
-use crate::{CutManifest, CutName, Error, Extent, ObjectId, read::expand, read_cut, read_extent};
-
-const PARALLEL_READS: usize = 8;
-/// The least that a read counts for in a scrub's allowance.
-const READ_COST_BYTES: u64 = 256 << 10;
+/// The objects that are looked up in the cuts together.
+const CANDIDATES_MAX: usize = 16 * PAGE_LEN;
 /// A smaller step of the wall clock is an ordinary correction.
 const JUMP_MIN_MS: i64 = 60_000;
 
-/// The data objects in a bucket, with their sizes.
-pub type Objects = BTreeMap<ObjectId, u64>;
+/// A round that fails is reported and repeated, whatever the reason.
+pub type RoundResult<T> = Result<T, Box<dyn std::error::Error>>;
 
-/// The parts of a cut that cannot be restored, and why.
-pub type Damage = semel_cut::Damage<Error>;
+/// What one round acts on.
+pub struct Round<'a> {
+    /// The cluster's prefix.
+    pub bucket: &'a Bucket,
+    /// The cluster's metadata.
+    pub image: &'a ClusterImage,
+    /// From before any listing: a cut that a listing misses is written after this time.
+    pub now: Timestamp,
+    /// `semel.backup.retention.ms`.
+    pub retention: Millis,
+    /// Whether cuts are being taken.
+    pub is_on: bool,
+    /// Deletes objects, if the cluster still may.
+    pub delete: &'a dyn Fn(Vec<String>) -> LocalBoxFuture<'a, RoundResult<()>>,
+}
+
+/// How a round has left the backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Swept {
+    /// Nothing more is due.
+    UpToDate,
+    /// More cuts have expired.
+    Partly,
+    /// It has no cut.
+    Empty,
+}
+
+/// Deletes expired cuts, and the objects that only they needed.
+#[derive(Debug, Default)]
+pub struct Sweep {
+    /// The oldest of the deleted cuts whose objects are still there.
+    deleted: Option<CutManifest>,
+}
+
+/// The cuts that decide which objects stay.
+struct Roots<'a, 'r> {
+    round: &'a Round<'r>,
+    pages: Pages<'a>,
+    /// The oldest first.
+    cuts: Vec<CutManifest>,
+    /// Objects with this number or a higher one stay.
+    below: u64,
+}
 
 /// The time by which cuts expire. It follows a forward jump of the wall clock only after one retention period.
 #[derive(Debug, Default)]
@@ -62,112 +107,205 @@ pub fn expired(cuts: &[CutName], now: Timestamp, retention: Millis, is_on: bool)
     last.map_or(0, |last| last + usize::from(!is_on))
 }
 
-/// Lists the data objects.
-pub async fn list_objects(bucket: &Bucket) -> Result<Objects, Error> {
-    Ok(bucket
-        .list(DATA)
-        .await?
-        .iter()
-        .filter_map(|one| Some((ObjectId::parse(&one.key)?, one.size)))
-        .collect())
-}
-
-/// The objects that neither the sorted `kept` cuts nor their descendants need. Errors: also if a cut or a page is damaged.
-pub async fn unneeded(bucket: &Bucket, kept: &[CutName], objects: &Objects) -> Result<Vec<ObjectId>, Error> {
-    let below = kept.first().map_or(u64::MAX, |oldest| oldest.number);
-    let mut unneeded: BTreeSet<_> = objects.keys().copied().take_while(|object| object.cut < below).collect();
-    let ids: BTreeSet<u64> = kept.iter().map(|cut| cut.id).collect();
-    for name in kept {
-        if !ids.contains(&name.parent) {
-            let (extents, mut damage) = extents_of(bucket, &read_cut(bucket, *name).await?).await?;
-            if let Some((_, error)) = damage.pop_first() {
-                return Err(error);
-            }
-            for extent in extents.keys() {
-                unneeded.remove(&extent.object);
-            }
+impl Sweep {
+    /// Takes one round.
+    pub async fn run(&mut self, round: &Round<'_>) -> RoundResult<Swept> {
+        let page = CutPage::from(round.bucket, 0).await?;
+        let (cuts, mut count) = (&page.cuts, round.count_expired(&page).await?);
+        if count > 0 {
+            let held = round.first_held().await?;
+            count = count.min(cuts.partition_point(|cut| cut.number < held));
         }
-    }
-    Ok(unneeded.into_iter().collect())
-}
-
-/// Checks cuts against a listing, and reads their data a part at a time.
-#[derive(Debug)]
-pub struct Scrub {
-    /// The last extent that was read.
-    last: Option<Extent>,
-    /// Objects from later cuts wait for the next pass, or a growing backup would never let it begin.
-    until: u64,
-    /// Where the first pass begins, so that restarts do not keep it from the later objects.
-    seed: u64,
-}
-
-impl Scrub {
-    /// `seed` is random.
-    #[must_use]
-    pub const fn new(seed: u64) -> Self {
-        Self { last: None, until: 0, seed }
-    }
-
-    /// Reads about `bytes`. `objects` must have been listed after the cut was written. Errors: the store failed.
-    pub async fn check(
-        &mut self,
-        bucket: &Bucket,
-        cut: &CutManifest,
-        objects: &Objects,
-        mut bytes: u64,
-    ) -> Result<Damage, Error> {
-        let (extents, mut damage) = extents_of(bucket, cut).await?;
-        if self.last.is_none() {
-            let skipped = std::mem::take(&mut self.seed) as usize % extents.len().max(1);
-            (self.last, self.until) = (extents.keys().take(skipped).next_back().copied(), cut.name.number);
-        }
-        for (extent, owner) in &extents {
-            let is_listed = objects.get(&extent.object).is_some_and(|size| *size >= extent.range().end);
-            let is_due = bytes > 0 && Some(*extent) > self.last && extent.object.cut <= self.until;
-            if (is_due || !is_listed) && !damage.contains_key(owner) {
-                note(&mut damage, *owner, read_extent(bucket, extent).await)?;
+        if count > 0 {
+            // An older cut may be the only one that can be restored.
+            if let Some(oldest_kept) = cuts.get(count) {
+                read_cut(round.bucket, *oldest_kept).await?;
             }
-            if is_due {
-                (self.last, bytes) =
-                    (Some(*extent), bytes.saturating_sub(READ_COST_BYTES.max(extent.len.into())));
+            let oldest = round.read_own(cuts[0]).await?;
+            if count > 1 {
+                round.read_own(cuts[count - 1]).await?;
             }
+            let unknown = || CutManifest {
+                name: cuts[0],
+                cluster_id: String::new(),
+                image: Vec::new(),
+                partitions: [].into(),
+            };
+            self.deleted.get_or_insert_with(|| oldest.unwrap_or_else(unknown));
+            // The cuts first, so that every cut in the bucket has its objects.
+            (round.delete)(cuts[..count].iter().map(CutName::key).collect()).await?;
         }
-        if bytes > 0 {
-            self.last = None;
+        if self.deleted.is_none() && (round.is_on || !cuts.is_empty()) {
+            return Ok(if cuts.is_empty() { Swept::Empty } else { Swept::UpToDate });
         }
-        Ok(damage)
+        let Some(roots) = Roots::read(round).await? else { return Ok(Swept::UpToDate) };
+        match self.deleted.as_ref().zip(roots.cuts.first()) {
+            Some((deleted, oldest)) => {
+                roots.delete_dropped(deleted, oldest).await?;
+                roots.delete_from(deleted.name.number).await?;
+            }
+            None => roots.delete_from(0).await?,
+        }
+        self.deleted = None;
+        Ok(match count {
+            _ if roots.cuts.is_empty() => Swept::Empty,
+            1.. if page.next.is_some() => Swept::Partly,
+            _ => Swept::UpToDate,
+        })
     }
 }
 
-/// All extents of a cut with their partitions, as far as its pages can be read.
-async fn extents_of(
-    bucket: &Bucket,
-    cut: &CutManifest,
-) -> Result<(BTreeMap<Extent, Option<TopicPartition>>, Damage), Error> {
-    let mut extents: BTreeMap<_, _> = cut.image.iter().map(|extent| (*extent, None)).collect();
-    let mut damage = Damage::new();
-    let ids: Vec<TopicPartition> = cut.partitions.keys().copied().collect();
-    let read = |id| async move { (id, expand(bucket, &cut.partitions[&id]).await) };
-    let mut logs = stream::iter(ids).map(read).buffer_unordered(PARALLEL_READS);
-    while let Some((id, log)) = logs.next().await {
-        let log = note(&mut damage, Some(id), log)?.unwrap_or_default();
-        let keys = cut.partitions[&id].key_files.iter().flat_map(|file| &file.extents);
-        extents.extend(log.iter().chain(keys).map(|extent| (*extent, Some(id))));
+impl Round<'_> {
+    /// How many cuts of the first page go in this round.
+    async fn count_expired(&self, first: &CutPage) -> Result<usize, Error> {
+        let count = |page: &CutPage| expired(&page.cuts, self.now, self.retention, self.is_on);
+        if first.next.is_none() || count(first) > 0 {
+            return Ok(count(first).min(if first.next.is_none() {
+                usize::MAX
+            } else {
+                first.cuts.len() / 2
+            }));
+        }
+        // Partial cuts, and those that are dated in the future, expire with a later one.
+        let period = Timestamp(self.now.0.saturating_sub(self.retention.0))..=self.now;
+        let next = |page: &CutPage| {
+            page.next.clone().filter(|_| !page.cuts.iter().any(|cut| period.contains(&cut.time)))
+        };
+        let mut after = next(first);
+        while let Some(key) = after {
+            let page = CutPage::after(self.bucket, &key).await?;
+            if count(&page) > 0 {
+                return Ok(first.cuts.len() / 2);
+            }
+            after = next(&page);
+        }
+        Ok(0)
     }
-    Ok((extents, damage))
+
+    /// The lowest number of a cut that a restore holds. Deletes the holds that have lapsed.
+    async fn first_held(&self) -> RoundResult<u64> {
+        let (lapsed, held): (Vec<_>, Vec<_>) =
+            Hold::list(self.bucket).await?.into_iter().partition(|hold| hold.until < self.now);
+        if !lapsed.is_empty() {
+            (self.delete)(lapsed.iter().map(Hold::key).collect()).await?;
+        }
+        Ok(held.iter().map(|hold| hold.number).fold(u64::MAX, u64::min))
+    }
+
+    /// A cut, unless it is damaged. Errors: also if it is another cluster's.
+    pub async fn read_own(&self, name: CutName) -> Result<Option<CutManifest>, Error> {
+        let cut = match read_cut(self.bucket, name).await {
+            Err(error) if error.is_damage() => return Ok(None),
+            cut => cut?,
+        };
+        self.check_own(&cut).await.map(|()| Some(cut))
+    }
+
+    async fn check_own(&self, cut: &CutManifest) -> Result<(), Error> {
+        match read_image(self.bucket, cut).await {
+            Ok(saved) if !is_related(self.image, &saved) => Err(Error::Unrelated(cut.name.number)),
+            Err(error) if !error.is_damage() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Deletes those of the `objects` that no cut needs. Returns how many there were.
+    pub(crate) async fn delete_unneeded(&self, objects: BTreeSet<ObjectId>) -> RoundResult<usize> {
+        match Roots::read(self).await? {
+            Some(roots) => roots.delete_unnamed(None, objects).await,
+            None => Ok(0),
+        }
+    }
 }
 
-fn note<T>(
-    damage: &mut Damage,
-    owner: Option<TopicPartition>,
-    read: Result<T, Error>,
-) -> Result<Option<T>, Error> {
-    match read {
-        Err(error) if error.is_damage() => {
-            damage.insert(owner, error);
-            Ok(None)
+impl<'a, 'r> Roots<'a, 'r> {
+    /// `None` if no object may be deleted now. Errors: also if one of them is damaged.
+    async fn read(round: &'a Round<'r>) -> RoundResult<Option<Self>> {
+        let listed = CutPage::from(round.bucket, 0).await?.cuts;
+        let below = listed.first().map_or(u64::MAX, |oldest| oldest.number);
+        // The first cut is under way, or a restore has read its cut just before that was deleted.
+        if round.is_on && listed.is_empty() || round.first_held().await? < below {
+            return Ok(None);
         }
-        read => read.map(Some),
+        let (ids, mut cuts) = (listed.iter().map(|cut| cut.id).collect::<BTreeSet<_>>(), Vec::new());
+        for name in listed.iter().filter(|cut| !ids.contains(&cut.parent)) {
+            cuts.push(read_cut(round.bucket, *name).await?);
+        }
+        if let Some(oldest) = cuts.first() {
+            round.check_own(oldest).await?;
+        }
+        Ok(Some(Self { round, pages: Pages::new(round.bucket), cuts, below }))
+    }
+
+    async fn delete_unnamed(
+        &self,
+        topic: Option<TopicId>,
+        mut objects: BTreeSet<ObjectId>,
+    ) -> RoundResult<usize> {
+        objects.retain(|object| object.cut < self.below);
+        if !objects.is_empty() {
+            objects = self.pages.unnamed(&self.cuts, topic, objects).await?;
+        }
+        if !objects.is_empty() {
+            (self.round.delete)(objects.iter().map(ObjectId::key).collect()).await?;
+        }
+        Ok(objects.len())
+    }
+
+    /// Sweeps the objects with numbers from `number` on.
+    async fn delete_from(&self, number: u64) -> RoundResult<()> {
+        let (mut after, mut objects) = (format!("{DATA}{number:012}"), BTreeSet::new());
+        loop {
+            let page = self.round.bucket.list_page(DATA, &after).await?;
+            objects.extend(page.iter().filter_map(|one| ObjectId::parse(&one.key)));
+            let has_passed = objects.last().is_some_and(|last| last.cut >= self.below);
+            let Some(last) = page.get(PAGE_LEN - 1).filter(|_| !has_passed) else {
+                return self.delete_unnamed(None, objects).await.map(drop);
+            };
+            after.clone_from(&last.key);
+            if objects.len() >= CANDIDATES_MAX {
+                self.delete_unnamed(None, std::mem::take(&mut objects)).await?;
+            }
+        }
+    }
+
+    /// Sweeps the objects that a `deleted` cut names, and its descendant `kept` may not.
+    async fn delete_dropped(&self, deleted: &CutManifest, kept: &CutManifest) -> RoundResult<()> {
+        // Pages go last, so that a round which fails can be repeated.
+        let (mut objects, mut last, mut topic) = (BTreeSet::new(), BTreeSet::new(), None);
+        last.extend(deleted.image.iter().map(|extent| extent.object));
+        for (id, before) in &deleted.partitions {
+            if let Some(done) = topic.replace(id.topic).filter(|done| *done != id.topic) {
+                self.delete_unnamed(Some(done), std::mem::take(&mut objects)).await?;
+            }
+            let keys = before.key_files.iter().flat_map(|file| &file.extents);
+            last.extend(before.log.iter().filter(|one| one.is_shared).chain(keys).map(|one| one.object));
+            let mut walk = Walk::new(before);
+            // The offset and the object number from which the kept copy continues this one.
+            let (start, number) = match kept.partitions.get(id) {
+                Some(now)
+                    if (now.local_start, now.log.first()) == (before.local_start, before.log.first()) =>
+                {
+                    continue;
+                }
+                Some(now) => (now.local_start.0, self.pages.first_number(now).await?.unwrap_or(u64::MAX)),
+                None => (i64::MAX, u64::MAX),
+            };
+            while let Some(extent) = walk.next() {
+                if extent.depth > 0 {
+                    last.insert(extent.object);
+                    match self.pages.read(&extent).await {
+                        Err(error) if error.is_damage() => {}
+                        entries => walk.enter(&entries?),
+                    }
+                } else if extent.is_shared || extent.end > start && extent.object.cut >= number {
+                    break;
+                } else if objects.insert(extent.object) && objects.len() >= CANDIDATES_MAX {
+                    self.delete_unnamed(topic, std::mem::take(&mut objects)).await?;
+                }
+            }
+        }
+        self.delete_unnamed(topic, objects).await?;
+        self.delete_unnamed(None, last).await.map(drop)
     }
 }

@@ -1,6 +1,7 @@
+mod history;
+
 use std::time::Duration;
 
-use semel_bucket::Bucket;
 use semel_cut::{OWN_BYTES_MIN, copy::LeaderLog};
 use semel_model::{LeaderEpoch, Millis, Offset, PartitionIndex, Timestamp, TopicPartition};
 
@@ -39,7 +40,7 @@ fn log(start: i64, end: i64) -> LeaderLog {
 fn extend(copy: &mut PartitionCopy, cut: u64, end: i64) -> u64 {
     let bytes = (end - copy.end.0) as u64;
     let (_, extent) = DataObject::single(ObjectId { cut, id: 0 }, Vec::new(), copy.end.0..end);
-    copy.push(Extent { bytes, is_shared: !copy.takes_own_objects(bytes), ..extent });
+    copy.push(Extent { bytes, is_shared: !copy.takes_lasting(bytes, OWN_BYTES_MIN), ..extent });
     copy.last_epoch = LeaderEpoch(1);
     bytes
 }
@@ -96,13 +97,13 @@ fn a_trickle_keeps_a_short_list_and_no_old_shared_object() {
         for number in 1..=cuts {
             let log = log(0, (number * step) as i64);
             copy.follow(&log);
-            copy.repack(&log, step, 0);
+            copy.repack(&log, step, 0, OWN_BYTES_MIN);
             uploaded += extend(&mut copy, number, log.high_watermark.0);
             assert!(copy.log.iter().filter(|extent| extent.is_shared).count() <= 16);
         }
         let factor = if step >= OWN_BYTES_MIN { 1 } else { 6 };
         assert!(uploaded <= factor * cuts * step, "{uploaded} bytes in steps of {step}");
-        copy.repack(&log(0, copy.end.0), 0, cuts + 1);
+        copy.repack(&log(0, copy.end.0), 0, cuts + 1, OWN_BYTES_MIN);
         assert!(copy.log.iter().all(|extent| !extent.is_shared));
     }
 }
@@ -158,41 +159,20 @@ fn a_jump_of_the_clock_counts_after_one_retention_period() {
     );
 }
 
-#[tokio::test]
-async fn the_sweep_keeps_what_any_cut_needs_and_damage_is_found() {
-    let dir = tempfile::tempdir().unwrap();
-    let bucket = Bucket::directory(dir.path()).unwrap();
-    let (mut copy, old) = (PartitionCopy::default(), |id| ObjectId { cut: 1, id });
-    for at in 0..18 {
-        let (object, extent) = DataObject::single(old(at as u64), vec![vec![at as u8; 4].into()], at..at + 1);
-        object.write(&bucket).await.unwrap();
-        copy.push(extent);
-    }
-    write_pages(&bucket, &mut copy.log, || old(99)).await.unwrap();
-    assert_eq!((copy.log.len(), copy.bytes()), (3, 72));
-    // Two brokers have continued cut 1, and cut 4 is unfinished.
-    let from = |start| PartitionCopy { start: Offset(start), local_start: Offset(start), ..copy.clone() };
-    let newest = cut(name(3, 1), from(2));
-    write_cut(&bucket, &cut(name(2, 1), from(5))).await.unwrap();
-    write_cut(&bucket, &newest).await.unwrap();
-    DataObject::new(ObjectId { cut: 4, id: 0 }).write(&bucket).await.unwrap();
-    let (kept, objects) = (list_cuts(&bucket).await.unwrap(), list_objects(&bucket).await.unwrap());
-    assert_eq!(unneeded(&bucket, &kept, &objects).await.unwrap(), [old(0), old(1)]);
-    assert!(log_extents(&bucket, &from(2)).await.unwrap().iter().map(|extent| extent.start).eq(2..18));
-
-    let damage = async |bytes| {
-        let objects = list_objects(&bucket).await.unwrap();
-        let found = Scrub::new(0).check(&bucket, &newest, &objects, bytes).await.unwrap();
-        found.get(&Some(partition())).map(Error::to_string).unwrap_or_default()
+#[test]
+fn an_old_copy_of_a_log_that_was_compacted_since_begins_again() {
+    let end = |from: LeaderLog, repack_below| {
+        let mut copy = PartitionCopy::default();
+        copy.follow(&from);
+        extend(&mut copy, 1, 1 << 20);
+        copy.repack(
+            &LeaderLog { cleaned_to: Offset(50), ..log(10, 1 << 20) },
+            0,
+            repack_below,
+            OWN_BYTES_MIN,
+        );
+        copy.end.0
     };
-    assert_eq!(damage(u64::MAX).await, "");
-    let file = dir.path().join(old(7).key());
-    std::fs::write(&file, [0; 12]).unwrap();
-    assert!(damage(u64::MAX).await.contains("checksum"));
-    std::fs::write(&file, [0; 3]).unwrap();
-    assert!(damage(0).await.contains("truncated"));
-    for lost in [old(99).key(), kept[0].key()] {
-        std::fs::remove_file(dir.path().join(&lost)).unwrap();
-        assert!(unneeded(&bucket, &kept, &objects).await.unwrap_err().to_string().contains(&lost));
-    }
+    let compacted = LeaderLog { cleaned_to: Offset(50), ..log(10, 100) };
+    assert_eq!([end(log(10, 100), 1), end(log(10, 100), 2), end(compacted, 2)], [1 << 20, 10, 1 << 20]);
 }

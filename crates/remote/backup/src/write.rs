@@ -22,7 +22,7 @@ const PAGE_ENTRIES: usize = 16;
 pub struct DataObject {
     /// Its name.
     pub id: ObjectId,
-    pieces: Vec<Bytes>,
+    pub(crate) pieces: Vec<Bytes>,
     size: usize,
 }
 
@@ -61,6 +61,12 @@ impl DataObject {
         extent
     }
 
+    /// Whether it has no extent.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.size == DATA_HEADER.len()
+    }
+
     /// In bytes.
     #[must_use]
     pub const fn size(&self) -> usize {
@@ -74,24 +80,17 @@ impl DataObject {
     }
 }
 
-/// Moves extents of a log into pages, as far as they fill them. The list is valid after an error too.
-pub async fn write_pages(
-    bucket: &Bucket,
-    log: &mut Vec<Extent>,
-    mut new_id: impl FnMut() -> ObjectId,
-) -> Result<(), Error> {
+/// Moves extents of a log into pages, as far as they fill them. The list is valid once `object` is written.
+pub fn fold_pages(log: &mut Vec<Extent>, object: &mut DataObject) {
     fn fills_page(row: &[Extent]) -> bool {
         row.iter().all(|extent| !extent.is_shared && extent.depth == row[0].depth)
     }
     while let Some(at) = log.windows(PAGE_ENTRIES).position(fills_page) {
         let entries = log[at..at + PAGE_ENTRIES].to_vec();
-        let covered = entries[0].start..entries[PAGE_ENTRIES - 1].end;
-        let (object, page) = DataObject::single(new_id(), vec![encode(&entries)], covered);
-        object.write(bucket).await?;
-        let page = Extent { depth: entries[0].depth.saturating_add(1), bytes: total_bytes(&entries), ..page };
-        log.splice(at..at + PAGE_ENTRIES, [page]);
+        let page = object.add(vec![encode(&entries)], entries[0].start..entries[PAGE_ENTRIES - 1].end);
+        let (depth, bytes) = (entries[0].depth.saturating_add(1), total_bytes(&entries));
+        log.splice(at..at + PAGE_ENTRIES, [Extent { depth, bytes, is_shared: false, ..page }]);
     }
-    Ok(())
 }
 
 /// Makes a cut count. Returns the size of its object.

@@ -1,4 +1,4 @@
-//! What all stores have in common: prefixes, timeouts, threads and error messages.
+//! What all stores have in common: prefixes, pages, threads and error messages.
 
 use std::{
     fmt, io,
@@ -10,7 +10,6 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::future::BoxFuture;
 use semel_model::Timestamp;
 use tokio::{runtime::Runtime, time::Instant};
 use tokio_util::task::AbortOnDropHandle;
@@ -21,12 +20,13 @@ use crate::{
     cloud::CloudStore,
     directory::DirectoryStore,
     location::{Location, is_key, join},
+    transfer::{Attempt, Policy},
 };
 
 /// The largest batch that every store accepts.
 const DELETE_BATCH: usize = 256;
-/// A recursive listing has many pages, so it may take this many request timeouts.
-const LIST_TIMEOUTS: u32 = 20;
+/// The objects in a full page of a listing, which takes one request on S3.
+pub const PAGE_LEN: usize = 1000;
 
 /// It is never shut down, so a mount or name server that hangs cannot delay the process's exit.
 static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
@@ -46,7 +46,7 @@ pub struct Bucket {
     store: Arc<dyn Store>,
     prefix: Arc<str>,
     url: Arc<str>,
-    timeout: Duration,
+    policy: Policy,
     observer: Arc<dyn Fn(RequestOutcome<'_>) + Send + Sync>,
 }
 
@@ -65,6 +65,8 @@ pub struct Listed {
 pub struct RequestOutcome<'a> {
     /// `put`, `get`, `list` or `delete`.
     pub operation: &'static str,
+    /// Relative to the [`Bucket`].
+    pub key: &'a str,
     /// Including retries.
     pub elapsed: Duration,
     /// The bytes of the object that were transferred.
@@ -77,7 +79,12 @@ pub(crate) trait Store: Send + Sync {
     async fn put(&self, key: String, parts: Vec<Bytes>) -> Result<(), Error>;
     /// A range is cut short at the object's end.
     async fn get(&self, key: String, range: Option<Range<u64>>, max_bytes: u64) -> Result<Bytes, Error>;
-    async fn list(&self, dir: String) -> Result<Vec<Listed>, Error>;
+    /// The first `len` objects under `dir` whose keys follow `after`, in order.
+    async fn list(&self, dir: String, after: String, len: usize) -> Result<Vec<Listed>, Error>;
+    /// The best length of a page for a listing of everything.
+    fn page_len(&self) -> usize {
+        PAGE_LEN
+    }
     async fn list_dirs(&self, dir: String) -> Result<Vec<String>, Error>;
     async fn delete(&self, keys: Vec<String>) -> Result<(), Error>;
     /// The store whose root is `dir`, if this one has real directories.
@@ -98,7 +105,7 @@ impl Bucket {
             store,
             prefix: prefix.into(),
             url,
-            timeout: config.request_timeout,
+            policy: Policy::new(config.request_timeout),
             observer: Arc::new(|_| ()),
         })
     }
@@ -114,6 +121,13 @@ impl Bucket {
     #[must_use]
     pub fn observed(self, observer: impl Fn(RequestOutcome<'_>) + Send + Sync + 'static) -> Self {
         Self { observer: Arc::new(observer), ..self }
+    }
+
+    /// Repeats requests for up to `patience` while the store is unavailable, and calls `on_wait` before each pause.
+    #[must_use]
+    pub fn patient(mut self, patience: Duration, on_wait: impl Fn(&Error) + Send + Sync + 'static) -> Self {
+        self.policy.patience = Some((patience, Arc::new(on_wait)));
+        self
     }
 
     /// The objects under `prefix`.
@@ -138,68 +152,115 @@ impl Bucket {
 
     /// Stores the concatenation of `parts` atomically and durably.
     pub async fn put(&self, key: &str, parts: Vec<Bytes>) -> Result<(), Error> {
-        let (store, full) = (self.store.clone(), self.key(key)?);
-        let size = parts.iter().map(|part| part.len() as u64).sum();
-        self.run("put", key, 1, |()| size, Box::pin(async move { store.put(full, parts).await })).await
+        let (full, size) = (self.key(key)?, parts.iter().map(|part| part.len() as u64).sum());
+        let attempt = move |store: Arc<dyn Store>| -> Attempt<()> {
+            let (full, parts) = (full.clone(), parts.clone());
+            Box::pin(async move { store.put(full, parts).await })
+        };
+        self.run("put", key, size, |()| size, attempt).await
     }
 
     /// Reads a whole object. One that exceeds `max_bytes` is an error.
     pub async fn get(&self, key: &str, max_bytes: u64) -> Result<Bytes, Error> {
-        let (store, full) = (self.store.clone(), self.key(key)?);
-        let request = async move { store.get(full, None, max_bytes).await };
-        self.run("get", key, 1, |bytes: &Bytes| bytes.len() as u64, Box::pin(request)).await
+        self.read(key, None, max_bytes).await
     }
 
     /// Reads exactly `range`. An empty range needs no request.
     pub async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, Error> {
-        let (store, full, Range { start, end }) = (self.store.clone(), self.key(key)?, range);
-        if start == end {
-            return Ok(Bytes::new());
-        }
-        let request = async move {
-            let outside = || Error::new(format!("the object does not contain bytes {start} to {end}"));
-            let length = end.checked_sub(start).ok_or_else(outside)?;
-            let bytes = store.get(full, Some(start..end), length).await?;
-            if bytes.len() as u64 == length { Ok(bytes) } else { Err(outside()) }
+        let Range { start, end } = range;
+        let bytes = match end.saturating_sub(start) {
+            0 => Bytes::new(),
+            length => self.read(key, Some(range), length).await?,
         };
-        self.run("get", key, 1, |_| end - start, Box::pin(request)).await
+        if end.checked_sub(start) == Some(bytes.len() as u64) {
+            return Ok(bytes);
+        }
+        let error = Error::new(format!("the object does not contain bytes {start} to {end}"));
+        Err(error.context(&format!("cannot get {}", join(&self.url, key))))
+    }
+
+    async fn read(&self, key: &str, range: Option<Range<u64>>, max_bytes: u64) -> Result<Bytes, Error> {
+        let full = self.key(key)?;
+        let attempt = move |store: Arc<dyn Store>| -> Attempt<Bytes> {
+            let (full, range) = (full.clone(), range.clone());
+            Box::pin(async move { store.get(full, range, max_bytes).await })
+        };
+        self.run("get", key, 0, |bytes: &Bytes| bytes.len() as u64, attempt).await
     }
 
     /// All objects under `dir` at any depth, sorted by key.
     pub async fn list(&self, dir: &str) -> Result<Vec<Listed>, Error> {
-        let (store, full) = (self.store.clone(), self.dir(dir)?);
+        let (mut all, len) = (Vec::<Listed>::new(), self.store.page_len());
+        loop {
+            let page = self.page(dir, all.last().map_or("", |last| &last.key), len).await?;
+            let is_last = page.len() < len;
+            all.extend(page);
+            if is_last {
+                all.retain(|one| is_key(&one.key));
+                return Ok(all);
+            }
+        }
+    }
+
+    /// The first [`PAGE_LEN`] objects under `dir` whose keys follow `after`, sorted by key. If there are fewer, they are the last.
+    pub async fn list_page(&self, dir: &str, after: &str) -> Result<Vec<Listed>, Error> {
+        self.page(dir, after, PAGE_LEN).await
+    }
+
+    async fn page(&self, dir: &str, after: &str, len: usize) -> Result<Vec<Listed>, Error> {
         let prefix = if self.prefix.is_empty() { String::new() } else { format!("{}/", self.prefix) };
-        let request = async move {
-            let relative = |one: Listed| {
-                let key = one.key.strip_prefix(&prefix).filter(|key| is_key(key))?.to_owned();
-                Some(Listed { key, ..one })
-            };
-            let mut all: Vec<_> = store.list(full).await?.into_iter().filter_map(relative).collect();
-            all.sort_by(|a, b| a.key.cmp(&b.key));
-            Ok(all)
+        let (full, after) =
+            (self.dir(dir)?, if after.is_empty() { String::new() } else { format!("{prefix}{after}") });
+        let attempt = move |store: Arc<dyn Store>| -> Attempt<Vec<Listed>> {
+            let (full, after) = (full.clone(), after.clone());
+            Box::pin(async move { store.list(full, after, len).await })
         };
-        self.run("list", dir, LIST_TIMEOUTS, |_| 0, Box::pin(request)).await
+        let page = self.run("list", dir, 0, |_| 0, attempt).await?;
+        let relative = |one: Listed| Some(Listed { key: one.key.strip_prefix(&prefix)?.to_owned(), ..one });
+        Ok(page.into_iter().filter_map(relative).collect())
+    }
+
+    /// One of the sorted `keys`, all under `dir`, that does not exist. It lists only the pages in which they are.
+    pub async fn find_missing(
+        &self,
+        dir: &str,
+        keys: impl Iterator<Item = String>,
+    ) -> Result<Option<String>, Error> {
+        let mut page = Vec::<Listed>::new();
+        for key in keys {
+            if page.last().is_none_or(|last| last.key < key) {
+                let before = key.char_indices().next_back().map_or("", |(at, _)| &key[..at]);
+                page = self.list_page(dir, before).await?;
+            }
+            if page.binary_search_by(|one| one.key.cmp(&key)).is_err() {
+                return Ok(Some(key));
+            }
+        }
+        Ok(None)
     }
 
     /// The sorted names of the directories directly under `dir`.
     pub async fn list_dirs(&self, dir: &str) -> Result<Vec<String>, Error> {
-        let (store, full) = (self.store.clone(), self.dir(dir)?);
-        let request = async move {
-            let mut names = store.list_dirs(full).await?;
-            names.retain(|name| is_key(name));
-            names.sort();
-            Ok(names)
+        let full = self.dir(dir)?;
+        let attempt = move |store: Arc<dyn Store>| -> Attempt<Vec<String>> {
+            let full = full.clone();
+            Box::pin(async move { store.list_dirs(full).await })
         };
-        self.run("list", dir, 1, |_| 0, Box::pin(request)).await
+        let mut names = self.run("list", dir, 0, |_| 0, attempt).await?;
+        names.retain(|name| is_key(name));
+        names.sort();
+        Ok(names)
     }
 
     /// Deletes objects in no particular order. A missing one is not an error.
     pub async fn delete(&self, keys: &[String]) -> Result<(), Error> {
         for batch in keys.chunks(DELETE_BATCH) {
-            let full = batch.iter().map(|key| self.key(key)).collect::<Result<_, _>>()?;
-            let store = self.store.clone();
-            self.run("delete", &batch[0], 1, |()| 0, Box::pin(async move { store.delete(full).await }))
-                .await?;
+            let full: Vec<_> = batch.iter().map(|key| self.key(key)).collect::<Result<_, _>>()?;
+            let attempt = move |store: Arc<dyn Store>| -> Attempt<()> {
+                let full = full.clone();
+                Box::pin(async move { store.delete(full).await })
+            };
+            self.run("delete", &batch[0], 0, |()| 0, attempt).await?;
         }
         Ok(())
     }
@@ -224,26 +285,24 @@ impl Bucket {
         &self,
         operation: &'static str,
         key: &str,
-        timeouts: u32,
+        sent_bytes: u64,
         size: impl FnOnce(&T) -> u64,
-        request: BoxFuture<'static, Result<T, Error>>,
+        attempt: impl Fn(Arc<dyn Store>) -> Attempt<T> + Send + Sync + 'static,
     ) -> Result<T, Error> {
         let runtime =
             RUNTIME.as_ref().map_err(|error| Error::new(format!("cannot start a thread: {error}")))?;
-        let (start, timeout) = (Instant::now(), self.timeout.saturating_mul(timeouts));
-        let task = runtime.spawn(async move { within(timeout, request).await? });
+        let (start, store) = (Instant::now(), self.store.clone());
+        let attempt: Box<dyn Fn() -> Attempt<T> + Send + Sync> = Box::new(move || attempt(store.clone()));
+        let task = runtime.spawn(self.policy.clone().run(sent_bytes, attempt));
         let result = AbortOnDropHandle::new(task).await.unwrap_or_else(|error| Err(Error::new(error)));
         (self.observer)(RequestOutcome {
             operation,
+            key,
             elapsed: start.elapsed(),
             result: result.as_ref().map(size),
         });
         result.map_err(|error| error.context(&format!("cannot {operation} {}", join(&self.url, key))))
     }
-}
-
-pub(crate) async fn within<F: Future>(timeout: Duration, future: F) -> Result<F::Output, Error> {
-    tokio::time::timeout(timeout, future).await.map_err(|_| Error::timed_out(timeout))
 }
 
 impl fmt::Display for Bucket {

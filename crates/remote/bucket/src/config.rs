@@ -32,13 +32,15 @@ pub struct BucketConfig {
     pub region: Option<String>,
     /// Whether S3 requests name the bucket in the host instead of the path.
     pub is_virtual_hosted: bool,
+    /// The KMS key with which S3 encrypts new objects.
+    pub kms_key: Option<String>,
     /// The source of the credentials.
     pub authentication: Authentication,
     /// The file with the keys, which may change at any time.
     pub credentials_file: Option<PathBuf>,
     /// The CAs to trust instead of the system's.
     pub ca_file: Option<PathBuf>,
-    /// The limit for one request, including retries.
+    /// How long a request may make no progress, including retries.
     pub request_timeout: Duration,
     /// The cloud providers' environment variables.
     pub variables: BTreeMap<String, String>,
@@ -58,6 +60,7 @@ impl BucketConfig {
             endpoint: None,
             region: None,
             is_virtual_hosted: false,
+            kms_key: None,
             authentication: Authentication::Keys,
             credentials_file: None,
             ca_file: None,
@@ -79,6 +82,8 @@ impl BucketConfig {
             ("credentials.file", _) => self.credentials_file = given.map(PathBuf::from),
             ("s3.addressing", style @ ("path" | "virtual")) => self.is_virtual_hosted = style == "virtual",
             ("s3.addressing", _) => return Err(expected("path or virtual")),
+            ("s3.kms.key", key) if key.chars().all(|c| c.is_ascii_graphic()) => self.kms_key = given,
+            ("s3.kms.key", _) => return Err(expected("a key's id, ARN or alias")),
             ("authentication", "keys") => self.authentication = Authentication::Keys,
             ("authentication", "workload-identity") => self.authentication = Authentication::WorkloadIdentity,
             ("authentication", "instance-metadata") => self.authentication = Authentication::InstanceMetadata,
@@ -92,7 +97,7 @@ impl BucketConfig {
             _ => {
                 return Err(Error::new(format!(
                     "{name} is not an object store setting: expected {SETTING_PREFIX} followed by url, endpoint, region, \
-                     s3.addressing, authentication, credentials.file, ca.file or request.timeout.ms"
+                     s3.addressing, s3.kms.key, authentication, credentials.file, ca.file or request.timeout.ms"
                 )));
             }
         }
@@ -122,6 +127,7 @@ impl BucketConfig {
             ("credentials.file", self.credentials_file.is_some(), (uses_keys, "authentication with keys")),
             ("region", self.region.is_some(), s3),
             ("s3.addressing", self.is_virtual_hosted, s3),
+            ("s3.kms.key", self.kms_key.is_some(), s3),
         ] {
             if is_set && !applies {
                 return Err(Error::setting(name, format!("it applies only to {scope}")));

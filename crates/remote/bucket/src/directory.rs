@@ -1,8 +1,8 @@
 //! A directory as a store. `object_store` has one too, but it recreates a root that has been unmounted.
 
 use std::{
-    collections::BTreeSet,
-    fs::{self, File, Metadata},
+    collections::{BTreeSet, BinaryHeap},
+    fs::{self, File},
     io::{self, ErrorKind, Read as _, Seek as _, SeekFrom, Write as _},
     ops::Range,
     os::unix::fs::MetadataExt as _,
@@ -15,7 +15,7 @@ use bytes::Bytes;
 use semel_model::Timestamp;
 use tokio::sync::Semaphore;
 
-use crate::{Error, Listed, bucket::Store, location::join};
+use crate::{Error, Listed, bucket::Store, location::join, transfer::Progress};
 
 /// Bounds the threads and buffers that a hung mount can hold.
 const OPERATIONS_MAX: usize = 32;
@@ -24,6 +24,8 @@ const TEMPORARY: &str = ".upload-";
 const ABANDONED_SECONDS: i64 = 3600;
 /// A delete removes empty directories, including one that a put has just created.
 const PUT_ATTEMPTS: usize = 8;
+/// What is read or written between two signs of progress.
+const PIECE_BYTES: usize = 1 << 20;
 
 pub(crate) struct DirectoryStore {
     root: Arc<Path>,
@@ -37,9 +39,10 @@ impl DirectoryStore {
 
     async fn run<T: Send + 'static>(
         &self,
-        operation: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+        operation: impl FnOnce(&Path, &Progress) -> io::Result<T> + Send + 'static,
     ) -> Result<T, Error> {
         let (root, permit) = (self.root.clone(), self.permits.clone().acquire_owned().await);
+        let progress = Progress::current();
         let task = tokio::task::spawn_blocking(move || {
             let _permit = permit;
             let check_root = || match if_exists(fs::metadata(&root))? {
@@ -51,7 +54,7 @@ impl DirectoryStore {
             };
             // Without the root, whether before or after, a missing file says nothing about the object.
             check_root()?;
-            let result = operation(&root);
+            let result = operation(&root, &progress);
             check_root().and(result)
         });
         task.await.map_err(Error::new)?.map_err(Error::new)
@@ -61,52 +64,45 @@ impl DirectoryStore {
 #[async_trait]
 impl Store for DirectoryStore {
     async fn put(&self, key: String, parts: Vec<Bytes>) -> Result<(), Error> {
-        self.run(move |root| {
+        self.run(move |root, progress| {
             for _ in 1..PUT_ATTEMPTS {
-                if if_exists(put(root, &key, &parts))?.is_some() {
+                if if_exists(put(root, &key, &parts, progress))?.is_some() {
                     return Ok(());
                 }
             }
-            put(root, &key, &parts)
+            put(root, &key, &parts, progress)
         })
         .await
     }
 
     async fn get(&self, key: String, range: Option<Range<u64>>, max_bytes: u64) -> Result<Bytes, Error> {
-        self.run(move |root| if_exists(get(&root.join(key), range, max_bytes)))
+        self.run(move |root, progress| if_exists(get(&root.join(key), range, max_bytes, progress)))
             .await?
             .ok_or_else(Error::not_found)
     }
 
-    async fn list(&self, dir: String) -> Result<Vec<Listed>, Error> {
-        self.run(move |root| {
-            let (mut objects, mut pending) = (Vec::new(), vec![dir]);
-            while let Some(dir) = pending.pop() {
-                for (name, metadata) in entries(&root.join(&dir), |name| !name.starts_with('.'))? {
-                    let key = join(&dir, &name);
-                    if metadata.is_dir() {
-                        pending.push(key);
-                    } else {
-                        let millis = metadata
-                            .mtime()
-                            .saturating_mul(1000)
-                            .saturating_add(metadata.mtime_nsec() / 1_000_000);
-                        objects.push(Listed { key, size: metadata.len(), modified: Timestamp(millis) });
-                    }
-                }
-            }
-            Ok(objects)
+    async fn list(&self, dir: String, after: String, len: usize) -> Result<Vec<Listed>, Error> {
+        self.run(move |root, progress| list(root, &dir, after, len, progress)).await
+    }
+
+    /// Each page reads all names.
+    fn page_len(&self) -> usize {
+        usize::MAX
+    }
+
+    async fn list_dirs(&self, dir: String) -> Result<Vec<String>, Error> {
+        self.run(move |root, _| {
+            let mut names = Vec::new();
+            visit(&root.join(dir), |name, is_dir| {
+                names.extend((is_dir && !name.starts_with('.')).then(|| name.to_owned()));
+            })?;
+            Ok(names)
         })
         .await
     }
 
-    async fn list_dirs(&self, dir: String) -> Result<Vec<String>, Error> {
-        let all = self.run(move |root| entries(&root.join(dir), |name| !name.starts_with('.'))).await?;
-        Ok(all.into_iter().filter(|(_, metadata)| metadata.is_dir()).map(|(name, _)| name).collect())
-    }
-
     async fn delete(&self, keys: Vec<String>) -> Result<(), Error> {
-        self.run(move |root| delete(root, &keys)).await
+        self.run(move |root, progress| delete(root, &keys, progress)).await
     }
 
     fn rooted_at(&self, dir: &str) -> Option<Arc<dyn Store>> {
@@ -114,7 +110,7 @@ impl Store for DirectoryStore {
     }
 }
 
-fn put(root: &Path, key: &str, parts: &[Bytes]) -> io::Result<()> {
+fn put(root: &Path, key: &str, parts: &[Bytes], progress: &Progress) -> io::Result<()> {
     for dir in parents(key) {
         match fs::create_dir(root.join(dir)) {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
@@ -126,7 +122,8 @@ fn put(root: &Path, key: &str, parts: &[Bytes]) -> io::Result<()> {
     let mut file = File::create_new(&temporary)?;
     parts
         .iter()
-        .try_for_each(|part| file.write_all(part))
+        .flat_map(|part| part.chunks(PIECE_BYTES))
+        .try_for_each(|piece| file.write_all(piece).map(|()| progress.advance()))
         .and_then(|()| file.sync_all())
         .and_then(|()| fs::rename(&temporary, root.join(key)))
         .inspect_err(|_| drop(fs::remove_file(&temporary)))?;
@@ -134,7 +131,7 @@ fn put(root: &Path, key: &str, parts: &[Bytes]) -> io::Result<()> {
     parents(key).chain([""]).try_for_each(|dir| File::open(root.join(dir))?.sync_all())
 }
 
-fn get(path: &Path, range: Option<Range<u64>>, max_bytes: u64) -> io::Result<Bytes> {
+fn get(path: &Path, range: Option<Range<u64>>, max_bytes: u64, progress: &Progress) -> io::Result<Bytes> {
     let mut file = File::open(path)?;
     let size = file.metadata()?.len();
     let Range { start, end } = range.unwrap_or(0..size);
@@ -145,13 +142,57 @@ fn get(path: &Path, range: Option<Range<u64>>, max_bytes: u64) -> io::Result<Byt
     let mut bytes = Vec::new();
     bytes.try_reserve_exact(usize::try_from(length).unwrap_or(usize::MAX))?;
     file.seek(SeekFrom::Start(start.min(size)))?;
-    file.take(length).read_to_end(&mut bytes)?;
+    let mut rest = file.take(length);
+    while rest.by_ref().take(PIECE_BYTES as u64).read_to_end(&mut bytes)? > 0 {
+        progress.advance();
+    }
     Ok(bytes.into())
 }
 
-fn delete(root: &Path, keys: &[String]) -> io::Result<()> {
+fn list(
+    root: &Path,
+    dir: &str,
+    mut after: String,
+    len: usize,
+    progress: &Progress,
+) -> io::Result<Vec<Listed>> {
+    let mut objects = Vec::new();
+    // A page that is short of files which were deleted meanwhile would pass for the last.
+    loop {
+        let (wanted, mut first, mut pending) = (len - objects.len(), BinaryHeap::new(), vec![dir.to_owned()]);
+        while let Some(dir) = pending.pop() {
+            visit(&root.join(&dir), |name, is_dir| {
+                progress.advance();
+                match join(&dir, name) {
+                    _ if name.starts_with('.') => {}
+                    key if is_dir => pending.push(key),
+                    key if key > after => first.push(key),
+                    _ => {}
+                }
+                if first.len() > wanted {
+                    first.pop();
+                }
+            })?;
+        }
+        let is_last = first.len() < wanted;
+        for key in first.into_sorted_vec() {
+            after.clone_from(&key);
+            if let Some(file) = if_exists(fs::symlink_metadata(root.join(&key)))? {
+                let millis = file.mtime().saturating_mul(1000).saturating_add(file.mtime_nsec() / 1_000_000);
+                objects.push(Listed { key, size: file.len(), modified: Timestamp(millis) });
+            }
+            progress.advance();
+        }
+        if is_last || objects.len() == len {
+            return Ok(objects);
+        }
+    }
+}
+
+fn delete(root: &Path, keys: &[String], progress: &Progress) -> io::Result<()> {
     for key in keys {
         if_exists(fs::remove_file(root.join(key)))?;
+        progress.advance();
     }
     // A manifest must not reappear after a power failure, once the objects that it lists are gone.
     for dir in keys.iter().map(|key| parents(key).last().unwrap_or_default()).collect::<BTreeSet<_>>() {
@@ -169,11 +210,10 @@ fn delete(root: &Path, keys: &[String]) -> io::Result<()> {
 
 fn remove_abandoned(dir: &Path) -> io::Result<()> {
     let limit = fs::metadata(dir)?.mtime().saturating_sub(ABANDONED_SECONDS);
-    let temporary = entries(dir, |name| name.starts_with(TEMPORARY))?;
-    temporary
-        .iter()
-        .filter(|(_, metadata)| metadata.mtime() < limit)
-        .try_for_each(|(name, _)| fs::remove_file(dir.join(name)))
+    let mut temporary = Vec::new();
+    visit(dir, |name, _| temporary.extend(name.starts_with(TEMPORARY).then(|| dir.join(name))))?;
+    let is_old = |path: &&PathBuf| fs::metadata(path).is_ok_and(|file| file.mtime() < limit);
+    temporary.iter().filter(is_old).try_for_each(fs::remove_file)
 }
 
 /// Temporary files are kept in a key's top directory, so that abandoned ones are found without a search.
@@ -186,17 +226,18 @@ fn parents(key: &str) -> impl Iterator<Item = &str> {
     key.match_indices('/').map(|(at, _)| &key[..at])
 }
 
-fn entries(dir: &Path, is_wanted: fn(&str) -> bool) -> io::Result<Vec<(String, Metadata)>> {
-    let mut found = Vec::new();
+/// Calls `each` with the name of every entry, and whether it is a directory.
+fn visit(dir: &Path, mut each: impl FnMut(&str, bool)) -> io::Result<()> {
     for entry in if_exists(fs::read_dir(dir))?.into_iter().flatten() {
         let entry = entry?;
         // The root of a volume has `lost+found`, which only the superuser can read.
-        if let Some(name) = entry.file_name().to_str().filter(|name| is_wanted(name) && *name != "lost+found")
+        if let Some(name) = entry.file_name().to_str().filter(|name| *name != "lost+found")
+            && let Some(kind) = if_exists(entry.file_type())?
         {
-            found.extend(if_exists(entry.metadata())?.map(|metadata| (name.to_owned(), metadata)));
+            each(name, kind.is_dir());
         }
     }
-    Ok(found)
+    Ok(())
 }
 
 fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {

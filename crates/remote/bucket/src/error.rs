@@ -7,18 +7,51 @@ use std::{fmt::Display, time::Duration};
 #[error("{message}")]
 pub struct Error {
     message: String,
-    is_not_found: bool,
+    pub(crate) kind: Kind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// The store has said that the object does not exist.
+    Missing,
+    /// The store has asked for a retry, perhaps after some time.
+    Busy(Option<Duration>),
+    /// There was no response, or one that is not the store's.
+    Unreachable,
+    /// The request has made no progress.
+    TimedOut,
+    /// The credentials are wrong, or lack a permission.
+    Forbidden,
+    /// The store does not take this form of the request.
+    Unsupported,
+    Other,
 }
 
 impl Error {
     /// Whether the store has responded that the object does not exist.
     #[must_use]
     pub const fn is_not_found(&self) -> bool {
-        self.is_not_found
+        matches!(self.kind, Kind::Missing)
+    }
+
+    /// Whether the same request may succeed later.
+    #[must_use]
+    pub const fn is_unavailable(&self) -> bool {
+        matches!(self.kind, Kind::Busy(_) | Kind::Unreachable | Kind::TimedOut)
+    }
+
+    /// Whether the store has refused the credentials.
+    #[must_use]
+    pub const fn is_forbidden(&self) -> bool {
+        matches!(self.kind, Kind::Forbidden)
     }
 
     pub(crate) fn new(message: impl Display) -> Self {
-        Self { message: semel_input::escaped(&message.to_string()).into_owned(), is_not_found: false }
+        Self::of(Kind::Other, message)
+    }
+
+    pub(crate) fn of(kind: Kind, message: impl Display) -> Self {
+        Self { message: semel_input::escaped(&message.to_string()).into_owned(), kind }
     }
 
     pub(crate) fn setting(name: &str, problem: impl Display) -> Self {
@@ -26,7 +59,7 @@ impl Error {
     }
 
     pub(crate) fn not_found() -> Self {
-        Self { is_not_found: true, ..Self::new("the object does not exist") }
+        Self::of(Kind::Missing, "the object does not exist")
     }
 
     pub(crate) fn too_large(max_bytes: u64) -> Self {
@@ -34,7 +67,7 @@ impl Error {
     }
 
     pub(crate) fn timed_out(timeout: Duration) -> Self {
-        Self::new(format!("timed out after {} ms", timeout.as_millis()))
+        Self::of(Kind::TimedOut, format!("timed out after {} ms without progress", timeout.as_millis()))
     }
 
     pub(crate) fn context(self, action: &str) -> Self {

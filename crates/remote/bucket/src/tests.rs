@@ -1,3 +1,5 @@
+mod transfers;
+
 use std::{collections::VecDeque, fs, sync::Arc, time::Duration};
 
 use axum::{
@@ -28,6 +30,8 @@ fn invalid_settings_are_named_without_their_secrets() {
         ("file://mnt/semel", &[], "three slashes"),
         ("file:///mnt", &[("region", "x")], "applies only to s3://"),
         ("s3://b", &[("endpoint", "http://key:hunter2@127.0.0.1")], "must not contain credentials"),
+        ("file:///mnt", &[("s3.kms.key", "k")], "applies only to s3://"),
+        ("s3://b", &[("s3.kms.key", "a\nb")], "expected a key's id"),
         ("s3://b", &[("endpoint", "localhost:9000")], "expected https://"),
         ("s3://b", &[("ca.file", "/no/such")], "cannot read /no/such"),
         ("s3://b", &[("secret.key", "hunter2")], "is not an object store setting"),
@@ -58,6 +62,12 @@ async fn a_directory_stores_lists_and_deletes() {
     assert_eq!(list("").await, keys);
     assert_eq!(list("a/1/").await, ["a/1/x"]);
     assert!(list("none").await.is_empty());
+    assert_eq!(bucket.list_page("a", "a/1/x").await.unwrap()[0].key, "a/10/x");
+    let missing = async |keys: &[&str]| {
+        bucket.find_missing("", keys.iter().map(|key| (*key).to_owned())).await.unwrap()
+    };
+    assert_eq!(missing(&["a/10/x", "b"]).await, None);
+    assert_eq!(missing(&["a/1/x", "a/2", "b"]).await.unwrap(), "a/2");
     assert_eq!(bucket.list_dirs("a").await.unwrap(), ["1", "10"]);
     assert_eq!(bucket.get_range("b", 2..4).await.unwrap(), "cd");
     assert!(!bucket.get_range("b", 2..u64::MAX).await.unwrap_err().is_not_found());
@@ -133,6 +143,7 @@ async fn responses_are_retried_classified_and_bounded() {
         (404, "<Code>NoSuchKey</Code>"),
         (404, "<Code>NoSuchBucket</Code>"),
         (404, ""),
+        (404, "<Code>NoSuchBucket</Code>"),
         (403, "<Code>ExpiredToken</Code><Token-0>hunter2</Token-0>"),
     ];
     let (bucket, _keys) = mock_s3("30s", &responses).await;
@@ -143,7 +154,10 @@ async fn responses_are_retried_classified_and_bounded() {
     );
     assert!(bucket.get("k", 3).await.unwrap_err().is_not_found());
     assert!(!bucket.get("k", 3).await.unwrap_err().is_not_found());
-    assert!(!bucket.list("").await.unwrap_err().is_not_found());
+    assert!(
+        bucket.get("k", 3).await.unwrap_err().to_string().contains("NoSuchBucket"),
+        "a gateway's 404 is retried"
+    );
     let denied = bucket.put("k", Vec::new()).await.unwrap_err().to_string();
     assert!(denied.contains("403 Forbidden (ExpiredToken)") && !denied.contains("hunter2"), "{denied}");
 }

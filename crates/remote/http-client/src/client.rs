@@ -3,9 +3,13 @@
 use std::{error::Error as StdError, io, path::PathBuf, sync::Arc};
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
-use http_body_util::{BodyExt as _, Collected, LengthLimitError, Limited};
-use hyper::{HeaderMap, Request, Response, Uri, header::CONTENT_ENCODING};
+use futures::{future::BoxFuture, stream};
+use http_body_util::{BodyExt as _, Collected, LengthLimitError, Limited, StreamBody};
+use hyper::{
+    HeaderMap, Request, Response, Uri,
+    body::Frame,
+    header::{CONTENT_ENCODING, CONTENT_LENGTH},
+};
 use reqwest::{Body, Proxy, Url, redirect::Policy};
 use rustls::ClientConfig;
 use semel_model::causes;
@@ -16,6 +20,13 @@ use crate::{
     Error, proxy,
     redirect::{self, REDIRECTS_MAX},
 };
+
+/// The part of a body after which [`UploadProgress`] is called.
+const PIECE_BYTES: usize = 32 << 10;
+
+/// An extension of a request. It is called whenever the connection takes another piece of the body.
+#[derive(Clone)]
+pub struct UploadProgress(pub Arc<dyn Fn() + Send + Sync>);
 
 /// How a [`Client`] connects.
 #[derive(Clone)]
@@ -117,7 +128,19 @@ impl Client {
 
     async fn send_once(&self, url: &Url, request: &Request<Bytes>) -> io::Result<Response<Body>> {
         let builder = self.pool.request(request.method().clone(), url.clone());
-        let sent = builder.headers(request.headers().clone()).body(request.body().clone()).send().await;
+        let (mut headers, bytes) = (request.headers().clone(), request.body().clone());
+        let body = match request.extensions().get::<UploadProgress>().cloned() {
+            Some(UploadProgress(progress)) if bytes.len() > PIECE_BYTES => {
+                headers.insert(CONTENT_LENGTH, bytes.len().into());
+                let pieces = (0..bytes.len()).step_by(PIECE_BYTES).map(move |at| {
+                    progress();
+                    Ok::<_, io::Error>(Frame::data(bytes.slice(at..bytes.len().min(at + PIECE_BYTES))))
+                });
+                Body::wrap(StreamBody::new(stream::iter(pieces)))
+            }
+            _ => bytes.into(),
+        };
+        let sent = builder.headers(headers).body(body).send().await;
         sent.map(Response::from).map_err(describe).map_err(|error| match &self.proxy {
             Some(proxy) => with_note(&error, &format!("through the proxy {proxy}")),
             None => error,

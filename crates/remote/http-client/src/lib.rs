@@ -19,7 +19,7 @@ use std::{
 };
 
 #[doc(hidden)]
-pub use client::{Client, ClientOptions, read_body};
+pub use client::{Client, ClientOptions, UploadProgress, read_body};
 use hyper::{Method, Request, StatusCode, Uri};
 pub use semel_tls::provider;
 use semel_tls::{PemFile, Roots, system_certificates};

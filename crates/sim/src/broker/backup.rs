@@ -66,7 +66,7 @@ impl Broker {
             bytes: log.size_in_bytes(),
         };
         copy.follow(&state);
-        copy.repack(&state, 0, repack_below);
+        copy.repack(&state, 0, repack_below, semel_cut::OWN_BYTES_MIN);
         (copy.leader_epoch, copy.last_epoch) = (state.leader_epoch, log.epoch_at(copy.end.plus(-1)));
         let hold = Some(log.hold(copy.end).map_err(|error| error.to_string())?);
         let must_be_dense = is_compacted && !copy.is_of(&state);

@@ -62,6 +62,7 @@ impl Simulation {
                 due,
                 bound: if is_flawed { replica.high_watermark() } else { store.upload_bound() },
                 has_lost_marker: false,
+                expired_end: Offset::ZERO,
                 retention: Retention::new(world.true_time(), age, None, 0),
             }))
         })

@@ -158,6 +158,26 @@ impl<D: Disk> Store<D> {
         Ok(OffsetRange { start, end: end.unwrap_or(start).max(start) })
     }
 
+    /// The end of the local segments that a tiered topic's `limits` delete, with all that is in the object store; 0 if there are none.
+    pub fn expired_in_both_tiers(
+        &self,
+        now: Timestamp,
+        limits: RetentionLimits,
+    ) -> Result<Offset, ReadError> {
+        let tiered = self.replica.tier.pointer.as_ref().filter(|pointer| !pointer.is_empty());
+        // Records without a time are as old as their upload, which only their objects' names tell.
+        let has_passed = |age: &Millis| {
+            tiered.is_none_or(|one| one.max_timestamp >= Timestamp(0) && now.since(one.max_timestamp) > *age)
+        };
+        let limits = RetentionLimits { age: limits.age.filter(has_passed), ..limits };
+        let expired = self.log.expired_by(now, self.upload_bound(), limits)?;
+        Ok(match expired.segments.len() {
+            _ if expired.active_too => self.log.log_end_offset(),
+            0 => Offset::ZERO,
+            count => self.log.segments().nth(count).unwrap_or(Offset::ZERO),
+        })
+    }
+
     /// Uploads end here: every transaction before it is decided, and no power cut takes the log back behind it.
     #[must_use]
     pub fn upload_bound(&self) -> Offset {

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use crate::{
     Global,
     failure::Failure,
-    losses::retention_losses,
+    losses::{backup_loss, retention_losses},
     output::{Io, Table, list},
     topic::{pair, source, with_unit},
 };
@@ -316,7 +316,9 @@ async fn losses(
             value.unwrap_or("its default")
         )
     };
-    Ok(defaults.filter(|(_, value)| *value != Some("-1")).map(loss).collect())
+    let mut losses: Vec<_> = defaults.filter(|(_, value)| *value != Some("-1")).map(loss).collect();
+    losses.extend(backup_loss(cluster, &changes).await?);
+    Ok(losses)
 }
 
 fn print(rows: &[Row], verbose: bool, io: &mut Io) -> Result<(), Failure> {

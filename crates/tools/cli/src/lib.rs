@@ -303,6 +303,34 @@ pub fn endpoints(
     Ok((servers.map_err(|failure| semel_model::causes::one_line(&failure))?, global.tls()))
 }
 
+/// For a binary's own commands: a connection by the flags and the profile. The error is text for the user.
+#[doc(hidden)]
+pub fn connect(
+    mut global: Global,
+    options: &Options,
+) -> futures::future::LocalBoxFuture<'static, Result<Cluster, String>> {
+    let mut io = Io::real(options.clone());
+    Box::pin(async move {
+        let connected = async {
+            prepare_login(&mut global, true, &mut io).await?;
+            global.connect().await
+        };
+        connected.await.map_err(|failure| {
+            failure.explain(&global, None).trim_start_matches("semel: ").trim_end().to_owned()
+        })
+    })
+}
+
+async fn prepare_login(global: &mut Global, waits_for_node: bool, io: &mut Io) -> Result<(), Failure> {
+    profile::apply(global, io)?;
+    global.login = login::resolve(io)?;
+    if waits_for_node {
+        startup::wait_for_node(global, io).await;
+    }
+    login::fall_back_to_legacy_password(global, io).await;
+    Ok(())
+}
+
 async fn run_with(command: AnyCommand, mut global: Global, mut io: Io) -> u8 {
     let released = if let AnyCommand::Released(command) = &command { Some(&**command) } else { None };
     let topic = released.and_then(Command::topic).map(str::to_owned);
@@ -311,12 +339,7 @@ async fn run_with(command: AnyCommand, mut global: Global, mut io: Io) -> u8 {
     io.is_json = global.output == Output::Json;
     let result = async {
         if connects {
-            profile::apply(&mut global, &mut io)?;
-            global.login = login::resolve(&mut io)?;
-            if waits_for_node {
-                startup::wait_for_node(&global, &mut io).await;
-            }
-            login::fall_back_to_legacy_password(&mut global, &mut io).await;
+            prepare_login(&mut global, waits_for_node, &mut io).await?;
         }
         match command {
             AnyCommand::Schema(args) => Box::pin(schema::run(*args, &global, &mut io)).await?,

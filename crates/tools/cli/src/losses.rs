@@ -1,8 +1,9 @@
-//! The changes to a topic that lose records or replicas, and so need a confirmation.
+//! The changes that lose records, replicas or backups, and so need a confirmation.
 
 use semel_client::{Cluster, Resource, v1};
+use semel_metadata::config::broker::SEMEL_BACKUP_RETENTION_MS;
 
-use crate::{failure::Failure, flags::setting_number, moves};
+use crate::{failure::Failure, flags::setting_number, moves, topic::with_unit};
 
 /// The changes of a topic's settings by which it would lose records. `None` is a setting that goes back to its default.
 pub(crate) async fn retention_losses(
@@ -36,6 +37,25 @@ pub(crate) async fn retention_losses(
         })
     };
     Ok(changes.iter().filter_map(loss).collect())
+}
+
+/// The change of the cluster's settings by which cuts would expire sooner.
+pub(crate) async fn backup_loss(
+    cluster: &Cluster,
+    changes: &[(&str, Option<&str>)],
+) -> Result<Option<String>, Failure> {
+    let name = SEMEL_BACKUP_RETENTION_MS.name();
+    let Some((_, value)) = changes.iter().find(|(changed, _)| changed.eq_ignore_ascii_case(name)) else {
+        return Ok(None);
+    };
+    let entries = cluster.admin().describe_configs(&Resource::ClusterDefault).await?;
+    let now =
+        entries.iter().find(|entry| entry.name == name).and_then(|entry| setting_number(name, &entry.value));
+    // Without an entry, the controllers' file may have any value.
+    let is_kept =
+        now.zip(value.and_then(|value| setting_number(name, value))).is_some_and(|(now, next)| next >= now);
+    let value = value.map_or_else(|| "its default".to_owned(), |value| with_unit(name, value));
+    Ok((!is_kept).then(|| format!("change {name} to {value}, which deletes all older backup cuts")))
 }
 
 /// The loss of replicas, if `factor` is below what a partition of the topic has.

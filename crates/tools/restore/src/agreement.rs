@@ -20,7 +20,7 @@ const PERIOD_MS: i64 = 600_000;
 const PLAN: &str = "plan.";
 
 pub(crate) struct Agreement {
-    bucket: Bucket,
+    pub(crate) bucket: Bucket,
     node: Node,
     keys: Vec<String>,
 }
@@ -36,6 +36,18 @@ impl Agreement {
         let stored =
             self.keys.iter().find_map(|key| key.strip_prefix(PLAN)?.split_once('.')?.0.parse::<u32>().ok());
         Timestamp(stored.map_or(now.0 / PERIOD_MS, i64::from) * PERIOD_MS)
+    }
+
+    /// The numbers of the cut and of the users' cut in the first node's plan.
+    pub(crate) fn cuts(&self) -> Result<Option<(u64, u64)>> {
+        let Some(key) = self.keys.iter().find(|key| key.starts_with(PLAN)) else { return Ok(None) };
+        let summary = self.summary(key)?;
+        let after = |words: &str| summary.split_once(words)?.1.split([' ', ',']).next()?.parse().ok();
+        Ok(after(" --cut ").or_else(|| after(" (cut ")).zip(after(" --users-cut ")))
+    }
+
+    fn summary(&self, key: &str) -> Result<String> {
+        Ok(String::from_utf8_lossy(&block_on(self.bucket.get(key, 1 << 20))?).into_owned())
     }
 
     /// Whether this restore has created that cluster.
@@ -60,10 +72,9 @@ impl Agreement {
         else {
             return Ok(());
         };
-        let theirs = block_on(self.bucket.get(other, 1 << 20))?;
         bail!(
             "this --name is in use with different options: match them, or use a new --name on every node\n  there: {}\n  here:  {}",
-            semel_input::escaped(&String::from_utf8_lossy(&theirs)),
+            semel_input::escaped(&self.summary(other)?),
             plan.summary
         )
     }
@@ -76,8 +87,11 @@ impl Agreement {
         self.check(plan)
     }
 
-    pub(crate) fn finish(&self, plan: &Plan) -> Result<()> {
-        Ok(block_on(self.bucket.put(&self.node.to_string(), vec![plan.cluster_id.clone().into()]))?)
+    /// Returns whether all nodes are restored now.
+    pub(crate) fn finish(&self, plan: &Plan) -> Result<bool> {
+        block_on(self.bucket.put(&self.node.to_string(), vec![plan.cluster_id.clone().into()]))?;
+        let keys = list(&self.bucket).unwrap_or_default();
+        Ok(plan.layout.nodes().all(|node| keys.contains(&node.to_string())))
     }
 }
 

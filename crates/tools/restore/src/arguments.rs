@@ -1,6 +1,6 @@
 //! The command line.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand, value_parser};
 
@@ -31,6 +31,19 @@ pub enum Command {
   semel backup restore --from s3://acme/semel --to restored --brokers 1,2,3 --controllers 1,2,3
   semel backup restore --from s3://acme/semel --to /data --brokers 1,2 --name jan --node broker-2")]
     Restore(Box<RestoreArgs>),
+    /// Copy one topic's committed records from a cut into a running cluster, at new offsets
+    #[command(after_help = "Examples:
+  semel backup restore-topic orders --from s3://acme/semel --at 2027-01-31T09:30Z --as orders-before
+  semel backup restore-topic orders --from s3://acme/semel --cut 1200 --groups")]
+    RestoreTopic(Box<TopicArgs>),
+}
+
+impl Command {
+    /// Whether it connects to a running cluster.
+    #[must_use]
+    pub const fn needs_cluster(&self) -> bool {
+        matches!(self, Self::RestoreTopic(_))
+    }
 }
 
 /// Where the backup is.
@@ -45,6 +58,12 @@ pub struct StoreArgs {
     /// The cluster that was backed up, if the store has backups of several
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
     pub(crate) cluster_id: Option<String>,
+    /// How long to wait for a store that has become unavailable
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = flags::duration)]
+    pub(crate) wait: Duration,
+    /// The most bytes to download in a second, such as 20MB [default: no limit]
+    #[arg(long, value_name = "SIZE", value_parser = flags::rate)]
+    pub(crate) rate: Option<u64>,
 }
 
 #[derive(Args, Clone, Debug)]
@@ -85,6 +104,12 @@ pub struct RestoreArgs {
     /// The directory in which each node's directory is created; with --node, that node's own directory
     #[arg(long, value_name = "DIR")]
     pub(crate) to: PathBuf,
+    /// The new cluster's object store, to which tiered records are copied [default: the one of --from]
+    #[arg(long, value_name = "URL")]
+    pub(crate) new_store: Option<String>,
+    /// As --set, for --new-store
+    #[arg(long = "new-set", value_name = "NAME=VALUE", requires = "new_store", value_parser = flags::setting)]
+    pub(crate) new_settings: Vec<(String, String)>,
     /// The ids of the new brokers, separated by commas, each as ID or ID:RACK [default: the broker of `semel dev`]
     #[arg(long, value_name = "IDS", value_delimiter = ',')]
     pub(crate) brokers: Vec<NewBroker>,
@@ -106,7 +131,7 @@ pub struct RestoreArgs {
     /// Give up a partition's tiered records before this offset, because an object is lost (repeatable)
     #[arg(long, value_name = "TOPIC:PARTITION:OFFSET", value_parser = flags::position)]
     pub(crate) drop_tiered: Vec<(String, i32, i64)>,
-    /// Never suspend retention.ms or retention.bytes, even if that deletes restored records as soon as the brokers start
+    /// Never suspend retention or compaction, even if that deletes restored records as soon as the brokers start
     #[arg(long)]
     pub(crate) keep_retention: bool,
     /// Take users, ACLs and schemas from this cut [default: the newest]
@@ -115,7 +140,36 @@ pub struct RestoreArgs {
     /// The schema registry's topic
     #[arg(long, value_name = "TOPIC", default_value = "_schemas")]
     pub(crate) schema_topic: String,
-    /// Show what would be restored, and write nothing
+    /// Show what would be restored, and check that its objects exist and that it could be written
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+}
+
+/// Options of `semel backup restore-topic`.
+#[derive(Args, Clone, Debug)]
+pub struct TopicArgs {
+    /// The topic's name in the cut
+    pub(crate) topic: String,
+    #[command(flatten)]
+    pub(crate) store: StoreArgs,
+    #[command(flatten)]
+    pub(crate) which: CutArgs,
+    /// The name of the new topic [default: the same]
+    #[arg(long = "as", value_name = "TOPIC")]
+    pub(crate) new_name: Option<String>,
+    /// Also commit the consumer groups' offsets of the cut, translated to the new offsets; the groups must have no members
+    #[arg(long)]
+    pub(crate) groups: bool,
+    /// The replication factor [default: as in the cut, but at most the number of brokers]
+    #[arg(long, value_name = "COUNT", value_parser = value_parser!(u16).range(1..))]
+    pub(crate) replication_factor: Option<u16>,
+    /// Do not suspend retention.ms, even if that deletes restored records at once
+    #[arg(long)]
+    pub(crate) keep_retention: bool,
+    /// Continue in the topic that an interrupted run has created, from the same --cut
+    #[arg(long, requires = "cut")]
+    pub(crate) resume: bool,
+    /// Check that the cut's objects exist and that the topic could be created, and write nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
 }

@@ -1,5 +1,6 @@
 //! What the commands print, for people and for programs.
 
+use anyhow::Result;
 use indicatif::HumanBytes;
 use semel_backup::CutName;
 use semel_metadata::Topic;
@@ -10,6 +11,7 @@ use crate::{
     RestoreArgs, Terminal,
     plan::{Plan, joined},
     source::{SavedPartition, Source},
+    store,
     write::{Written, target::Target},
 };
 
@@ -22,23 +24,30 @@ pub(crate) fn cut_json(source: &Source, name: CutName) -> Value {
     json!({"cluster_id": source.cluster_id, "cut": name.number, "time_ms": name.time.0, "time": time(name.time)})
 }
 
-pub(crate) fn cuts(sources: &[Source], terminal: &Terminal<'_>) {
-    let mut sources: Vec<_> = sources.iter().collect();
-    sources.sort_by_key(|source| source.newest().time);
-    let cuts = sources.iter().flat_map(|source| source.cuts.iter().map(move |name| (*source, *name)));
+pub(crate) fn cuts(sources: &[Source], terminal: &Terminal<'_>) -> Result<()> {
+    let (mut sources, mut cuts) = (sources.iter().collect::<Vec<_>>(), Vec::new());
+    sources.sort_by_key(|source| source.newest.time);
+    for source in &sources {
+        cuts.extend(source.cuts()?.into_iter().map(|name| (*source, name)));
+    }
+    let width = sources.iter().map(|source| source.cluster_id.len()).fold("CLUSTER".len(), usize::max);
     if terminal.json {
-        return (terminal.print)(&format!(
-            "{}\n",
-            cuts.map(|(source, name)| cut_json(source, name)).collect::<Value>()
-        ));
+        let rows: Value = cuts.into_iter().map(|(source, name)| cut_json(source, name)).collect();
+        (terminal.print)(&format!("{rows}\n"));
+    } else if cuts.is_empty() {
+        (terminal.print)("No backups.\n");
+    } else {
+        (terminal.print)(&format!("{:width$}  {:24}  CUT\n", "CLUSTER", "TIME"));
+        for (source, name) in cuts {
+            (terminal.print)(&format!(
+                "{:width$}  {}  {}\n",
+                source.cluster_id,
+                time(name.time),
+                name.number
+            ));
+        }
     }
-    let Some(width) = sources.iter().map(|source| source.cluster_id.len().max("CLUSTER".len())).max() else {
-        return (terminal.print)("No backups.\n");
-    };
-    (terminal.print)(&format!("{:width$}  {:24}  CUT\n", "CLUSTER", "TIME"));
-    for (source, name) in cuts {
-        (terminal.print)(&format!("{:width$}  {}  {}\n", source.cluster_id, time(name.time), name.number));
-    }
+    Ok(())
 }
 
 pub(crate) fn already_restored(cluster_id: &str, terminal: &Terminal<'_>) {
@@ -68,6 +77,8 @@ pub(crate) fn restored(
                 "replicas": replicas(topic),
                 "suspended_retention_ms": suspended("retention.ms"),
                 "suspended_retention_bytes": suspended("retention.bytes"),
+                "suspended_min_compaction_lag_ms": suspended("min.compaction.lag.ms"),
+                "suspended_max_compaction_lag_ms": suspended("max.compaction.lag.ms"),
             })
         };
         let directories = target
@@ -135,12 +146,34 @@ pub(crate) fn restored(
         None => "Nothing was written. A restore would create:".to_owned(),
     });
     lines.extend(target.directories.iter().map(|(node, path)| format!("  {node}: {}", path.display())));
-    lines.extend(written.map(|_| if arguments.brokers.is_empty() {
-        format!("To start it: semel dev --data {} --set semel.object.store.url={}", arguments.to.display(), source.root)
-    } else {
-        "Start each node on its directory. Give the brokers the same semel.object.store settings as before.".to_owned()
-    }));
+    lines.extend(written.map(|_| how_to_start(arguments)));
     (terminal.print)(&(lines.join("\n") + "\n"));
+}
+
+fn how_to_start(arguments: &RestoreArgs) -> String {
+    let (url, given) = match &arguments.new_store {
+        Some(url) => (url, &arguments.new_settings),
+        None => (&arguments.store.from, &arguments.store.settings),
+    };
+    if !arguments.brokers.is_empty() {
+        return format!(
+            "Start each node on its directory. Give the brokers the semel.object.store settings of {url}."
+        );
+    }
+    let settings =
+        [("semel.object.store.url".to_owned(), url.clone())].into_iter().chain(store::settings(given));
+    let flags = settings.map(|(name, value)| format!("--set {}", quoted(&format!("{name}={value}"))));
+    format!(
+        "To start it: semel dev --data {} {}",
+        quoted(&arguments.to.to_string_lossy()),
+        joined(flags, " ")
+    )
+}
+
+/// As one word for a shell.
+fn quoted(text: &str) -> String {
+    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:=@%+,".contains(c));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 fn replicas(topic: &Topic) -> usize {

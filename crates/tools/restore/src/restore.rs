@@ -1,104 +1,214 @@
 //! `semel backup restore`, step by step.
 
 use anyhow::{Context as _, Result, anyhow};
-use semel_backup::CutName;
+use futures::executor::block_on;
+use semel_backup::{CutName, NewestFirst};
+use semel_bucket::Bucket;
 use semel_env::{Clock as _, Entropy as _, RealClock, RealEntropy};
 
 use crate::{
     RestoreArgs, Terminal,
     agreement::Agreement,
+    hold::Holder,
     plan::{Attempt, Plan, layout::Layout},
     report::{self, time},
+    schemas::DeletedSchemas,
     source::Source,
-    write::{self, target::Target},
+    store,
+    write::{
+        self,
+        target::{Interrupted, Target},
+    },
 };
 
 /// How many older cuts are searched for one to suggest.
 const SEARCHED_MAX: usize = 100;
 
+struct Restore<'a> {
+    arguments: &'a RestoreArgs,
+    source: Source,
+    /// The new cluster's store.
+    store: Bucket,
+    agreement: Option<Agreement>,
+    target: Target,
+}
+
 pub(crate) fn run(arguments: &RestoreArgs, terminal: &Terminal<'_>) -> Result<()> {
     let layout = Layout::new(arguments)?;
-    let mut target = Target::new(arguments, &layout);
+    let target = Target::new(arguments, &layout);
     // Before the store is needed: an init container runs at every start of its node.
     if let Some(cluster_id) = arguments.name.as_ref().and_then(|name| target.restored_as(name)) {
         report::already_restored(&cluster_id, terminal);
         return Ok(());
     }
     target.check_unused()?;
+    let mut restore = Restore::open(arguments, target)?;
+    let interrupted = restore.target.interrupted();
+    let attempt = restore.attempt(interrupted.as_ref())?;
+    let (cut, users_cut) = restore.cuts(interrupted.as_ref(), terminal)?;
 
-    let mut sources = Source::all(&arguments.store)?;
-    let mut agreement = match (sources.first(), &arguments.name, arguments.node) {
-        (Some(source), Some(name), Some(node)) => Some(Agreement::read(&source.root, name, node)?),
-        _ => None,
-    };
-    // The nodes that were faster may have a backup of their own by now.
-    sources.retain(|source| agreement.as_ref().is_none_or(|agreed| !agreed.has_created(&source.cluster_id)));
-    let source = Source::only(sources)?;
-    let attempt = attempt(arguments, agreement.as_ref(), target.interrupted())?;
-
-    let (cut, users_cut) =
-        (source.choose(&arguments.which, terminal)?, source.numbered(arguments.users_cut)?);
-    let refusal = |name, error| with_alternative(&source, name, &error);
-    let data = source.load(cut).map_err(|error| refusal(cut, error))?;
-    let users = if users_cut == cut { Ok(data.clone()) } else { source.load(users_cut) };
-    let users = users.with_context(|| {
-        format!(
-            "cannot take users, ACLs and schemas from cut {}; choose another with --users-cut",
-            users_cut.number
-        )
-    })?;
-    let plan = Plan::new(arguments, layout, attempt, &data, &users)?;
-    if let Some(agreed) = &mut agreement {
-        agreed.check(&plan)?;
-        if !arguments.dry_run {
-            agreed.propose(&plan)?;
+    let holder =
+        (!arguments.dry_run).then(|| restore.hold(cut.min(users_cut), &attempt)).transpose()?.flatten();
+    let mut plan = match restore.plan(layout, attempt, cut, users_cut) {
+        Ok(plan) => plan,
+        Err(error) => {
+            let is_only_run = interrupted.is_none() && arguments.node.is_none() && !store::is_failure(&error);
+            holder.filter(|_| is_only_run).into_iter().for_each(Holder::release);
+            return Err(error);
         }
-    }
-    source.check_present(&plan.partitions, &source.keys()?).map_err(|error| refusal(cut, error))?;
-
+    };
     let mut written = None;
     if !arguments.dry_run {
-        target.begin(&plan.attempt.name, &plan.cluster_id)?;
-        written = Some(write::all(&source, &plan, &target).map_err(|error| {
-            anyhow!(
-                "the restore of cut {} did not finish: {error:#}\nYou can run it again. If the backup is damaged, \
-                 `semel backup verify --all` shows which cuts are intact.",
-                cut.number
-            )
-        })?);
-        agreement.iter().try_for_each(|agreed| agreed.finish(&plan))?;
-        target.finish()?;
+        restore.target.begin(&plan)?;
+        written = match write::all(arguments, &restore.source, &restore.store, &mut plan, &restore.target) {
+            Ok(written) => Some(written),
+            Err(error) => return Err(unfinished(cut, &error, holder)),
+        };
+        let is_last = restore.agreement.as_ref().map_or(Ok(true), |agreed| agreed.finish(&plan))?;
+        restore.target.finish()?;
+        holder.filter(|_| is_last).into_iter().for_each(Holder::release);
     }
-    report::restored(arguments, &source, &plan, &target, written.as_ref(), terminal);
+    report::restored(arguments, &restore.source, &plan, &restore.target, written.as_ref(), terminal);
     Ok(())
 }
 
-fn attempt(
-    arguments: &RestoreArgs,
-    agreement: Option<&Agreement>,
-    interrupted: Option<String>,
-) -> Result<Attempt> {
-    let now = RealClock::new().now();
-    let Some((agreed, name)) = agreement.zip(arguments.name.clone()) else {
-        // The same name gives the same prefix, where tiered objects may be already.
-        let name = interrupted.unwrap_or_else(|| RealEntropy.uuid().to_string());
-        return Ok(Attempt { name, time: now });
-    };
-    if interrupted.as_ref() != Some(&name) {
-        agreed.check_first_time()?;
+impl<'a> Restore<'a> {
+    fn open(arguments: &'a RestoreArgs, target: Target) -> Result<Self> {
+        let open = |url| store::open("--new-store", url, &arguments.new_settings, arguments.store.wait);
+        let new_store = arguments.new_store.as_deref().map(open).transpose()?;
+        let mut sources = Source::all(&arguments.store)?;
+        let root = new_store.as_ref().or(sources.first().map(|source| &source.root));
+        let agreement = match (root, &arguments.name, arguments.node) {
+            (Some(root), Some(name), Some(node)) => Some(Agreement::read(root, name, node)?),
+            _ => None,
+        };
+        // The nodes that were faster may have a backup of their own by now.
+        sources
+            .retain(|source| agreement.as_ref().is_none_or(|agreed| !agreed.has_created(&source.cluster_id)));
+        let source = Source::only(sources)?;
+        Ok(Self {
+            arguments,
+            store: new_store.unwrap_or_else(|| source.root.clone()),
+            source,
+            agreement,
+            target,
+        })
     }
-    Ok(Attempt { name, time: agreed.time(now) })
+
+    fn attempt(&self, interrupted: Option<&Interrupted>) -> Result<Attempt> {
+        let now = RealClock::new().now();
+        let Some((agreed, name)) = self.agreement.as_ref().zip(self.arguments.name.clone()) else {
+            // The same name gives the same prefix, where tiered objects may be already.
+            let name = interrupted.map_or_else(|| RealEntropy.uuid().to_string(), |run| run.name.clone());
+            let inputs = interrupted.and_then(|run| run.inputs.as_ref());
+            return Ok(Attempt { name, time: inputs.map_or(now, |inputs| inputs.time) });
+        };
+        if interrupted.is_none_or(|run| run.name != name) {
+            agreed.check_first_time()?;
+        }
+        Ok(Attempt { name, time: agreed.time(now) })
+    }
+
+    /// The cut and the users' cut. Where the options leave a choice, it is that of the first node or the first run.
+    fn cuts(&self, interrupted: Option<&Interrupted>, terminal: &Terminal<'_>) -> Result<(CutName, CutName)> {
+        let Self { arguments, source, .. } = self;
+        let inputs =
+            interrupted.and_then(|run| run.inputs.as_ref()).filter(|one| one.source == source.cluster_id);
+        let earlier = match &self.agreement {
+            Some(agreed) => agreed.cuts()?,
+            None => inputs.map(|inputs| (inputs.cut, inputs.users_cut)),
+        };
+        let find = |number: Option<u64>| number.map_or(Ok(None), |number| source.find(number));
+        let cut = match find(earlier.map(|(cut, _)| cut).filter(|_| !arguments.which.is_given()))? {
+            Some(cut) => cut,
+            None => source.choose(&arguments.which, terminal)?,
+        };
+        let earlier = earlier.filter(|(number, _)| *number == cut.number && arguments.users_cut.is_none());
+        match find(earlier.map(|(_, users_cut)| users_cut))? {
+            Some(users_cut) => Ok((cut, users_cut)),
+            None => Ok((cut, source.numbered(arguments.users_cut)?)),
+        }
+    }
+
+    /// `None` with keys that cannot write.
+    fn hold(&self, cut: CutName, attempt: &Attempt) -> Result<Option<Holder>> {
+        match Holder::new(&self.source.bucket, cut.number, &attempt.name) {
+            Err(error) if error.is_unavailable() => Err(error.into()),
+            held => Ok(held.ok()),
+        }
+    }
+
+    /// Also checks whatever can be checked without a download of the records.
+    fn plan(&mut self, layout: Layout, attempt: Attempt, cut: CutName, users_cut: CutName) -> Result<Plan> {
+        let Self { arguments, source, .. } = &*self;
+        let refusal = |error| with_alternative(source, cut, error);
+        let data = source.load(cut).map_err(refusal)?;
+        let users = if users_cut == cut { Ok(data.clone()) } else { source.load(users_cut) };
+        let of_users = || {
+            format!(
+                "cannot take users, ACLs and schemas from cut {}; choose another with --users-cut",
+                users_cut.number
+            )
+        };
+        let users = users.with_context(of_users)?;
+        let mut plan = Plan::new(arguments, layout, attempt, &data, &users)?;
+        self.agreement.iter().try_for_each(|agreed| agreed.check(&plan))?;
+        source.check_present(&plan.partitions).map_err(refusal)?;
+        plan.add_schemas(
+            DeletedSchemas::find(source, &arguments.schema_topic, &data, &users).with_context(of_users)?,
+        );
+
+        let unwritable = |what: &str| {
+            format!("{what}: use keys that can write, or name the new cluster's store with --new-store")
+        };
+        if plan.partitions.iter().any(|saved| saved.tier.is_some()) {
+            store::check_writable(&self.store.under(&plan.cluster_id))
+                .with_context(|| unwritable("cannot copy the tiered records"))?;
+        }
+        self.target.check_writable(&plan)?;
+        if let Some(agreed) = &mut self.agreement {
+            store::check_writable(&agreed.bucket)
+                .with_context(|| unwritable("cannot tell the other nodes of this restore"))?;
+            if !self.arguments.dry_run {
+                agreed.propose(&plan)?;
+            }
+        }
+        Ok(plan)
+    }
 }
 
-fn with_alternative(source: &Source, failed: CutName, error: &anyhow::Error) -> anyhow::Error {
-    let check = |name, keys: &_| source.check_present(&source.load(name)?.partitions()?, keys);
-    let mut older = source.cuts.iter().rev().filter(|name| name.number <= failed.number).take(SEARCHED_MAX);
-    let found = source.keys().ok().and_then(|keys| older.find(|name| check(**name, &keys).is_ok()));
+/// The hold stays if the restore can be resumed.
+fn unfinished(cut: CutName, error: &anyhow::Error, holder: Option<Holder>) -> anyhow::Error {
+    let advice = if store::is_failure(error) || error.chain().any(|cause| cause.is::<std::io::Error>()) {
+        "Run the same command again to resume it."
+    } else if holder.map(Holder::release).is_some() {
+        "If the backup is damaged, `semel backup verify --all` shows which cuts are intact."
+    } else {
+        "The cut may be damaged, or may have expired: only keys that can write keep it during a restore. `semel backup verify --all` \
+         shows which cuts are intact."
+    };
+    anyhow!("the restore of cut {} did not finish: {error:#}\n{advice}", cut.number)
+}
+
+fn with_alternative(source: &Source, failed: CutName, error: anyhow::Error) -> anyhow::Error {
+    if store::is_failure(&error) {
+        return error;
+    }
+    let check = |name| source.check_present(&source.load(name)?.partitions()?);
+    let older = block_on(NewestFirst::new(&source.bucket, failed.number)).into_iter().flat_map(|mut cuts| {
+        std::iter::from_fn(move || {
+            block_on(cuts.find(|cut| cut.is_complete && cut.number <= failed.number)).ok()?
+        })
+    });
+    let outcomes = older.take(SEARCHED_MAX).map(|name| (name, check(name)));
+    let found = outcomes
+        .take_while(|(_, checked)| !checked.as_ref().is_err_and(store::is_failure))
+        .find(|(_, checked)| checked.is_ok());
     let advice = match found {
-        Some(CutName { number, time: at, .. }) => {
+        Some((CutName { number, time: at, .. }, _)) => {
             format!(
                 "Cut {number} of {} has all its objects. To restore it, use --cut {number} --users-cut {number}.",
-                time(*at)
+                time(at)
             )
         }
         None => "`semel backup verify --all` shows which cuts are intact.".to_owned(),

@@ -1,34 +1,39 @@
 //! One cluster's backup: choosing a cut, and downloading its parts.
 
-use std::collections::BTreeSet;
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, OnceLock, PoisonError},
+    time::{Duration, Instant},
+};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use bytes::Bytes;
-use futures::{
-    StreamExt as _,
-    executor::{block_on, block_on_stream},
-    stream,
-};
-use semel_backup::{CutManifest, CutName, Extent, PartitionCopy};
-use semel_bucket::{Bucket, BucketConfig, SETTING_PREFIX};
+use futures::{StreamExt as _, executor::block_on, stream::FuturesOrdered};
+use semel_backup::{CutManifest, CutName, DATA, Extent, NewestFirst, OBJECT_BYTES, ObjectId, PartitionCopy};
+use semel_bucket::{Bucket, Throttle};
 use semel_log::PartitionName;
 use semel_metadata::{ClusterImage, CoordinatorKind, Topic, tier::TierPointer};
 use semel_model::TopicPartition;
 use semel_tier::Entry;
 
-use crate::{StoreArgs, Terminal, arguments::CutArgs, report::time, workers};
+use crate::{StoreArgs, Terminal, arguments::CutArgs, report::time, store, workers};
 
-/// What one thread downloads ahead.
-const READ_AHEAD_BYTES: u32 = 32 << 20;
-const READ_AHEAD_REQUESTS: u32 = 16;
+/// What all threads download ahead.
+const READ_AHEAD_BYTES: u64 = 96 << 20;
+/// And no more than arrives in this time.
+const READ_AHEAD_TIME: Duration = Duration::from_secs(4);
+/// Of one thread.
+const READ_AHEAD_REQUESTS: usize = 32;
 const MANIFEST_BYTES_MAX: u64 = 64 << 20;
 
 pub(crate) struct Source {
     pub(crate) root: Bucket,
     pub(crate) cluster_id: String,
-    /// Oldest first, and never empty.
-    pub(crate) cuts: Vec<CutName>,
-    bucket: Bucket,
+    /// When the command began.
+    pub(crate) newest: CutName,
+    pub(crate) bucket: Bucket,
+    throttle: Throttle,
+    rate: Option<u64>,
 }
 
 /// A cut with its metadata.
@@ -49,16 +54,17 @@ pub(crate) struct SavedPartition {
 impl Source {
     /// Every cluster that has a cut, or the one that is named.
     pub(crate) fn all(arguments: &StoreArgs) -> Result<Vec<Self>> {
-        let (root, mut sources) = (open_store(arguments)?, Vec::new());
+        let root = store::open("--from", &arguments.from, &arguments.settings, arguments.wait)?;
+        let mut sources = Vec::new();
         let ids = match &arguments.cluster_id {
             Some(id) => vec![id.clone()],
             None => block_on(root.list_dirs(""))?,
         };
         for cluster_id in ids.into_iter().filter(|id| id != crate::agreement::PREFIX) {
             let bucket = root.under(&cluster_id);
-            let cuts = block_on(semel_backup::list_cuts(&bucket))?;
-            if !cuts.is_empty() {
-                sources.push(Self { root: root.clone(), cluster_id, cuts, bucket });
+            if let Some(newest) = last_cut(&bucket, 0, |_| true)? {
+                let (root, throttle, rate) = (root.clone(), Throttle::default(), arguments.rate);
+                sources.push(Self { root, cluster_id, newest, bucket, throttle, rate });
             }
         }
         Ok(sources)
@@ -67,8 +73,7 @@ impl Source {
     /// Errors: there is not exactly one.
     pub(crate) fn only(mut sources: Vec<Self>) -> Result<Self> {
         if sources.len() > 1 {
-            let describe =
-                |one: &Self| format!("{} (last cut at {})", one.cluster_id, time(one.newest().time));
+            let describe = |one: &Self| format!("{} (last cut at {})", one.cluster_id, time(one.newest.time));
             let clusters: Vec<_> = sources.iter().map(describe).collect();
             bail!(
                 "the store has backups of several clusters; choose one with --cluster-id: {}",
@@ -80,35 +85,40 @@ impl Source {
         )
     }
 
-    pub(crate) fn newest(&self) -> CutName {
-        self.cuts[self.cuts.len() - 1]
+    /// All that can be restored, oldest first.
+    pub(crate) fn cuts(&self) -> Result<Vec<CutName>> {
+        Ok(block_on(semel_backup::list_cuts(&self.bucket))?)
+    }
+
+    pub(crate) fn find(&self, number: u64) -> Result<Option<CutName>> {
+        Ok(block_on(semel_backup::numbered_cut(&self.bucket, number))?)
     }
 
     pub(crate) fn numbered(&self, number: Option<u64>) -> Result<CutName> {
-        let Some(number) = number else { return Ok(self.newest()) };
-        let found = self.cuts.iter().rfind(|cut| cut.number == number);
-        found.copied().with_context(|| format!("there is no cut {number}; see `semel backup list`"))
+        let Some(number) = number else { return Ok(self.newest) };
+        self.find(number)?.with_context(|| format!("there is no cut {number}; see `semel backup list`"))
     }
 
     pub(crate) fn choose(&self, which: &CutArgs, terminal: &Terminal<'_>) -> Result<CutName> {
         let Some(text) = &which.at else { return self.numbered(which.cut) };
         let at = (terminal.parse_time)(text)
             .with_context(|| format!("--at {text:?} is not a time such as 2027-01-31T09:30Z"))?;
-        let found = self.cuts.iter().rfind(|cut| cut.time <= at).copied();
-        found.with_context(|| {
-            format!(
-                "there is no cut at or before {}; the oldest is from {}",
-                time(at),
-                time(self.cuts[0].time)
-            )
-        })
+        match last_cut(&self.bucket, self.newest.number, |cut| cut.time <= at)? {
+            Some(found) => Ok(found),
+            None => {
+                let oldest = self.oldest()?.unwrap_or(self.newest);
+                bail!("there is no cut at or before {}; the oldest is from {}", time(at), time(oldest.time))
+            }
+        }
+    }
+
+    fn oldest(&self) -> Result<Option<CutName>> {
+        Ok(block_on(semel_backup::oldest_cut(&self.bucket))?)
     }
 
     /// Whether the cluster's backup retention has deleted a cut since it was listed.
     pub(crate) fn has_expired(&self, name: CutName) -> Result<bool> {
-        Ok(block_on(semel_backup::list_cuts(&self.bucket))?
-            .first()
-            .is_some_and(|oldest| oldest.number > name.number))
+        Ok(self.oldest()?.is_some_and(|oldest| oldest.number > name.number))
     }
 
     pub(crate) fn load(&self, name: CutName) -> Result<LoadedCut> {
@@ -121,12 +131,39 @@ impl Source {
         Ok(block_on(semel_backup::log_extents(&self.bucket, &partition.copy))?)
     }
 
-    /// In order, each checked against its checksum.
-    pub(crate) fn download(&self, extents: &[Extent]) -> impl Iterator<Item = Result<Bytes>> {
-        let largest = extents.iter().map(|extent| extent.len).fold(1, u32::max);
-        let requests = (READ_AHEAD_BYTES / largest).clamp(1, READ_AHEAD_REQUESTS) as usize;
-        let reads = stream::iter(extents).map(move |extent| semel_backup::read_extent(&self.bucket, extent));
-        block_on_stream(reads.buffered(requests)).map(|read| Ok(read?))
+    /// In order, each checked against its checksum. So many `streams` share the read-ahead.
+    pub(crate) fn download(&self, extents: &[Extent], streams: usize) -> impl Iterator<Item = Result<Bytes>> {
+        let (mut left, mut reads, began) = (extents.iter().peekable(), FuturesOrdered::new(), Instant::now());
+        let (mut begun, mut done) = (0, 0);
+        std::iter::from_fn(move || {
+            // On a slow link, what is under way is lost to an interruption.
+            let soon = (done as f64 * READ_AHEAD_TIME.div_duration_f64(began.elapsed())) as u64;
+            let window = soon.max(OBJECT_BYTES as u64).min(READ_AHEAD_BYTES / streams.max(1) as u64);
+            while let Some(extent) = left.peek().copied() {
+                let len = u64::from(extent.len);
+                if reads.is_empty() {
+                    self.pace(len);
+                } else if reads.len() == READ_AHEAD_REQUESTS
+                    || begun - done + len > window
+                    || self.rate.is_some_and(|rate| self.throttle.try_admit(len, rate).is_some())
+                {
+                    break;
+                }
+                begun += len;
+                reads.push_back(async move { (len, semel_backup::read_extent(&self.bucket, extent).await) });
+                left.next();
+            }
+            let (len, read) = block_on(reads.next())?;
+            done += len;
+            Some(read.map_err(Into::into))
+        })
+    }
+
+    /// Blocks until a download fits the rate.
+    fn pace(&self, bytes: u64) {
+        while let Some(left) = self.rate.and_then(|rate| self.throttle.try_admit(bytes, rate)) {
+            std::thread::sleep(left);
+        }
     }
 
     /// With their keys; the manifest comes last.
@@ -134,10 +171,15 @@ impl Source {
         let Some(pointer) = partition.tier.as_ref().filter(|pointer| !pointer.is_empty()) else {
             return Ok(Vec::new());
         };
+        let failure = &OnceLock::new();
         let get = |key: String| async move {
-            self.bucket.get(&key, MANIFEST_BYTES_MAX).await.map_err(|error| error.to_string())
+            let read = self.bucket.get(&key, MANIFEST_BYTES_MAX).await;
+            read.map_err(|error| failure.get_or_init(|| error).to_string())
         };
         block_on(semel_tier::keys(partition.id, pointer, get)).or_else(|why| {
+            if let Some(error) = failure.get().cloned().map(anyhow::Error::new).filter(store::is_failure) {
+                return Err(error);
+            }
             // The new cluster finds the records by their objects' names, so it needs no list.
             let stored = block_on(self.bucket.list(&semel_tier::directory(partition.id)))?;
             let found: Vec<_> = stored.iter().filter_map(|object| Entry::parse(&object.key)).collect();
@@ -147,27 +189,42 @@ impl Source {
     }
 
     pub(crate) fn download_tiered(&self, key: &str, entry: &Entry) -> Result<Bytes> {
+        self.pace(entry.size.into());
         let bytes = block_on(self.bucket.get(key, entry.size.into()))?;
         entry.verify(&bytes).map_err(|why| anyhow!("{key} is damaged: {why}"))?;
         Ok(bytes)
     }
 
-    /// The keys of all the cluster's objects.
-    pub(crate) fn keys(&self) -> Result<BTreeSet<String>> {
-        Ok(block_on(self.bucket.list(""))?.into_iter().map(|listed| listed.key).collect())
-    }
-
-    /// Errors: an object that these partitions need is not among `keys`. Reads no records.
-    pub(crate) fn check_present(&self, partitions: &[SavedPartition], keys: &BTreeSet<String>) -> Result<()> {
+    /// Errors: an object that these partitions need does not exist. Reads no records.
+    pub(crate) fn check_present(&self, partitions: &[SavedPartition]) -> Result<()> {
+        let owners = Mutex::new(BTreeMap::new());
         workers::for_each(partitions, |partition| {
-            let extents = self.extents(partition)?.into_iter().chain(partition.key_extents());
-            let tiered = self.tiered_objects(partition)?.into_iter().map(|(key, _)| key);
-            match extents.map(|extent| extent.object.key()).chain(tiered).find(|key| !keys.contains(key)) {
+            let objects = self.extents(partition)?.into_iter().chain(partition.key_extents());
+            let objects = objects.map(|extent| (extent.object, &partition.name));
+            owners.lock().unwrap_or_else(PoisonError::into_inner).extend(objects);
+            let mut tiered: Vec<_> =
+                self.tiered_objects(partition)?.into_iter().map(|(key, _)| key).collect();
+            tiered.sort_unstable();
+            match block_on(
+                self.bucket.find_missing(&semel_tier::directory(partition.id), tiered.into_iter()),
+            )? {
                 Some(key) => bail!("{}: {key} is missing", partition.name),
                 None => Ok(()),
             }
-        })
+        })?;
+        let owners = owners.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let missing = block_on(self.bucket.find_missing(DATA, owners.keys().map(ObjectId::key)))?;
+        match missing.as_deref().and_then(ObjectId::parse) {
+            Some(object) => bail!("{}: {} is missing", owners[&object], object.key()),
+            None => Ok(()),
+        }
     }
+}
+
+/// The last cut that can be restored and `is_wanted`. The search for the newest begins at the number `hint`.
+fn last_cut(bucket: &Bucket, hint: u64, is_wanted: impl Fn(&CutName) -> bool) -> Result<Option<CutName>> {
+    let mut cuts = block_on(NewestFirst::new(bucket, hint))?;
+    Ok(block_on(cuts.find(|cut| cut.is_complete && is_wanted(cut)))?)
 }
 
 impl LoadedCut {
@@ -204,18 +261,4 @@ impl SavedPartition {
     pub(crate) fn bytes(&self) -> u64 {
         self.copy.bytes() + self.tier.as_ref().map_or(0, |pointer| pointer.bytes)
     }
-}
-
-/// A broker's variables count too, so that an init container can share them.
-fn open_store(arguments: &StoreArgs) -> Result<Bucket> {
-    let (mut config, url) = (BucketConfig::new(arguments.from.clone()), format!("{SETTING_PREFIX}url"));
-    ensure!(arguments.settings.iter().all(|(name, _)| *name != url), "give {url} with --from");
-    let variables = std::env::vars_os().filter_map(|(name, value)| {
-        let name = name.to_str()?.strip_prefix("SEMEL_SETTINGS__")?.to_lowercase().replace('_', ".");
-        (name.starts_with(SETTING_PREFIX) && name != url).then_some((name, value.into_string().ok()?))
-    });
-    for (name, value) in variables.chain(arguments.settings.iter().cloned()) {
-        config.set(&name, &value)?;
-    }
-    Ok(Bucket::open(&config)?)
 }

@@ -17,25 +17,29 @@ use crate::{
     Terminal, VerifyArgs,
     report::{cut_json, time},
     source::{SavedPartition, Source},
-    workers,
+    store, workers,
 };
 
-/// A store that is down would otherwise cost a timeout for each object.
+/// Of one cut.
 const PROBLEMS_MAX: usize = 100;
 
 pub(crate) fn run(arguments: &VerifyArgs, terminal: &Terminal<'_>) -> Result<()> {
     let source = Source::only(Source::all(&arguments.store)?)?;
-    let names =
-        if arguments.all { source.cuts.clone() } else { vec![source.choose(&arguments.which, terminal)?] };
+    let names = if arguments.all { source.cuts()? } else { vec![source.choose(&arguments.which, terminal)?] };
     let verifier = Verifier { source, findings: Mutex::default() };
     let (mut cuts, mut failed) = (Vec::new(), 0);
     for name in names {
-        let stopped = verifier.check_cut(name).err().map(|error| format!("{error:#}"));
+        let stopped = match verifier.check_cut(name) {
+            Err(error) if store::is_failure(&error) => {
+                return Err(error.context(format!("cannot tell whether cut {} is intact", name.number)));
+            }
+            checked => checked.err().map(|error| format!("{error:#}")),
+        };
         let problems: Vec<_> =
             std::mem::take(&mut verifier.findings().problems).into_iter().chain(stopped).collect();
         if arguments.all
             && !problems.is_empty()
-            && name != verifier.source.newest()
+            && name != verifier.source.newest
             && verifier.source.has_expired(name)?
         {
             continue;
@@ -91,10 +95,11 @@ impl Verifier {
     fn check_cut(&self, name: CutName) -> Result<()> {
         let partitions = self.source.load(name)?.partitions()?;
         let bar = workers::progress_bar(name.number, partitions.iter().map(SavedPartition::bytes).sum());
+        let threads = partitions.len().min(workers::THREADS);
         workers::for_each(&partitions, |partition| {
             let extents = self.note(partition, self.source.extents(partition))?.unwrap_or_default();
-            self.check_extents(partition, extents, check_batches, &bar)?;
-            self.check_extents(partition, partition.key_extents().collect(), |_, _| Ok(()), &bar)
+            self.check_extents(partition, extents, check_batches, (threads, &bar))?;
+            self.check_extents(partition, partition.key_extents().collect(), |_, _| Ok(()), (threads, &bar))
         })?;
         for partition in &partitions {
             let objects = self.note(partition, self.source.tiered_objects(partition))?.unwrap_or_default();
@@ -115,12 +120,12 @@ impl Verifier {
         partition: &SavedPartition,
         extents: Vec<Extent>,
         check: fn(&Extent, Bytes) -> Result<()>,
-        bar: &ProgressBar,
+        (threads, bar): (usize, &ProgressBar),
     ) -> Result<()> {
         let (known, new): (Vec<_>, Vec<_>) =
             extents.into_iter().partition(|extent| self.findings().extents.contains(extent));
         bar.inc(known.iter().map(|extent| u64::from(extent.len)).sum());
-        for (extent, read) in new.iter().zip(self.source.download(&new)) {
+        for (extent, read) in new.iter().zip(self.source.download(&new, threads)) {
             let checked = read.and_then(|bytes| {
                 check(extent, bytes).with_context(|| format!("{} is damaged", extent.object.key()))
             });
@@ -132,8 +137,11 @@ impl Verifier {
         Ok(())
     }
 
-    /// Records a failure as a problem. Errors: there are too many to go on.
+    /// Records a failure as a problem. Errors: there are too many to go on, or the store has failed.
     fn note<T>(&self, partition: &SavedPartition, result: Result<T>) -> Result<Option<T>> {
+        if result.as_ref().is_err_and(store::is_failure) {
+            return result.map(Some);
+        }
         let problems = &mut self.findings().problems;
         problems.extend(result.as_ref().err().map(|error| format!("{}: {error:#}", partition.name)));
         ensure!(problems.len() < PROBLEMS_MAX, "stopped after {PROBLEMS_MAX} problems");

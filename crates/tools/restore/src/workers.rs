@@ -11,10 +11,10 @@ use std::{
 use anyhow::Result;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 
-const THREADS: usize = 8;
+pub(crate) const THREADS: usize = 8;
 
 /// Begins the items in order, and no further one after the first error.
-pub(crate) fn for_each<T: Sync>(items: &[T], work: impl Fn(&T) -> Result<()> + Sync) -> Result<()> {
+pub(crate) fn for_each<'a, T: Sync>(items: &'a [T], work: impl Fn(&'a T) -> Result<()> + Sync) -> Result<()> {
     let (next, failure) = (AtomicUsize::new(0), OnceLock::new());
     thread::scope(|scope| {
         for _ in 0..THREADS.min(items.len()) {

@@ -6,6 +6,7 @@ use semel_metadata::Broker;
 use semel_model::BrokerId;
 
 pub(crate) const MARKERS_DIR: &str = "claims";
+const INTERVAL_MS_MAX: u64 = 600_000;
 
 /// One run of a broker. A copy of a cluster counts through the same broker epochs, but its incarnation ids are random.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,7 +20,7 @@ pub(crate) struct Claimant {
 pub(crate) struct Marker {
     pub(crate) claimant: Claimant,
     pub(crate) sequence: u64,
-    /// The longest time until the claimant's next marker.
+    /// The longest time until the claimant lists the markers again, and so answers a new one.
     pub(crate) interval: Duration,
 }
 
@@ -44,7 +45,7 @@ impl Marker {
         Some(Self {
             claimant: Claimant { broker: BrokerId(broker.parse().ok()?), incarnation },
             sequence: sequence.parse().ok()?,
-            interval: Duration::from_millis(interval.parse::<u16>().ok()?.into()),
+            interval: Duration::from_millis(interval.parse().ok().filter(|ms| *ms <= INTERVAL_MS_MAX)?),
         })
     }
 }

@@ -1,9 +1,9 @@
 //! Decides from the markers in the store whether this cluster, and only this one, uses the prefix. No I/O and no clock.
 //!
-//! A broker renews its marker only while the controllers confirm that it is unfenced. So every such member must have a marker, and
-//! any other marker must stop changing. One that stops is from a broker that ended, however the metadata has been recovered or
-//! rebuilt since. One that keeps changing is another cluster's. Until that is known, writes continue, because objects have unique
-//! names, and deletes wait.
+//! A broker writes a marker only while the controllers confirm that it is unfenced. So every such member must have one. It renews its
+//! marker whenever any other marker is new or has changed, which asks that marker's broker to do the same. One that does not answer is
+//! from a broker that ended, however the metadata has been recovered or rebuilt since. One that keeps answering is another cluster's.
+//! Until that is known, writes continue, because objects have unique names, and deletes wait.
 
 mod marker;
 #[cfg(test)]
@@ -47,6 +47,8 @@ pub(crate) enum Verdict {
 pub(crate) struct Claim {
     /// Whether this broker has stored a marker.
     pub(crate) has_written: bool,
+    /// Whether an outsider's marker is new or has changed since this broker's last renewal.
+    pub(crate) is_challenged: bool,
     outsiders: BTreeMap<Claimant, Outsider>,
     missing_since: BTreeMap<Claimant, Instant>,
 }
@@ -73,6 +75,8 @@ impl Claim {
         self.outsiders.retain(|one, _| newest.contains_key(one) && !members.contains(one));
         for marker in newest.values().filter(|marker| !members.contains(&marker.claimant)) {
             let new = Outsider { sequence: marker.sequence, renewals: 0, unchanged_since: Some(now) };
+            self.is_challenged |=
+                self.outsiders.get(&marker.claimant).is_none_or(|one| one.sequence < marker.sequence);
             self.outsiders.entry(marker.claimant).or_insert(new).observe(marker, now);
         }
         let missing = members.iter().filter(|one| !newest.contains_key(one));

@@ -114,3 +114,18 @@ fn the_key_format_is_stable() {
         assert_eq!(Marker::parse(other), None);
     }
 }
+
+#[test]
+fn only_a_new_or_changed_outsider_is_answered() {
+    let mut claim = Claim::default();
+    for (listing, expected) in [
+        (&[(ME, 1), (PEER, 1)][..], false),
+        (&[(ME, 1), (PEER, 2)], false),
+        (&[(ME, 1), (PEER, 2), (TWIN, 1)], true),
+        (&[(ME, 2), (PEER, 3), (TWIN, 1)], false),
+        (&[(ME, 2), (PEER, 3), (TWIN, 2)], true),
+    ] {
+        claim.judge(ME, &[ME, PEER].into(), &markers(listing), INTERVAL, Instant::now());
+        assert_eq!(std::mem::take(&mut claim.is_challenged), expected, "{listing:?}");
+    }
+}

@@ -252,7 +252,10 @@ impl Holes<'_> {
         offset: Offset,
     ) -> Result<bool, Failure> {
         let count = i64::from(batch.1.record_count);
+        // A restore gives its offset gap an age by a marker of no producer.
+        let is_hole = batch.1.attributes.is_control() && batch.1.producer_id == ProducerId::NONE;
         Ok(count > 0
+            && !is_hole
             && (offset < batch.1.base_offset.plus(count)
                 || offset <= self.trimmed(slice, batch)?.header.last_offset()))
     }

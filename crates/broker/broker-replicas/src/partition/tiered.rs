@@ -4,7 +4,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use semel_kafka_wire::ErrorCode;
-use semel_log::{RetentionError, TimestampOffset};
+use semel_log::{RetentionError, RetentionLimits, TimestampOffset};
 use semel_metadata::{ClusterImage, tier::TierPointer};
 use semel_model::{
     LeaderEpoch, MetadataIndex, Offset, OffsetRange, Timestamp, TopicName, TopicPartition, causes::one_line,
@@ -74,13 +74,16 @@ pub struct TierStatus {
     pub has_lost_marker: bool,
     /// Of all that is not uploaded.
     pub local_bytes: u64,
+    /// See [`semel_store::Store::expired_in_both_tiers`].
+    pub expired_end: Offset,
 }
 
 impl TierStatus {
     /// Blocks. Errors: NOT_LEADER_OR_FOLLOWER, KAFKA_STORAGE_ERROR.
     pub fn of(partition: &Arc<Partition>, now: Timestamp) -> Result<Self, Failure> {
         TieredLog(partition).follow_start();
-        let (lag, mut state) = (partition.settings.load().tier.copy_lag, partition.lock());
+        let (settings, mut state) = (partition.settings.load().tier, partition.lock());
+        let limits = RetentionLimits { age: settings.retention_ms, bytes: settings.retention_bytes };
         let store = &mut state.store;
         if store.replica.role() != RoleKind::Leader || store.log.has_failed() {
             return Err(Failure::new(
@@ -91,14 +94,16 @@ impl TierStatus {
         let (tier, local_start) = (store.replica.tier.clone(), store.log.log_start_offset());
         let mut due = OffsetRange { start: tier.end().max(local_start), end: tier.end().max(local_start) };
         if tier.mode == TierMode::Copying {
-            due = partition.directory().reserve().cover(|| store.due_for_upload(now, lag)).map_err(
-                |error| {
+            due = partition
+                .directory()
+                .reserve()
+                .cover(|| store.due_for_upload(now, settings.copy_lag))
+                .map_err(|error| {
                     if let RetentionError::Storage(cause) = &error {
                         partition.directory().trouble(cause);
                     }
                     Failure::new(ErrorCode::KafkaStorageError, one_line(&error))
-                },
-            )?;
+                })?;
         }
         let (local_bytes, is_unsynced) = (store.log.bytes_from(due.start), store.log.durable_end() < due.end);
         let first_open = store.replica.first_open_transaction_offset();
@@ -106,6 +111,7 @@ impl TierStatus {
             leader_epoch: store.replica.leader_epoch(),
             due_bytes: local_bytes.saturating_sub(store.log.bytes_from(due.end)),
             bound: store.upload_bound(),
+            expired_end: store.expired_in_both_tiers(now, limits).unwrap_or(Offset::ZERO),
             has_lost_marker: first_open.is_some_and(|first| is_uploaded(&store.replica, first)),
             blocked_at: first_open.filter(|first| *first < due.end && due.start < due.end),
             tier,

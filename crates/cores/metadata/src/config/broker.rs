@@ -364,6 +364,8 @@ settings! {
     SEMEL_AUTO_REASSIGN_RATE: i64 = bytes_per_second("semel.auto.reassign.rate", "52428800").at_least(1).live().decided_by(Controller);
     /// How often the cluster is backed up to semel.object.store.url. 0 disables backups.
     SEMEL_BACKUP_INTERVAL_MS: i64 = millis("semel.backup.interval.ms", "0").at_least(0).live().decided_by(Controller);
+    /// The rate at which each broker uploads for backups. No cut completes while it is below the rate at which the broker's partitions grow.
+    SEMEL_BACKUP_MAX_BYTES_PER_SECOND: i64 = bytes_per_second("semel.backup.max.bytes.per.second", NO_LIMIT).at_least(1).live();
     /// How far back in time a backup can be restored. While backups are enabled, the newest cut is always kept.
     SEMEL_BACKUP_RETENTION_MS: i64 = millis("semel.backup.retention.ms", "604800000").at_least(1).live().decided_by(Controller);
     /// The maximum number of replicas on a broker. New topics and partitions that would exceed it are rejected. Reassignments and
@@ -441,10 +443,12 @@ settings! {
     SEMEL_OBJECT_STORE_ENDPOINT: String = plain("semel.object.store.endpoint", UNSET).of_node();
     /// The region of an S3 bucket. If unset, it is AWS_REGION, AWS_DEFAULT_REGION or us-east-1.
     SEMEL_OBJECT_STORE_REGION: String = plain("semel.object.store.region", UNSET).of_node();
-    /// How long one request to the object store may take, including its retries.
+    /// How long a request to the object store may make no progress, including its retries.
     SEMEL_OBJECT_STORE_REQUEST_TIMEOUT_MS: i32 = millis("semel.object.store.request.timeout.ms", "30000").at_least(100).of_node();
     /// Whether S3 requests name the bucket in the path or in the host name.
     SEMEL_OBJECT_STORE_S3_ADDRESSING: String = plain("semel.object.store.s3.addressing", "path").one_of(&["path", "virtual"]).of_node();
+    /// The id, ARN or alias of the KMS key with which S3 encrypts new objects. If unset, the bucket's default encryption applies.
+    SEMEL_OBJECT_STORE_S3_KMS_KEY: String = plain("semel.object.store.s3.kms.key", UNSET).of_node();
     /// The location of tiered topics and backups: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX`, `az://ACCOUNT/CONTAINER/PREFIX` or
     /// `file:///DIRECTORY`. Set it on every broker.
     SEMEL_OBJECT_STORE_URL: String = plain("semel.object.store.url", UNSET).decided_by(Controller);

@@ -2,11 +2,14 @@
 //!
 //! A builder without credentials falls back to the instance metadata service, so every other branch must supply them or fail.
 
-use std::{path::Path, sync::Arc};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use object_store::{
     ObjectStore, RetryConfig,
-    aws::{AmazonS3Builder, AmazonS3ConfigKey as S3Key},
+    aws::{AmazonS3Builder, AmazonS3ConfigKey as S3Key, Checksum},
     azure::{AzureConfigKey, MicrosoftAzureBuilder},
     gcp::GoogleCloudStorageBuilder,
 };
@@ -22,6 +25,15 @@ use crate::{
 const GOOGLE_KEY_FILE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
 
 type Built = Result<Arc<dyn ObjectStore>, Error>;
+
+/// Forms of requests that some S3 stores require and others refuse. Each is tried once the usual form is refused.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Dialect {
+    /// Object Lock requires a checksum header on uploads.
+    pub(super) sends_checksums: bool,
+    /// For a store without DeleteObjects.
+    pub(super) deletes_singly: bool,
+}
 
 pub(super) struct ClientFactory {
     service: Service,
@@ -46,6 +58,14 @@ impl ClientFactory {
             }
             Service::Google { .. } | Service::Azure { .. } => {}
         }
+        if matches!(service, Service::Google { .. })
+            && config.authentication == Authentication::InstanceMetadata
+            && let Some(path) = gcloud_file().filter(|path| path.exists())
+        {
+            let problem =
+                format!("{} would be used instead of the metadata service: move it away", path.display());
+            return Err(Error::setting("authentication", problem));
+        }
         if !config.region.as_deref().is_none_or(is_name) {
             return Err(Error::setting("region", "expected a name such as eu-west-1"));
         }
@@ -63,11 +83,15 @@ impl ClientFactory {
         self.config.credentials_file.as_deref()
     }
 
+    pub(super) const fn has_dialects(&self) -> bool {
+        matches!(self.service, Service::S3 { .. })
+    }
+
     /// `keys` is the contents of the credentials file.
-    pub(super) fn build(&self, keys: Option<&str>) -> Built {
+    pub(super) fn build(&self, keys: Option<&str>, dialect: Dialect) -> Built {
         let credentials = Credentials::new(keys, &self.config.variables);
         match &self.service {
-            Service::S3 { bucket } => self.s3(bucket, &credentials),
+            Service::S3 { bucket } => self.s3(bucket, &credentials, dialect),
             Service::Google { bucket } => {
                 self.google(bucket, keys.ok_or_else(|| credentials.missing(GOOGLE_KEY_FILE)))
             }
@@ -75,7 +99,7 @@ impl ClientFactory {
         }
     }
 
-    fn s3(&self, bucket: &str, credentials: &Credentials) -> Built {
+    fn s3(&self, bucket: &str, credentials: &Credentials, dialect: Dialect) -> Built {
         let pod_identity = credentials.get("AWS_CONTAINER_CREDENTIALS_FULL_URI")?;
         let mut options = match self.config.authentication {
             Authentication::Keys => vec![
@@ -113,11 +137,19 @@ impl ClientFactory {
             (S3Key::Endpoint, self.endpoint.as_deref()),
             (S3Key::Region, self.config.region.as_deref()),
         ]);
-        let builder = AmazonS3Builder::new()
+        let mut builder = AmazonS3Builder::new()
             .with_bucket_name(bucket)
+            .with_disable_bulk_delete(dialect.deletes_singly)
             .with_virtual_hosted_style_request(self.config.is_virtual_hosted)
             .with_http_connector(self.transport.clone())
             .with_retry(no_retries());
+        if dialect.sends_checksums {
+            // The signature needs this digest anyway.
+            builder = builder.with_checksum_algorithm(Checksum::SHA256);
+        }
+        if let Some(key) = &self.config.kms_key {
+            builder = builder.with_sse_kms_encryption(key);
+        }
         let builder = given(options).fold(builder, |builder, (key, value)| builder.with_config(key, value));
         Ok(Arc::new(builder.build().map_err(describe)?))
     }
@@ -203,7 +235,12 @@ fn given<K>(options: Vec<(K, Option<&str>)>) -> impl Iterator<Item = (K, &str)> 
     options.into_iter().filter_map(|(key, value)| Some((key, value?)))
 }
 
-/// [`Transport`] retries instead. The library would log every attempt, and would not repeat a truncated listing.
+/// The library prefers this file to the metadata service, and cannot be told otherwise.
+fn gcloud_file() -> Option<PathBuf> {
+    Some(Path::new(&std::env::var_os("HOME")?).join(".config/gcloud/application_default_credentials.json"))
+}
+
+/// [`crate::transfer`] retries instead. The library would log every attempt, and would not repeat a truncated listing.
 fn no_retries() -> RetryConfig {
     RetryConfig { max_retries: 0, ..RetryConfig::default() }
 }

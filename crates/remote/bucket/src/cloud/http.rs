@@ -1,4 +1,4 @@
-//! Sends `object_store`'s requests with Semel's HTTP client, and retries them. All of them are idempotent.
+//! Sends `object_store`'s requests with Semel's HTTP client, and tells what a response means.
 
 use std::{collections::BTreeMap, fmt, io, path::PathBuf, sync::Arc, time::Duration};
 
@@ -8,26 +8,22 @@ use http_body_util::BodyExt as _;
 use hyper::{
     Method, Request, Response, StatusCode,
     body::Body as _,
-    header::{ACCEPT_ENCODING, HeaderValue},
+    header::{ACCEPT_ENCODING, HeaderValue, RANGE, RETRY_AFTER},
+    http::response::Parts,
 };
 use object_store::{
     ClientOptions,
     client::{HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService},
 };
 use parking_lot::Mutex;
-use semel_http_client::{Client, Endpoint};
-use semel_model::{Backoff, causes::one_line_without_repeats};
-use tokio::time::Instant;
+use semel_http_client::{Client, Endpoint, UploadProgress};
+use semel_model::causes::one_line_without_repeats;
 use url::Url;
 
-use crate::{BucketConfig, Error, bucket::within, location::is_name};
+use crate::{BucketConfig, Error, error::Kind, location::is_name, transfer::Progress};
 
-const RETRIES_MAX: u32 = 4;
-const BACKOFF: Backoff = Backoff { first: Duration::from_millis(50), max: Duration::from_millis(400) };
 /// The limit for a response that is not an object, such as one page of a listing.
 const RESPONSE_BYTES_MAX: u64 = 32 << 20;
-/// A request up to this size takes no noticeable time to send.
-const SMALL_REQUEST_BYTES: usize = 64 << 10;
 
 /// Marks a request that reads an object, and limits its response.
 #[derive(Clone, Copy)]
@@ -38,82 +34,19 @@ pub(super) struct Transport {
     /// By origin: the store, and the service that issues its credentials.
     pools: Arc<Mutex<BTreeMap<String, Arc<Client>>>>,
     ca_file: Option<PathBuf>,
-    timeout: Duration,
 }
 
-enum AttemptError {
-    Retriable(Error),
-    Permanent(Error),
+/// A request that is under way.
+struct Exchange<'a> {
+    transport: &'a Transport,
+    origin: String,
+    progress: Arc<Progress>,
+    has_failed_handshake: bool,
 }
 
 impl Transport {
     pub(super) fn new(config: &BucketConfig) -> Self {
-        Self { pools: Arc::default(), ca_file: config.ca_file.clone(), timeout: config.request_timeout }
-    }
-
-    async fn send(&self, request: &Request<Bytes>) -> Result<HttpResponse, Error> {
-        let origin =
-            Url::parse(&request.uri().to_string()).map_err(Error::new)?.origin().ascii_serialization();
-        let (start, mut retries) = (Instant::now(), 0);
-        loop {
-            // A pooled connection that has died silently must not use up the whole timeout.
-            let is_quick = retries == 0 && request.body().len() <= SMALL_REQUEST_BYTES;
-            let error =
-                match self.attempt(&origin, request, self.timeout / if is_quick { 3 } else { 1 }).await {
-                    Ok(response) => return Ok(response),
-                    Err(AttemptError::Permanent(error)) => return Err(error),
-                    Err(AttemptError::Retriable(error)) => error,
-                };
-            let pause = BACKOFF.jittered(retries + 1, getrandom::u64().unwrap_or(0));
-            // Stopping early reports the cause instead of a timeout.
-            if retries == RETRIES_MAX || start.elapsed() + pause > self.timeout / 4 * 3 {
-                return Err(error);
-            }
-            tokio::time::sleep(pause).await;
-            retries += 1;
-        }
-    }
-
-    async fn attempt(
-        &self,
-        origin: &str,
-        request: &Request<Bytes>,
-        head_timeout: Duration,
-    ) -> Result<HttpResponse, AttemptError> {
-        let failed = |cause: String| AttemptError::Retriable(Error::new(format!("{origin}: {cause}")));
-        let sent = within(head_timeout, async { self.pool(origin).await?.send(request.clone()).await }).await;
-        let response = sent
-            .unwrap_or_else(|error| Err(io::Error::new(io::ErrorKind::TimedOut, error)))
-            .map_err(|error| {
-                // A new pool has no dead connections, and reads a renewed CA.
-                if matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::InvalidData) {
-                    self.pools.lock().remove(origin);
-                }
-                failed(error.to_string())
-            })?;
-        let (head, mut body) = response.into_parts();
-        let object = request.extensions().get::<ObjectBytesMax>();
-        let limit = object.filter(|_| head.status.is_success()).map_or(RESPONSE_BYTES_MAX, |max| max.0);
-        let check =
-            |size| if size > limit { Err(AttemptError::Permanent(Error::too_large(limit))) } else { Ok(()) };
-        let announced = body.size_hint().lower();
-        check(announced)?;
-        let mut bytes = Vec::with_capacity(announced.min(RESPONSE_BYTES_MAX) as usize);
-        while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|error| failed(one_line_without_repeats(&error.without_url())))?;
-            let data = frame.into_data().unwrap_or_default();
-            check((bytes.len() + data.len()) as u64)?;
-            bytes.extend_from_slice(&data);
-        }
-        if !head.status.is_success() {
-            return Err(rejection(
-                origin,
-                head.status,
-                &bytes,
-                object.is_some() || request.method() == Method::DELETE,
-            ));
-        }
-        Ok(Response::from_parts(head, bytes.into()))
+        Self { pools: Arc::default(), ca_file: config.ca_file.clone() }
     }
 
     async fn pool(&self, origin: &str) -> io::Result<Arc<Client>> {
@@ -126,27 +59,85 @@ impl Transport {
     }
 }
 
+impl Exchange<'_> {
+    async fn run(&mut self, mut request: Request<Bytes>) -> Result<HttpResponse, Error> {
+        let (object, progress) =
+            (request.extensions().get::<ObjectBytesMax>().copied(), self.progress.clone());
+        let is_for_object = object.is_some() || request.method() == Method::DELETE;
+        let has_range = request.headers().contains_key(RANGE);
+        request.extensions_mut().insert(UploadProgress(Arc::new(move || progress.advance())));
+        let sent = async { self.transport.pool(&self.origin).await?.send(request).await }.await;
+        self.has_failed_handshake =
+            sent.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::InvalidData);
+        let failed = |cause: String| Error::of(Kind::Unreachable, format!("{}: {cause}", self.origin));
+        let (head, mut body) = sent.map_err(|error| failed(error.to_string()))?.into_parts();
+
+        let expected = if has_range { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
+        let limit = object.filter(|_| head.status.is_success()).map_or(RESPONSE_BYTES_MAX, |max| max.0);
+        let (other, announced) = (Mutex::default(), body.size_hint().lower());
+        let buffer =
+            if object.is_some() && head.status == expected { &self.progress.received } else { &other };
+        let (start, mut size) = (buffer.lock().len(), 0);
+        buffer.lock().reserve_exact(announced.min(limit).min(RESPONSE_BYTES_MAX) as usize);
+        loop {
+            self.progress.advance();
+            if size.max(announced) > limit {
+                return Err(Error::too_large(limit));
+            }
+            let Some(frame) = body.frame().await else { break };
+            let frame = frame.map_err(|error| failed(one_line_without_repeats(&error.without_url())))?;
+            let data = frame.into_data().unwrap_or_default();
+            size += data.len() as u64;
+            buffer.lock().extend_from_slice(&data);
+        }
+        let bytes = match start {
+            0 => std::mem::take(&mut *buffer.lock()),
+            _ => buffer.lock().split_off(start),
+        };
+        if !head.status.is_success() {
+            return Err(rejection(&self.origin, &head, &bytes, is_for_object));
+        }
+        Ok(Response::from_parts(head, bytes.into()))
+    }
+}
+
+/// A new pool has no dead connections, and reads a renewed CA.
+impl Drop for Exchange<'_> {
+    fn drop(&mut self) {
+        if self.has_failed_handshake || self.progress.has_timed_out() {
+            self.transport.pools.lock().remove(&self.origin);
+        }
+    }
+}
+
 /// Keeps only the error's code: S3 repeats the request's headers in the body, including its session token.
-fn rejection(origin: &str, status: StatusCode, body: &[u8], is_for_object: bool) -> AttemptError {
-    let body = String::from_utf8_lossy(body);
+fn rejection(origin: &str, head: &Parts, body: &[u8], is_for_object: bool) -> Error {
+    let (status, body) = (head.status, String::from_utf8_lossy(body));
     let code = body.split_once("<Code>").and_then(|(_, rest)| rest.split_once('<')).map(|(code, _)| code);
     let code = code.filter(|code| is_name(code));
-    let hint = match (status.as_u16(), code) {
-        (404, None | Some("NoSuchKey" | "BlobNotFound")) if is_for_object => {
-            return AttemptError::Permanent(Error::not_found());
+    let retry_after = || head.headers.get(RETRY_AFTER)?.to_str().ok()?.parse().ok().map(Duration::from_secs);
+    let (kind, hint) = match (status.as_u16(), code) {
+        (404, Some("NoSuchKey" | "BlobNotFound")) if is_for_object => return Error::not_found(),
+        // A gateway's own page says nothing about the object.
+        (404, None) => (Kind::Unreachable, ": check semel.object.store.endpoint, and that the bucket exists"),
+        (404, _) => (Kind::Other, ": check that the bucket exists"),
+        (301, _) | (_, Some("AuthorizationHeaderMalformed")) => {
+            (Kind::Other, ": check semel.object.store.region")
         }
-        (404, _) => ": check that the bucket exists",
-        (301, _) | (_, Some("AuthorizationHeaderMalformed")) => ": check semel.object.store.region",
-        (_, Some("RequestTimeTooSkewed")) => ": check this host's clock",
-        (401 | 403, _) => ": check the credentials and their permissions",
-        _ => "",
+        (_, Some("RequestTimeTooSkewed")) => (Kind::Other, ": check this host's clock"),
+        (_, Some("InvalidObjectState")) => {
+            (Kind::Other, ": the object is archived, so restore it in the store")
+        }
+        (401 | 403, _) => (Kind::Forbidden, ": check the credentials and their permissions"),
+        (405 | 501, _) | (400, Some("InvalidRequest" | "MissingContentMD5")) => (Kind::Unsupported, ""),
+        (408 | 429 | 500.., _)
+        | (_, Some("RequestTimeout" | "OperationAborted" | "KMS.ThrottlingException")) => {
+            (Kind::Busy(retry_after()), "")
+        }
+        _ => (Kind::Other, ""),
     };
     let shown = code.map(|code| format!(" ({code})")).unwrap_or_default();
-    let error = Error::new(format!("{origin} responded with {status}{shown}{hint}"));
-    match (status.as_u16(), code) {
-        (408 | 429 | 500 | 502.., _) | (_, Some("RequestTimeout")) => AttemptError::Retriable(error),
-        _ => AttemptError::Permanent(error),
-    }
+    Error::of(kind, format!("{origin} responded with {status}{shown}{hint}"))
 }
 
 #[async_trait]
@@ -156,7 +147,13 @@ impl HttpService for Transport {
         // A compressed response would lack the object's length.
         head.headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
         let request = Request::from_parts(head, body.collect().await?.to_bytes());
-        self.send(&request).await.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))
+        let failed = |error: Error| HttpError::new(HttpErrorKind::Unknown, error);
+        let url = Url::parse(&request.uri().to_string()).map_err(|error| failed(Error::new(error)))?;
+        let (origin, progress) = (url.origin().ascii_serialization(), Progress::current());
+        Exchange { transport: self, origin, progress, has_failed_handshake: false }
+            .run(request)
+            .await
+            .map_err(failed)
     }
 }
 

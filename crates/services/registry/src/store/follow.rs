@@ -237,6 +237,8 @@ impl Follower<'_> {
             // A loss that the metadata does not show. Other instances may have seen higher ids.
             self.highest_id = self.highest_id.max(ceilings.own);
         }
+        // A restore gives the topic a new id, and keeps its records.
+        let is_copy = self.highest_id <= stored && self.read.state.is_own() && self.log_start_offset == 0;
         self.highest_id = self.highest_id.max(ceilings.others);
         if i64::from(stored) < self.log_start_offset && (stored == 0 || !self.read.state.repairs().is_empty())
         {
@@ -244,11 +246,20 @@ impl Follower<'_> {
             self.highest_id = self.highest_id.max(self.log_start_offset.try_into().unwrap_or(0));
         }
         if stored < self.highest_id {
-            tracing::error!(
-                topic = self.store.topic,
-                reserved_up_to = self.highest_id,
-                "the schema topic may have lost records; their ids will not be reused"
-            );
+            let (topic, reserved_up_to) = (&self.store.topic, self.highest_id);
+            if is_copy {
+                tracing::info!(
+                    topic,
+                    reserved_up_to,
+                    "the schema topic is a copy; the ids that its original may have given out are skipped"
+                );
+            } else {
+                tracing::error!(
+                    topic,
+                    reserved_up_to,
+                    "the schema topic may have lost records; their ids will not be reused"
+                );
+            }
             self.read.state.reserve_ids(self.highest_id);
             self.owes_repairs = true;
         }

@@ -1,13 +1,17 @@
 //! The new cluster's metadata. It is computed without I/O, a clock or entropy, so every node arrives at the same.
 
 pub(crate) mod layout;
-mod settings;
+pub(crate) mod settings;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use anyhow::{Result, bail, ensure};
+use bytes::Bytes;
 use semel_backup::CutName;
 use semel_metadata::{
     ClusterImage, ConfigResource, PartitionState, Record, Topic,
@@ -17,16 +21,20 @@ use semel_metadata::{
     tier::{self, TierPointer},
 };
 use semel_model::{
-    BrokerEpoch, BrokerId, ControllerEpoch, MetadataIndex, PartitionEpoch, ProducerId, Timestamp, TopicId,
-    TopicName, TopicPartition,
+    BrokerEpoch, BrokerId, ControllerEpoch, MetadataIndex, Millis, PartitionEpoch, ProducerId, Timestamp,
+    TopicId, TopicName, TopicPartition,
 };
 use sha2::{Digest as _, Sha256};
 
-use self::layout::Layout;
+use self::{layout::Layout, settings::AgeLimits};
 use crate::{
     RestoreArgs,
+    schemas::DeletedSchemas,
     source::{LoadedCut, SavedPartition},
 };
+
+/// 10 Mbit/s.
+const SLOW_BYTES_PER_MS: u64 = 1250;
 
 /// What distinguishes two restores with the same options.
 pub(crate) struct Attempt {
@@ -37,6 +45,8 @@ pub(crate) struct Attempt {
 pub(crate) struct Plan {
     pub(crate) attempt: Attempt,
     pub(crate) layout: Layout,
+    /// Of the cluster that was backed up.
+    pub(crate) source_id: String,
     pub(crate) cut: CutName,
     pub(crate) users_cut: CutName,
     pub(crate) offset_gap: i64,
@@ -47,9 +57,14 @@ pub(crate) struct Plan {
     pub(crate) image: ClusterImage,
     /// With the ids that they had in the source.
     pub(crate) partitions: Vec<SavedPartition>,
-    /// The limits of retention that are replaced by -1, by topic and setting.
+    /// The limits of retention and compaction that are lifted, by topic and setting.
     pub(crate) suspended: BTreeMap<TopicName, BTreeMap<&'static str, i64>>,
     pub(crate) notes: Vec<String>,
+    /// What would remove records of a topic for their age.
+    age_limits: Vec<AgeLimits>,
+    schema_topic: String,
+    /// The records that register deleted schemas again.
+    schemas: Vec<(Bytes, Bytes)>,
 }
 
 impl Plan {
@@ -65,6 +80,7 @@ impl Plan {
             summary: summary(arguments, &layout, data, users),
             attempt,
             layout,
+            source_id: data.cut.cluster_id.clone(),
             cut: data.cut.name,
             users_cut: users.cut.name,
             offset_gap: arguments.offset_gap,
@@ -73,6 +89,9 @@ impl Plan {
             partitions: Vec::new(),
             suspended: BTreeMap::new(),
             notes: Vec::new(),
+            age_limits: Vec::new(),
+            schema_topic: arguments.schema_topic.clone(),
+            schemas: Vec::new(),
         };
         plan.add_settings(&data.image);
         for (_, record) in users.image.records() {
@@ -114,9 +133,36 @@ impl Plan {
         }
         arguments.drop_tiered.iter().try_for_each(|position| plan.drop_tiered(position))?;
         plan.add_mirrors(&data.image);
+        // The nodes of such a restore cannot tell when it ends.
+        let bytes: u64 =
+            arguments.node.map_or(0, |_| plan.partitions.iter().map(SavedPartition::bytes).sum());
+        plan.suspend_for_age(
+            arguments,
+            plan.attempt.time.plus(Millis((bytes / SLOW_BYTES_PER_MS).cast_signed())),
+        );
         plan.add_notes(&data.image, &users.image);
         plan.seal(arguments, &data.image);
         Ok(plan)
+    }
+
+    pub(crate) fn add_schemas(&mut self, DeletedSchemas { records, revived, replaced }: DeletedSchemas) {
+        self.schemas = records;
+        let mut note = |text: &str, names: BTreeSet<String>| {
+            let names = (!names.is_empty()).then(|| semel_input::escaped(&joined(names, ", ")).into_owned());
+            self.notes.extend(names.map(|names| format!("{text}: {names}")));
+        };
+        note("these subjects get back versions that were deleted permanently after the cut", revived);
+        let advice = format!(
+            "these subjects lack versions that were replaced after the cut, so some records may need --users-cut {}",
+            self.cut.number
+        );
+        note(&advice, replaced);
+    }
+
+    /// The keys and values that follow a partition's saved records.
+    pub(crate) fn revived_schemas(&self, saved: &SavedPartition) -> &[(Bytes, Bytes)] {
+        let is_schemas = saved.name.topic.as_str() == self.schema_topic && saved.id.partition.0 == 0;
+        if is_schemas && self.image.mirrored(saved.id.topic).is_none() { &self.schemas } else { &[] }
     }
 
     /// A partition's topic and replicas in the new cluster.

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use semel_metadata::{
     ClusterImage, ConfigResource, Record, Topic,
-    config::{FileOwner, Source, StaticConfigs, broker, resolve_topic, topic::*},
+    config::{Effective, FileOwner, Source, StaticConfigs, broker, resolve_topic, topic::*},
     retention::suspended,
 };
-use semel_model::BrokerId;
+use semel_model::{BrokerId, Timestamp, TopicName};
 
 use super::{Plan, joined};
 use crate::RestoreArgs;
@@ -21,7 +21,7 @@ const COUNTS: [&str; 5] = [
     broker::TRANSACTION_STATE_LOG_REPLICATION_FACTOR.name(),
 ];
 /// These are about the old brokers and their files.
-const OBSOLETE: [&str; 3] = [
+pub(crate) const OBSOLETE: [&str; 3] = [
     FOLLOWER_REPLICATION_THROTTLED_REPLICAS.name(),
     LEADER_REPLICATION_THROTTLED_REPLICAS.name(),
     SEMEL_COORDINATOR_SKIP_DAMAGED.name(),
@@ -36,6 +36,33 @@ const PRESERVED: [&str; 7] = [
     SEMEL_IDEMPOTENCY_KEYS.name(),
     SEMEL_IDEMPOTENCY_WINDOW_MS.name(),
 ];
+
+/// A topic's settings by which time removes records.
+#[derive(Clone)]
+pub(super) struct AgeLimits {
+    topic: TopicName,
+    /// By a metadata recovery.
+    was_paused: bool,
+    retention_ms: Option<i64>,
+    tombstone_ms: Option<i64>,
+    compaction_lags: [(&'static str, i64); 2],
+}
+
+/// A topic's settings on one of its leaders.
+pub(crate) fn effective(source: &ClusterImage, topic: &Topic) -> Effective {
+    let leader = topic.iter().find_map(|(_, state)| state.leader).unwrap_or(BrokerId::NONE);
+    let file = source.file(FileOwner::Broker(leader)).into_iter().flatten();
+    let file: StaticConfigs = file.map(|(name, value)| (name.to_string(), value.to_string())).collect();
+    resolve_topic(source, leader, &file, &topic.configs)
+}
+
+/// Those of the [`PRESERVED`] settings that came from a broker.
+pub(crate) fn inherited(settings: &Effective) -> impl Iterator<Item = (&'static str, &str)> {
+    let preserved = PRESERVED.into_iter().filter_map(|name| settings.get(name));
+    let of_broker =
+        preserved.filter(|setting| matches!(setting.source, Source::StaticBroker | Source::DynamicBroker));
+    of_broker.map(|setting| (setting.def.name, &*setting.value))
+}
 
 impl Plan {
     /// Features, quotas, and the settings of the cluster and of groups.
@@ -71,16 +98,9 @@ impl Plan {
         for (name, value) in topic.configs.iter().filter(|(name, _)| !OBSOLETE.contains(&&***name)) {
             self.set(resource(), name, Some(value));
         }
-        let leader = topic.iter().find_map(|(_, state)| state.leader).unwrap_or(BrokerId::NONE);
-        let file = source.file(FileOwner::Broker(leader)).into_iter().flatten();
-        let file: StaticConfigs = file.map(|(name, value)| (name.to_string(), value.to_string())).collect();
-        let before = resolve_topic(source, leader, &file, &topic.configs);
-        for setting in PRESERVED.into_iter().filter_map(|name| before.get(name)) {
-            if matches!(setting.source, Source::StaticBroker | Source::DynamicBroker)
-                && !topic.name.is_internal()
-            {
-                self.set(resource(), setting.def.name, Some(&setting.value));
-            }
+        let before = effective(source, topic);
+        for (name, value) in inherited(&before).filter(|_| !topic.name.is_internal()) {
+            self.set(resource(), name, Some(value));
         }
         if topic.name.is_internal() && factor < 3 {
             // Without it, the controller adds replicas when there are more brokers.
@@ -88,34 +108,59 @@ impl Plan {
         } else if before.size(MIN_INSYNC_REPLICAS) > factor {
             self.set(resource(), MIN_INSYNC_REPLICAS.name(), Some(&factor.to_string()));
         }
-        // Whoever names a cut may be after its oldest records. Whoever takes a fresh one wants to carry on as before.
-        let is_old = arguments.which.is_given()
-            || self.attempt.time.since(self.cut.time).get() > before.value(RETENTION_MS) / 10;
+        if arguments.keep_retention {
+            return;
+        }
+        let has_policy = |name| before.value(CLEANUP_POLICY).iter().any(|policy| policy == name);
+        let limit = |key| Some(before.value(key)).filter(|limit| *limit >= 0 && has_policy("delete"));
+        let is_compacted = has_policy("compact") && !topic.name.is_internal();
         // The old cluster did not act on these settings, which may be outdated.
         let was_paused = !suspended(topic, source).is_empty();
-        let has_policy = |name| before.value(CLEANUP_POLICY).iter().any(|policy| policy == name);
         // A backup has records that compaction has removed since, so the restored log is larger until it is compacted again.
-        for (key, is_at_risk) in [(RETENTION_MS, is_old), (RETENTION_BYTES, has_policy("compact"))] {
-            if (is_at_risk || was_paused)
-                && before.value(key) >= 0
-                && has_policy("delete")
-                && !arguments.keep_retention
+        if let Some(bytes) = limit(RETENTION_BYTES).filter(|_| was_paused || has_policy("compact")) {
+            self.suspend(&topic.name, RETENTION_BYTES.name(), bytes, -1);
+        }
+        // The registry reads all of its topic at each start.
+        let has_readers = is_compacted && !topic.name.as_str().starts_with(&arguments.schema_topic);
+        self.age_limits.push(AgeLimits {
+            topic: topic.name.clone(),
+            was_paused,
+            retention_ms: limit(RETENTION_MS),
+            tombstone_ms: (has_readers || was_paused && has_policy("compact"))
+                .then(|| before.value(DELETE_RETENTION_MS)),
+            compaction_lags: [MIN_COMPACTION_LAG_MS, MAX_COMPACTION_LAG_MS]
+                .map(|key| (key.name(), before.value(key))),
+        });
+    }
+
+    /// Suspends what would remove much of the cut if the cluster started at `now`.
+    pub(crate) fn suspend_for_age(&mut self, arguments: &RestoreArgs, now: Timestamp) {
+        let age = now.since(self.cut.time).get();
+        for limits in self.age_limits.clone() {
+            let is_old = |limit: &i64| limits.was_paused || age > limit / 10;
+            // Whoever names a cut may be after its oldest records. Whoever takes a fresh one wants to carry on as before.
+            if let Some(limit) =
+                limits.retention_ms.filter(|limit| arguments.which.is_given() || is_old(limit))
             {
-                self.set(resource(), key.name(), Some("-1"));
-                self.suspended.entry(topic.name.clone()).or_default().insert(key.name(), before.value(key));
+                self.suspend(&limits.topic, RETENTION_MS.name(), limit, -1);
+            }
+            // A batch has the time at which its tombstones go, so only a pause of compaction keeps them.
+            if limits.tombstone_ms.as_ref().is_some_and(is_old) {
+                for (name, lag) in limits.compaction_lags.into_iter().filter(|(_, lag)| *lag < i64::MAX) {
+                    self.suspend(&limits.topic, name, lag, i64::MAX);
+                }
             }
         }
-        if was_paused && has_policy("compact") && !arguments.keep_retention {
-            let (name, lag) = (MIN_COMPACTION_LAG_MS.name(), before.value(MIN_COMPACTION_LAG_MS));
-            self.set(resource(), name, Some(&i64::MAX.to_string()));
-            if before.value(MAX_COMPACTION_LAG_MS) < i64::MAX {
-                self.set(resource(), MAX_COMPACTION_LAG_MS.name(), Some(&i64::MAX.to_string()));
-            }
-            self.notes.push(format!(
-                "compaction of {} was paused after a metadata recovery, and stays so until you set {name} again; it was {lag}",
-                topic.name
-            ));
+    }
+
+    fn suspend(&mut self, topic: &TopicName, name: &'static str, was: i64, lifted: i64) {
+        if self.suspended.is_empty() {
+            self.notes.push(
+                "topics with suspended retention or compaction grow until you run `semel topic alter TOPIC --set SETTING=VALUE`".to_owned(),
+            );
         }
+        self.set(ConfigResource::Topic(topic.clone()), name, Some(&lifted.to_string()));
+        self.suspended.entry(topic.clone()).or_default().insert(name, was);
     }
 
     pub(super) fn add_notes(&mut self, source: &ClusterImage, users: &ClusterImage) {
@@ -150,11 +195,6 @@ impl Plan {
         );
         if users.access_control().is_some() {
             self.notes.push("until the new brokers have authorizer.class.name and a node identity, every user has full access".to_owned());
-        }
-        if !self.suspended.is_empty() {
-            self.notes.push(
-                "topics with suspended retention grow until you run `semel topic alter TOPIC --set SETTING=VALUE`".to_owned(),
-            );
         }
     }
 

@@ -175,6 +175,19 @@ fn retention_is_suspended_for_a_cut_that_is_named_or_old() {
 }
 
 #[test]
+fn what_has_aged_during_the_restore_is_suspended_at_its_end() {
+    let policy = set(ConfigResource::Topic(TopicName::new("t").unwrap()), "cleanup.policy", "compact,delete");
+    let (mut plan, Cli { arguments }) =
+        (plan("", &[policy]), Cli::parse_from("restore --from f --to d".split(' ')));
+    for (hours, expected) in
+        [(2, &[][..]), (3, &["min.compaction.lag.ms"]), (17, &["min.compaction.lag.ms", "retention.ms"])]
+    {
+        plan.suspend_for_age(&arguments, Timestamp(CUT_TIME + hours * 3_600_000));
+        assert_eq!(plan.suspended.values().flat_map(BTreeMap::keys).copied().collect::<Vec<_>>(), expected);
+    }
+}
+
+#[test]
 fn no_mirror_resumes() {
     for (phase, expected) in [
         (Phase::Promoting, Some((Phase::Copying, true))),

@@ -8,21 +8,33 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 use anyhow::Result;
 use bytes::Bytes;
 use semel_group::{Config, Group, Record, share::Change};
+use semel_metadata::ClusterImage;
 use semel_model::{LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp};
 use semel_record::Batch;
 use semel_rsm::{StateMachine as _, Stored as _};
 
 const BATCH_BYTES: usize = 256 << 10;
 
-pub(super) struct GroupShard(Group);
+pub(crate) struct GroupShard(Group);
 
 impl GroupShard {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(Group::new(Arc::new(Config::default())))
     }
 
-    pub(super) fn replay(&mut self, batches: Bytes) -> Result<()> {
+    pub(crate) fn replay(&mut self, batches: Bytes) -> Result<()> {
         Ok(semel_shard::read::<Group>(batches, |record| self.0.apply(record), |_| {})?)
+    }
+
+    /// Each group's committed offset in each partition of a topic.
+    pub(crate) fn offsets_in(&self, topic: &str) -> Vec<(String, PartitionIndex, Offset)> {
+        let offsets = self.0.snapshot().into_iter().filter_map(|record| match record {
+            Record::Offset { key, offset: Some(offset) } if &*key.topic == topic => {
+                Some((key.group_id.to_string(), key.partition, offset.offset))
+            }
+            _ => None,
+        });
+        offsets.collect()
     }
 
     /// The committed offsets and share groups' progress, and the producers whose undecided offsets are dropped. A group that has
@@ -31,6 +43,7 @@ impl GroupShard {
         &self,
         now: Timestamp,
         gaps: &BTreeMap<(&str, PartitionIndex), Range<Offset>>,
+        image: &ClusterImage,
     ) -> Result<(Vec<Batch>, Vec<ProducerId>)> {
         let (mut records, mut aborted) = (self.0.snapshot(), Vec::new());
         records.retain_mut(|record| match record {
@@ -48,6 +61,15 @@ impl GroupShard {
                 let group = Arc::make_mut(group);
                 group.members.clear();
                 (group.leader, group.protocol, group.state_since) = (None, None, now);
+                true
+            }
+            Record::Share(_, Change::Progress(id, Some(kept))) => {
+                let gap =
+                    image.topic(id.topic).and_then(|topic| gaps.get(&(topic.name.as_str(), id.partition)));
+                if let Some(gap) = gap.filter(|gap| kept.progress.start == Some(gap.start)) {
+                    let progress = &mut Arc::make_mut(kept).progress;
+                    (progress.start, progress.runs) = (Some(gap.end), Vec::new());
+                }
                 true
             }
             Record::Share(_, Change::Epoch(_) | Change::Progress(..)) => true,

@@ -1,6 +1,6 @@
 //! Carries out a plan: logs, tiered objects, and the controllers' stores.
 
-mod groups;
+pub(crate) mod groups;
 mod replicas;
 pub(crate) mod target;
 
@@ -13,7 +13,11 @@ use std::{
 use anyhow::{Context as _, Result};
 use futures::executor::block_on;
 use indicatif::ProgressBar;
-use semel_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use semel_backup::OBJECT_BYTES;
+use semel_bucket::Bucket;
+use semel_env::{Clock as _, RealClock};
+use semel_model::{LeaderEpoch, Offset, ProducerId, Timestamp};
+use semel_record::BatchBuilder;
 
 use self::{
     groups::GroupShard,
@@ -21,6 +25,7 @@ use self::{
     target::Target,
 };
 use crate::{
+    RestoreArgs,
     plan::{Plan, layout::Node},
     source::{SavedPartition, Source},
     workers,
@@ -35,20 +40,36 @@ pub(crate) struct Written {
     pub(crate) tiered_objects: usize,
 }
 
-/// Everything is durable when it returns.
-pub(crate) fn all(source: &Source, plan: &Plan, target: &Target) -> Result<Written> {
+/// `store` is the new cluster's. Everything is durable when it returns.
+pub(crate) fn all(
+    arguments: &RestoreArgs,
+    source: &Source,
+    store: &Bucket,
+    plan: &mut Plan,
+    target: &Target,
+) -> Result<Written> {
+    // Nodes that are restored separately must write the same.
+    let shared_time = arguments.node.map(|_| plan.attempt.time);
+    let now = || shared_time.unwrap_or_else(|| RealClock::new().now());
+    let written = brokers(source, store, plan, target, &now)?;
+    plan.suspend_for_age(arguments, now());
+    for (_, path) in target.directories.iter().filter(|(node, _)| matches!(node, Node::Controller(_))) {
+        semel_controller::found_among(path, &plan.layout.controllers, plan.image.clone(), now())?;
+    }
+    Ok(written)
+}
+
+fn brokers(
+    source: &Source,
+    store: &Bucket,
+    plan: &Plan,
+    target: &Target,
+    now: &(dyn Fn() -> Timestamp + Sync),
+) -> Result<Written> {
     let mut dirs = BTreeMap::new();
     for (node, path) in &target.directories {
-        match node {
-            Node::Broker(id) => {
-                dirs.insert(*id, BrokerDir::create(path, *id, &plan.cluster_id)?);
-            }
-            Node::Controller(_) => semel_controller::found_among(
-                path,
-                &plan.layout.controllers,
-                plan.image.clone(),
-                plan.attempt.time,
-            )?,
+        if let Node::Broker(id) = node {
+            dirs.insert(*id, BrokerDir::create(path, *id, &plan.cluster_id)?);
         }
     }
     let dirs_of = |saved: &SavedPartition| {
@@ -56,8 +77,13 @@ pub(crate) fn all(source: &Source, plan: &Plan, target: &Target) -> Result<Writt
     };
     let mut partitions: Vec<_> = plan.partitions.iter().filter(|saved| !dirs_of(saved).is_empty()).collect();
     let bar = workers::progress_bar(plan.cut.number, partitions.iter().map(|saved| saved.bytes()).sum());
-    let (writer, aborted) =
-        (Writer { source, plan, bar, first_aborted: Mutex::default() }, Mutex::new(BTreeSet::new()));
+    let busy = partitions
+        .iter()
+        .filter(|saved| saved.copy.bytes() >= OBJECT_BYTES as u64)
+        .take(workers::THREADS)
+        .count();
+    let writer = Writer { source, store, plan, now, busy, bar, first_aborted: Mutex::default() };
+    let aborted = Mutex::new(BTreeSet::new());
 
     partitions.sort_by_key(|saved| Reverse(saved.copy.bytes()));
     workers::for_each(&partitions, |saved| {
@@ -88,7 +114,11 @@ pub(crate) fn all(source: &Source, plan: &Plan, target: &Target) -> Result<Writt
 
 struct Writer<'a> {
     source: &'a Source,
+    store: &'a Bucket,
     plan: &'a Plan,
+    now: &'a (dyn Fn() -> Timestamp + Sync),
+    /// The partitions that are large enough to use their read-ahead.
+    busy: usize,
     bar: ProgressBar,
     first_aborted: Mutex<BTreeMap<String, i64>>,
 }
@@ -107,7 +137,9 @@ impl Writer<'_> {
     /// Returns the producers whose transactions it aborted.
     fn log(&self, saved: &SavedPartition, mut replicas: Replicas<'_>) -> Result<Vec<ProducerId>> {
         let (copy, extents) = (&saved.copy, self.source.extents(saved)?);
-        for bytes in self.source.download(&extents) {
+        let (done, left) = extents.split_at(extents.partition_point(|extent| extent.end <= replicas.end().0));
+        self.bar.inc(done.iter().map(|extent| u64::from(extent.len)).sum());
+        for bytes in self.source.download(left, self.busy) {
             let bytes = bytes?;
             self.bar.inc(bytes.len() as u64);
             replicas.append_saved(bytes, copy)?;
@@ -124,17 +156,16 @@ impl Writer<'_> {
             aborted = replicas.abort_open(epoch, self.plan.cut.time)?;
         }
         if self.has_gap(saved) {
-            let (end, nobody) = (
-                replicas.end().plus(self.plan.offset_gap),
-                ProducerId(self.plan.image.next_producer_id().0 - 1),
-            );
-            // Batches without records have no age. Without this marker, the gap would expire with the old records.
-            replicas.abort(nobody, ProducerEpoch(0), epoch, self.plan.attempt.time)?;
-            replicas.skip_to(end, epoch)?;
+            replicas.append_gap(self.plan.offset_gap, epoch, (self.now)())?;
+        }
+        for (key, value) in self.plan.revived_schemas(saved) {
+            let mut builder = BatchBuilder::new();
+            builder.push(self.plan.attempt.time, Some(key), Some(value), &[]);
+            replicas.append_new(builder.build()?, epoch)?;
         }
         let paths = replicas.close(copy.local_start)?;
         for file in &copy.key_files {
-            replicas::write_file(&paths, &file.name, self.source.download(&file.extents))?;
+            replicas::write_file(&paths, &file.name, self.source.download(&file.extents, self.busy))?;
             self.bar.inc(file.size);
         }
         Ok(aborted)
@@ -142,7 +173,7 @@ impl Writer<'_> {
 
     fn groups(&self, saved: &SavedPartition, mut replicas: Replicas<'_>) -> Result<Vec<ProducerId>> {
         let (mut shard, extents) = (GroupShard::new(), self.source.extents(saved)?);
-        for bytes in self.source.download(&extents) {
+        for bytes in self.source.download(&extents, self.busy) {
             let bytes = bytes?;
             self.bar.inc(bytes.len() as u64);
             shard.replay(bytes)?;
@@ -151,7 +182,7 @@ impl Writer<'_> {
             let (name, end) = (&saved.name, saved.copy.end);
             ((name.topic.as_str(), name.partition), end..end.plus(self.plan.offset_gap))
         });
-        let (batches, aborted) = shard.restored(self.plan.attempt.time, &gaps.collect())?;
+        let (batches, aborted) = shard.restored((self.now)(), &gaps.collect(), &self.plan.image)?;
         for batch in batches {
             replicas.append_new(batch, LeaderEpoch::FIRST)?;
         }
@@ -163,7 +194,7 @@ impl Writer<'_> {
     fn tiered(&self, saved: &SavedPartition) -> Result<usize> {
         let objects = self.source.tiered_objects(saved)?;
         let Some((dir, _)) = objects.last().and_then(|(key, _)| key.rsplit_once('/')) else { return Ok(0) };
-        let to = self.source.root.under(&self.plan.cluster_id);
+        let to = self.store.under(&self.plan.cluster_id);
         let present: BTreeMap<_, _> =
             block_on(to.list(dir))?.into_iter().map(|listed| (listed.key, listed.size)).collect();
         workers::for_each(&objects, |(key, entry)| {

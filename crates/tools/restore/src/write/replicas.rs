@@ -2,8 +2,8 @@
 
 use std::{
     collections::BTreeMap,
-    fs::File,
-    io::Write as _,
+    fs::{self, File},
+    io::{self, Write as _},
     path::{Path, PathBuf},
     sync::{Mutex, PoisonError},
 };
@@ -12,14 +12,16 @@ use anyhow::{Result, ensure};
 use bytes::{Buf as _, Bytes};
 use semel_backup::PartitionCopy;
 use semel_env::{Disk as _, Entropy as _, RealDisk, RealEntropy};
-use semel_log::{CleanupPolicy, DirectoryId, Identity, LogDir, PartitionName};
+use semel_log::{CleanupPolicy, DirectoryId, Identity, LogDir, PartitionName, Recovery};
 use semel_metadata::config::{StaticConfigs, resolve_topic, topic::*};
 use semel_model::{
-    BrokerEpoch, BrokerId, CoordinatorEpoch, LeaderEpoch, Offset, PartitionEpoch, ProducerEpoch, ProducerId,
-    Timestamp, TopicId, TopicPartition,
+    BrokerEpoch, BrokerId, Completeness, CoordinatorEpoch, EpochEnd, LeaderEpoch, Offset, PartitionEpoch,
+    ProducerEpoch, ProducerId, Timestamp, TopicId, TopicPartition,
 };
 use semel_partition::FollowerState;
-use semel_record::{Batch, BatchBuilder, Batches, EndTransactionMarker, Outcome, control::end_txn_marker};
+use semel_record::{
+    Batch, BatchBuilder, BatchHeader, Batches, EndTransactionMarker, Outcome, control::end_txn_marker,
+};
 use semel_store::{Checkpoints, ClosedLog, Opening, Store};
 
 use crate::{plan::Plan, source::SavedPartition};
@@ -73,22 +75,28 @@ impl<'a> Replicas<'a> {
             cleanup_policy: CleanupPolicy { delete: false, compact },
             ..semel_log::Config::default()
         };
-        let (id, mut closed, mut stores) =
-            (TopicPartition { topic: topic.id, ..saved.id }, ClosedLog::NEW, Vec::new());
-        closed.history.mirror = plan.image.mirror_role(id);
+        let (id, mut stores) = (TopicPartition { topic: topic.id, ..saved.id }, Vec::new());
         for &dir in dirs {
-            let (broker, replica) = (dir.dir.meta().node_id, semel_partition::Config::default());
-            let (mut store, _) = closed.open(
-                &dir.dir,
-                Opening { broker, name, id, log: log.clone(), replica, monotonic: now },
-                now,
-            )?;
-            let (leader_epoch, partition_epoch) = (saved.copy.leader_epoch, PartitionEpoch::FIRST);
-            store.replica.become_follower(FollowerState {
-                leader_epoch,
-                partition_epoch,
-                leader: BrokerId::NONE,
-            })?;
+            let open = |mut closed: ClosedLog| {
+                closed.history.mirror = plan.image.mirror_role(id);
+                let (broker, replica) = (dir.dir.meta().node_id, semel_partition::Config::default());
+                let opening = Opening { broker, name, id, log: log.clone(), replica, monotonic: now };
+                let (mut store, recovery) = closed.open(&dir.dir, opening, now)?;
+                let (leader_epoch, partition_epoch) = (saved.copy.leader_epoch, PartitionEpoch::FIRST);
+                store.replica.become_follower(FollowerState {
+                    leader_epoch,
+                    partition_epoch,
+                    leader: BrokerId::NONE,
+                })?;
+                Ok((store, recovery))
+            };
+            let store = match resume(&dir.dir, saved, now, open) {
+                Some(store) => store,
+                None => {
+                    if_exists(fs::remove_dir_all(dir.dir.path().join(name.to_string())))?;
+                    open(ClosedLog::NEW)?.0
+                }
+            };
             stores.push((dir, store));
         }
         Ok(Self {
@@ -100,8 +108,10 @@ impl<'a> Replicas<'a> {
         })
     }
 
+    /// The shortest. They differ only until they have caught up after an interruption.
     fn first(&self) -> &Store<RealDisk> {
-        &self.stores[0].1
+        let stores = self.stores.iter().map(|(_, store)| store);
+        stores.min_by_key(|store| store.log.log_end_offset()).unwrap_or(&self.stores[0].1)
     }
 
     pub(super) fn end(&self) -> Offset {
@@ -110,8 +120,8 @@ impl<'a> Replicas<'a> {
 
     /// Moves logs that are still empty.
     pub(super) fn start_at(&mut self, offset: Offset) -> Result<()> {
-        if self.first().log.size_in_bytes() == 0 && offset > self.end() {
-            for (_, store) in &mut self.stores {
+        for (_, store) in &mut self.stores {
+            if store.log.size_in_bytes() == 0 && offset > store.log.log_end_offset() {
                 store.start_over(offset, self.now)?;
             }
         }
@@ -151,8 +161,13 @@ impl<'a> Replicas<'a> {
 
     fn append(&mut self, batches: &Bytes) -> Result<()> {
         for (_, store) in &mut self.stores {
-            let segments = store.log.segment_count();
-            store.replicate(batches, self.now)?;
+            let (segments, mut rest) = (store.log.segment_count(), batches.clone());
+            while let Ok(header) = BatchHeader::parse(&rest)
+                && header.next_offset() <= store.log.log_end_offset()
+            {
+                rest.advance(header.size_in_bytes());
+            }
+            store.replicate(&rest, self.now)?;
             // Ended transactions stay in memory until the high watermark passes them, and closed segments stay open until they are synced.
             store.leader_moved(store.log.log_end_offset(), Offset::ZERO)?;
             if store.log.segment_count() > segments {
@@ -190,21 +205,24 @@ impl<'a> Replicas<'a> {
             self.first().replica.active_producers().filter(|row| row.current_txn_first_offset.is_some());
         open.extend(rows.map(|row| (row.producer_id, row.producer_epoch)));
         for (id, producer_epoch) in &open {
-            self.abort(*id, ProducerEpoch(producer_epoch.0.saturating_add(1)), epoch, time)?;
+            let marker =
+                EndTransactionMarker { outcome: Outcome::Abort, coordinator_epoch: CoordinatorEpoch(0) };
+            self.append_new(
+                end_txn_marker(marker, *id, ProducerEpoch(producer_epoch.0.saturating_add(1)), time),
+                epoch,
+            )?;
         }
         Ok(open.into_keys().collect())
     }
 
-    /// Appends an abort marker.
-    pub(super) fn abort(
-        &mut self,
-        id: ProducerId,
-        producer_epoch: ProducerEpoch,
-        epoch: LeaderEpoch,
-        time: Timestamp,
-    ) -> Result<()> {
-        let marker = EndTransactionMarker { outcome: Outcome::Abort, coordinator_epoch: CoordinatorEpoch(0) };
-        self.append_new(end_txn_marker(marker, id, producer_epoch, time), epoch)
+    /// Skips `count` offsets. Batches without records have no age, so the first is a marker of no producer, which readers do not get.
+    /// Without it, the gap would expire with the old records.
+    pub(super) fn append_gap(&mut self, count: i64, epoch: LeaderEpoch, time: Timestamp) -> Result<()> {
+        let end = self.end().plus(count);
+        let marker =
+            EndTransactionMarker { outcome: Outcome::Commit, coordinator_epoch: CoordinatorEpoch(0) };
+        self.append_new(end_txn_marker(marker, ProducerId::NONE, ProducerEpoch::NONE, time), epoch)?;
+        self.skip_to(end, epoch)
     }
 
     /// `start` may be inside the first batch. Returns the logs' directories.
@@ -221,6 +239,32 @@ impl<'a> Replicas<'a> {
         }
         Ok(paths)
     }
+}
+
+/// What an interrupted restore has written of the saved batches, unless that is nothing or in doubt.
+fn resume(
+    dir: &LogDir<RealDisk>,
+    saved: &SavedPartition,
+    now: Timestamp,
+    open: impl Fn(ClosedLog) -> Result<(Store<RealDisk>, Recovery)>,
+) -> Option<Store<RealDisk>> {
+    let (copy, path) = (&saved.copy, dir.path().join(saved.name.to_string()));
+    // The first is rewritten from its state. For the second, every marker has to be seen.
+    let mut closed = ClosedLog::unlisted(dir, &saved.name, false)
+        .filter(|_| !saved.name.topic.is_internal() && copy.open_before_start.is_empty())?;
+    closed.known.log_start_offset = copy.local_start;
+    copy.key_files.iter().try_for_each(|file| if_exists(fs::remove_file(path.join(&file.name)))).ok()?;
+    let (mut store, recovery) = open(closed).ok()?;
+    // What follows the saved batches is written anew.
+    store.diverged(EpochEnd { leader_epoch: store.log.latest_epoch(), end_offset: copy.end }, now).ok()?;
+    let is_intact = recovery.corrupt.is_empty() && recovery.lost.is_none() && !store.log.has_lost_producers();
+    store.replica.completeness = Completeness::Complete;
+    let has_batches = (copy.local_start.plus(1)..=copy.end).contains(&store.log.log_end_offset());
+    (is_intact && has_batches).then_some(store)
+}
+
+fn if_exists(removed: io::Result<()>) -> io::Result<()> {
+    removed.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
 /// Creates the same file in each directory, durably.

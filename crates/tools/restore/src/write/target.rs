@@ -8,21 +8,53 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use semel_env::{Disk as _, RealDisk};
+use indicatif::HumanBytes;
+use semel_env::{Disk as _, Entropy as _, RealDisk, RealEntropy};
 use semel_log::survey::RESTORE_UNFINISHED;
+use semel_model::Timestamp;
 
 use crate::{
     RestoreArgs,
-    plan::layout::{Layout, Node},
+    plan::{
+        Plan,
+        layout::{Layout, Node},
+    },
+    store,
 };
 
-/// Both markers contain `NAME NODE CLUSTER-ID`.
+/// Both markers contain the lines `NAME NODE CLUSTER-ID` and `SOURCE-ID CUT USERS-CUT TIME`.
 const RESTORE_FINISHED: &str = "restore.finished";
 
 pub(crate) struct Target {
     pub(crate) directories: BTreeMap<Node, PathBuf>,
     /// The markers, locked against a second restore.
     locks: Vec<File>,
+}
+
+/// A restore that has not finished.
+pub(crate) struct Interrupted {
+    pub(crate) name: String,
+    /// An earlier release has not recorded them.
+    pub(crate) inputs: Option<Inputs>,
+}
+
+/// What a restore has chosen at its start.
+pub(crate) struct Inputs {
+    pub(crate) source: String,
+    pub(crate) cut: u64,
+    pub(crate) users_cut: u64,
+    pub(crate) time: Timestamp,
+}
+
+impl Inputs {
+    fn parse(line: &str) -> Option<Self> {
+        let [time, users_cut, cut, source] = line.rsplitn(4, ' ').collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        let (cut, users_cut, time) =
+            (cut.parse().ok()?, users_cut.parse().ok()?, Timestamp(time.parse().ok()?));
+        Some(Self { source: source.to_owned(), cut, users_cut, time })
+    }
 }
 
 impl Target {
@@ -40,19 +72,50 @@ impl Target {
 
     /// The new cluster's id, if the restore of this name has finished here.
     pub(crate) fn restored_as(&self, name: &str) -> Option<String> {
-        self.marker(RESTORE_FINISHED).filter(|(found, _)| found == name).map(|(_, cluster_id)| cluster_id)
+        self.marker(RESTORE_FINISHED).filter(|(run, _)| run.name == name).map(|(_, cluster_id)| cluster_id)
     }
 
-    /// The name of a restore that has not finished here.
-    pub(crate) fn interrupted(&self) -> Option<String> {
-        self.marker(RESTORE_UNFINISHED).map(|(name, _)| name)
+    pub(crate) fn interrupted(&self) -> Option<Interrupted> {
+        self.marker(RESTORE_UNFINISHED).map(|(run, _)| run)
     }
 
-    fn marker(&self, file: &str) -> Option<(String, String)> {
+    fn marker(&self, file: &str) -> Option<(Interrupted, String)> {
         let (node, path) = self.directories.first_key_value()?;
         let text = fs::read_to_string(path.join(file)).ok()?;
-        let (name, cluster_id) = text.trim_end().split_once(&format!(" {node} "))?;
-        Some((name.to_owned(), cluster_id.to_owned()))
+        let mut lines = text.lines();
+        let (name, cluster_id) = lines.next()?.split_once(&format!(" {node} "))?;
+        Some((
+            Interrupted { name: name.to_owned(), inputs: lines.next().and_then(Inputs::parse) },
+            cluster_id.to_owned(),
+        ))
+    }
+
+    /// Warns if the logs will not fit, as far as that can be told: a file system may compress them.
+    pub(crate) fn check_writable(&self, plan: &Plan) -> Result<()> {
+        let mut needed = BTreeMap::<_, u64>::new();
+        for (node, path) in &self.directories {
+            let path = std::path::absolute(path)?;
+            let Some(existing) = path.ancestors().find(|dir| dir.exists()) else { continue };
+            let probe = existing.join(format!(".restore-{}", RealEntropy.uuid()));
+            // An empty directory must stay empty, also after a kill.
+            if existing != path {
+                File::create_new(&probe)
+                    .and_then(|_| fs::remove_file(&probe))
+                    .with_context(|| format!("cannot create {}", path.display()))?;
+            }
+            let is_here = |saved: &&_| matches!(node, Node::Broker(id) if plan.placed(saved).1.contains(id));
+            let bytes: u64 = plan.partitions.iter().filter(is_here).map(|saved| saved.copy.bytes()).sum();
+            if !path.join(RESTORE_UNFINISHED).exists() {
+                *needed.entry(existing.to_owned()).or_default() += bytes;
+            }
+        }
+        for (dir, bytes) in needed {
+            if let Some(space) = RealDisk.space(&dir).ok().filter(|space| space.free < bytes) {
+                let (dir, bytes, free) = (dir.display(), HumanBytes(bytes), HumanBytes(space.free));
+                store::warn(&format!("warning: the logs take about {bytes}, and {dir} has {free} free"));
+            }
+        }
+        Ok(())
     }
 
     /// Errors: a directory has something that no interrupted restore has left.
@@ -68,11 +131,17 @@ impl Target {
         Ok(())
     }
 
-    /// Marks the directories, and removes what an interrupted restore has left.
-    pub(crate) fn begin(&mut self, name: &str, cluster_id: &str) -> Result<()> {
+    /// Marks the directories. Of what an interrupted restore has left, it keeps the logs if they are of the same plan.
+    pub(crate) fn begin(&mut self, plan: &Plan) -> Result<()> {
         self.check_unused()?;
+        let Plan { attempt, cluster_id, source_id, cut, users_cut, .. } = plan;
         for (node, path) in &self.directories {
-            let lock = mark(path, &format!("{name} {node} {cluster_id}\n"));
+            let (name, time) = (&attempt.name, attempt.time.0);
+            let text = format!(
+                "{name} {node} {cluster_id}\n{source_id} {} {} {time}\n",
+                cut.number, users_cut.number
+            );
+            let lock = mark(path, &text, matches!(node, Node::Broker(_)));
             self.locks.push(lock.with_context(|| format!("cannot use {}", path.display()))?);
         }
         Ok(())
@@ -88,7 +157,7 @@ impl Target {
     }
 }
 
-fn mark(path: &Path, text: &str) -> Result<File> {
+fn mark(path: &Path, text: &str, has_logs: bool) -> Result<File> {
     RealDisk.create_dir_durably(path)?;
     let mut marker = File::options().create(true).append(true).open(path.join(RESTORE_UNFINISHED))?;
     marker.try_lock().context("another restore is writing to it")?;
@@ -100,9 +169,13 @@ fn mark(path: &Path, text: &str) -> Result<File> {
             other.display()
         );
     }
+    if has_logs && fs::read(path.join(RESTORE_UNFINISHED))? == text.as_bytes() {
+        return Ok(marker);
+    }
+    // The text comes last, as it vouches for whatever is in the directory.
     marker.set_len(0)?;
-    marker.write_all(text.as_bytes())?;
     marker.sync_all()?;
+    RealDisk.sync_dir(path)?;
     for entry in left {
         if entry.file_type()?.is_dir() {
             fs::remove_dir_all(entry.path())
@@ -111,6 +184,8 @@ fn mark(path: &Path, text: &str) -> Result<File> {
         }?;
     }
     RealDisk.sync_dir(path)?;
+    marker.write_all(text.as_bytes())?;
+    marker.sync_all()?;
     Ok(marker)
 }
 

@@ -1,0 +1,54 @@
+//! Keeps a running cluster from deleting the cut that is being restored.
+
+use std::{
+    sync::mpsc::{self, RecvTimeoutError, Sender},
+    thread::{self, JoinHandle},
+    time::Duration,
+};
+
+use futures::executor::block_on;
+use semel_backup::Hold;
+use semel_bucket::Bucket;
+use semel_env::{Clock as _, RealClock};
+use semel_model::Millis;
+use sha2::{Digest as _, Sha256};
+
+/// How long an interrupted restore can be resumed for certain.
+const LIFETIME: Millis = Millis(24 * 3_600_000);
+const RENEWAL_INTERVAL: Duration = Duration::from_hours(1);
+
+/// A hold that is being renewed. Unless it is released, it lapses a day later.
+pub(crate) struct Holder {
+    bucket: Bucket,
+    id: u64,
+    stop: Sender<()>,
+    renewer: JoinHandle<()>,
+}
+
+impl Holder {
+    /// All runs and nodes of one restore have the same `name`.
+    pub(crate) fn new(bucket: &Bucket, number: u64, name: &str) -> Result<Self, semel_bucket::Error> {
+        let hash = Sha256::digest(name);
+        let (id, to) = (u64::from_be_bytes(std::array::from_fn(|at| hash[at])), bucket.clone());
+        let write =
+            move || block_on(Hold { number, until: RealClock::new().now().plus(LIFETIME), id }.write(&to));
+        write()?;
+        let (stop, stopped) = mpsc::channel();
+        let renewer = thread::spawn(move || {
+            while stopped.recv_timeout(RENEWAL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                // The last one lasts for many more attempts.
+                drop(write());
+            }
+        });
+        Ok(Self { bucket: bucket.clone(), id, stop, renewer })
+    }
+
+    /// Deletes the holds of all its runs and nodes, if it can.
+    pub(crate) fn release(self) {
+        drop(self.stop);
+        drop(self.renewer.join());
+        let holds = block_on(Hold::list(&self.bucket)).unwrap_or_default();
+        let keys: Vec<_> = holds.iter().filter(|hold| hold.id == self.id).map(Hold::key).collect();
+        drop(block_on(self.bucket.delete(&keys)));
+    }
+}

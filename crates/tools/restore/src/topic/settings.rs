@@ -1,0 +1,76 @@
+//! The new topic's settings: while its records are copied, and afterwards.
+
+use std::collections::BTreeMap;
+
+use semel_client::ConfigChange;
+use semel_metadata::{ClusterImage, Topic, config::topic::*};
+use semel_record::Codec;
+
+use crate::plan::settings::{OBSOLETE, effective, inherited};
+
+const UNLIMITED: &str = "9223372036854775807";
+/// With these, the broker stores every record as it is sent, and keeps it.
+const WHILE_COPYING: [(&str, &str); 8] = [
+    (CLEANUP_POLICY.name(), "delete"),
+    (MAX_MESSAGE_BYTES.name(), "67108864"),
+    (MESSAGE_TIMESTAMP_AFTER_MAX_MS.name(), UNLIMITED),
+    (MESSAGE_TIMESTAMP_BEFORE_MAX_MS.name(), UNLIMITED),
+    (MESSAGE_TIMESTAMP_TYPE.name(), "CreateTime"),
+    (RETENTION_BYTES.name(), "-1"),
+    (RETENTION_MS.name(), "-1"),
+    (SEMEL_IDEMPOTENCY_KEYS.name(), "false"),
+];
+
+pub(super) struct Settings {
+    pub(super) while_copying: BTreeMap<String, String>,
+    afterwards: BTreeMap<String, String>,
+    /// The limit that is replaced by -1.
+    pub(super) suspended_retention_ms: Option<i64>,
+    pub(super) has_keys: bool,
+}
+
+impl Settings {
+    /// `codec` is that of the saved batches.
+    pub(super) fn new(
+        image: &ClusterImage,
+        topic: &Topic,
+        factor: usize,
+        codec: Codec,
+        keeps_retention: bool,
+    ) -> Self {
+        let own = topic.configs.iter().map(|(name, value)| (name.to_string(), value.to_string()));
+        let mut afterwards: BTreeMap<_, _> =
+            own.filter(|(name, _)| !OBSOLETE.contains(&name.as_str())).collect();
+        let before = effective(image, topic);
+        afterwards.extend(inherited(&before).map(|(name, value)| (name.to_owned(), value.to_owned())));
+        if before.size(MIN_INSYNC_REPLICAS) > factor {
+            afterwards.insert(MIN_INSYNC_REPLICAS.name().to_owned(), factor.to_string());
+        }
+        let deletes = before.value(CLEANUP_POLICY).iter().any(|policy| policy == "delete");
+        let suspended =
+            Some(before.value(RETENTION_MS)).filter(|limit| *limit >= 0 && deletes && !keeps_retention);
+        afterwards.extend(suspended.map(|_| (RETENTION_MS.name().to_owned(), "-1".to_owned())));
+
+        let mut while_copying = afterwards.clone();
+        while_copying.extend(WHILE_COPYING.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        // The client does not compress conditional appends.
+        if codec != Codec::None {
+            while_copying.insert(COMPRESSION_TYPE.name().to_owned(), codec.name().to_owned());
+        }
+        Self {
+            while_copying,
+            afterwards,
+            suspended_retention_ms: suspended,
+            has_keys: before.value(SEMEL_IDEMPOTENCY_KEYS),
+        }
+    }
+
+    /// The changes that end the copying.
+    pub(super) fn finish(&self) -> Vec<ConfigChange> {
+        let change = |name: &String| match self.afterwards.get(name) {
+            Some(value) => ConfigChange::Set(name.clone(), value.clone()),
+            None => ConfigChange::Delete(name.clone()),
+        };
+        self.while_copying.keys().map(change).collect()
+    }
+}
