@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The parts of `scripts/test long`, which sources this file. Each is split into checks of minutes: an interruption loses the one that runs.
 
-LONG_PARTS=(released unit e2e simulate histories sweep interruptions outages matrix tables oracle ecosystem tiering tiered-suites restore kube install)
+LONG_PARTS=(released unit e2e simulate histories sweep interruptions outages matrix tables oracle ecosystem tiering tiered-suites restore year kube install)
 # The exit code of a run that was stopped before anything failed: EX_TEMPFAIL.
 UNFINISHED=75
 
@@ -107,6 +107,12 @@ long_restore() {
     attempt "restores of $application" "${python[@]}" tests.backup "$application" --rounds 10
     attempt "restores of $application from MinIO" "${python[@]}" tests.backup "$application" --minio
   done
+}
+
+long_year() {
+  local seed last=${RELEASES[-1]}
+  scripts/tools python minio "released:$last" || return
+  for seed in 1 2 3; do attempt "year $seed" scripts/year --seed $seed --upgrade-from ".tools/released/$last"; done
 }
 
 long_kube() { scripts/kube long && { [[ -n ${KUBE_TEST_CONFIG:-} ]] || scripts/kube volumes; }; }

@@ -32,6 +32,11 @@ fn tables_follow_their_model() -> Result<()> {
 }
 
 #[test]
+fn year_of_routine_stays_exact_and_quiet() -> Result<()> {
+    run("scripts/year", "--short")
+}
+
+#[test]
 fn packages_install() -> Result<()> {
     run("tests/install/run", "quick")
 }

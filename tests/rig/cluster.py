@@ -52,6 +52,8 @@ class Cluster:
         self.processes: dict[str, Process] = {node.name: node for node in self.nodes}
         self.bootstrap, self.replicas = ",".join(node.kafka for node in self.brokers), min(len(self.brokers), 3)
         self.login: list[object] = []
+        # Of the `semel` command.
+        self.environment = ENVIRONMENT | {"XDG_CONFIG_HOME": str(self.folder)}
         if security is not None:
             secret = self.folder / "node.secret"
             secret.touch(0o600)
@@ -140,7 +142,7 @@ class Cluster:
     def run(self, *words: object, stdin: str = "") -> subprocess.CompletedProcess[str]:
         """Runs a `semel` command that may fail, without the user's profiles."""
         try:
-            return subprocess.run(self.command(*words), cwd=self.folder, env=ENVIRONMENT | {"XDG_CONFIG_HOME": str(self.folder)},
+            return subprocess.run(self.command(*words), cwd=self.folder, env=self.environment,
                                   input=stdin, capture_output=True, text=True, timeout=self.command_timeout_s, check=False)
         except subprocess.TimeoutExpired:
             raise CheckError(f"semel {' '.join(map(str, words))} does not end") from None

@@ -26,8 +26,9 @@ class Proxy(ThreadingHTTPServer):
 
     request_queue_size = 256
 
-    def __init__(self, upstream: str, faults: dict[str, float] | None = None, seed: int = 1) -> None:
-        super().__init__(("127.0.0.1", 0), Handler)
+    def __init__(self, upstream: str, faults: dict[str, float] | None = None, seed: int = 1,
+                 handler: type["Handler"] | None = None) -> None:
+        super().__init__(("127.0.0.1", 0), handler or Handler)
         self.upstream, self.address = upstream, f"127.0.0.1:{self.server_port}"
         self.faults, self.random = faults or {}, random.Random(seed)
         self.counts: collections.Counter[str] = collections.Counter()
