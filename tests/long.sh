@@ -103,6 +103,8 @@ long_restore() {
   done
   scripts/tools java javatests python minio || return
   attempt "a backup under faults" "${python[@]}" tests.backup.upkeep
+  attempt "a backup with a long history" "${python[@]}" tests.backup.costs history
+  attempt "a restore over a bad link" "${python[@]}" tests.backup.costs link
   for application in librdkafka streams; do
     attempt "restores of $application" "${python[@]}" tests.backup "$application" --rounds 10
     attempt "restores of $application from MinIO" "${python[@]}" tests.backup "$application" --minio

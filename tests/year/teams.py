@@ -1,7 +1,7 @@
 """A team's applications, and the trivial model of what they must produce.
 
-A shop sends orders with a schema. A processor turns each into a ledger entry and its account's last order, in a transaction with its offsets.
-An auditor reads the ledger. All three run for weeks, on librdkafka.
+A shop sends orders with a schema. A processor turns each into a ledger entry and its account's last order, in a transaction with its
+offsets. An auditor reads the ledger. All three run for weeks, on librdkafka.
 """
 import json
 import random
@@ -68,8 +68,8 @@ class Team:
         schema = json.dumps({"type": "record", "name": "Order", "fields": fields})
         login = b64encode(f"{self.user}:{self.password}".encode()).decode()
         request = urllib.request.Request(
-            f"https://{self.site.registry.listeners['rest']}/subjects/{self.orders}-value/versions", json.dumps({"schema": schema}).encode(),
-            {"Content-Type": "application/json", "Authorization": f"Basic {login}"})
+            f"https://{self.site.registry.listeners['rest']}/subjects/{self.orders}-value/versions",
+            json.dumps({"schema": schema}).encode(), {"Content-Type": "application/json", "Authorization": f"Basic {login}"})
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}),
                                              urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=self.site.ca)))
         with opener.open(request, timeout=TIMEOUT_S) as response:
@@ -81,8 +81,8 @@ class Team:
                 "reconnect.backoff.max.ms": 500, "topic.metadata.refresh.interval.ms": 3000}
 
     def consumer(self, group: str, topic: str) -> Consumer:
-        reader = Consumer(self.connection() | {"group.id": f"{self.name}-{group}", "group.protocol": self.protocol, "fetch.wait.max.ms": 200,
-                                               "enable.auto.commit": False, "auto.offset.reset": "earliest"})
+        reader = Consumer(self.connection() | {"group.id": f"{self.name}-{group}", "group.protocol": self.protocol,
+                                               "fetch.wait.max.ms": 200, "enable.auto.commit": False, "auto.offset.reset": "earliest"})
         reader.subscribe([topic])
         self.readers.append(reader)
         return reader
@@ -115,7 +115,7 @@ class Team:
             raise CheckError(f"{self.name} cannot send its orders: {next(filter(None, errors), 'timed out')}")
         while len(self.audited) < len(self.sent):
             if time.monotonic() > began + STANDSTILL_S:
-                raise CheckError(f"{self.name} has stood still for {STANDSTILL_S} s, at order {min(self.sent.keys() - self.audited.keys())}")
+                raise CheckError(f"{self.name} stands still for {STANDSTILL_S} s at order {min(self.sent.keys() - self.audited.keys())}")
             self.process()
             self.audit()
         self.longest_s = max(self.longest_s, time.monotonic() - began)
