@@ -4,11 +4,13 @@
 
   history  a restore and a broker beside ten million older objects
   link     the bank, restored over 10 Mbit/s with a minute's outage and three kills
+  rate     a restore of 1 GB, beside a plain download from the same store
   idle     the requests of three idle brokers with a cut each minute, over MINUTES (30)
   busy     the same with 1 MB/s over 200 partitions
 """
 import os
 import random
+import subprocess
 import sys
 import tempfile
 import time
@@ -90,10 +92,15 @@ def history(stack: ExitStack, work: Path, store: MockStore) -> None:
 
 def link(stack: ExitStack, work: Path, store: MockStore) -> None:
     site = start(stack, work, store, 3, 1000)
+    site.semel("config", "set", "semel.topic.restore.window.ms=1h")
     site.semel("demo", "bank", f"--cluster={site.grpc}", "--seconds=20", f"--data={work / 'bank'}")
+    # The demo has tidied up.
+    for topic in site.query("topic", "deleted"):
+        site.semel("topic", "restore", topic["name"])
     fill(site, "archive", 2, 100)
     topics = [topic["name"] for topic in site.query("topic", "list")]
     expected = {topic: clients.read(site, topic) for topic in topics}
+    assert len(topics) > 1
     await_cut(site)
     site.destroy()
 
@@ -117,6 +124,22 @@ def link(stack: ExitStack, work: Path, store: MockStore) -> None:
     for topic, records in expected.items():
         clients.check_equal(topic, records, clients.read(new, topic))
     print(f"{sum(map(len, expected.values()))} records of {len(topics)} topics are the same")
+
+
+def rate(stack: ExitStack, work: Path, store: MockStore) -> None:
+    site = start(stack, work, store, 1, 1000)
+    fill(site, "orders", 8, 1000)
+    await_cut(site)
+    site.destroy()
+    urls = [f"http://127.0.0.1:{store.server_port}/mock/{key}" for key in store.objects]
+    for link, limit in ("1 Gbit/s", 125_000_000), ("loopback", 0):
+        began, store.sent, store.bytes_per_s = time.monotonic(), 0, limit
+        curl = ["curl", "--silent", "--fail", "--noproxy", "*", "--parallel", "--parallel-immediate", "--parallel-max", "8"]
+        subprocess.run([*curl, *urls], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, check=True)
+        plain, began, store.sent = store.sent / (time.monotonic() - began), time.monotonic(), 0
+        peak_memory(Process(work / "restore.log", restore_command(site, Site(stack, work / str(limit), PROGRAMS, store, 1))))
+        restore = store.sent / (time.monotonic() - began)
+        print(f"{link}: a restore has {restore / 1e6:.0f} MB/s, and {restore / plain:.2f} of a plain download's rate")
 
 
 def count(stack: ExitStack, work: Path, store: MockStore, minutes: int, bytes_per_s: int) -> None:
@@ -144,6 +167,8 @@ def main() -> None:
         match scenario:
             case "history":
                 history(stack, work, store)
+            case "rate":
+                rate(stack, work, store)
             case "link":
                 link(stack, work, store)
             case "idle" | "busy":

@@ -75,6 +75,10 @@ fn a_killed_restore_keeps_its_cut_and_continues_inside_a_partition() -> Result<(
         Ok(oldest()?.filter(|oldest| Some(*oldest) > report["cut"].as_u64()))
     })?;
 
+    // As after a kill in the last step.
+    fs::rename(to.join("broker-2/restore.finished"), to.join("broker-2/restore.unfinished"))?;
+    assert_eq!(store.json(&restore)?["already_restored"], true);
+
     let mut cluster = Cluster::planned(Programs::default(), [1, 2, 1], &[])?;
     for (from, dir) in [("controller-1", "c1"), ("broker-1", "b1"), ("broker-2", "b2")] {
         drop(fs::remove_dir(cluster.path(dir)));
@@ -94,7 +98,7 @@ fn one_topic_is_restored_into_the_running_cluster() -> Result<()> {
     let store = Store::new()?;
     let node = store.node("")?;
     let (at, mut client) = (node.addresses().grpc, Client::open(node.kafka())?);
-    let tiered = "--set remote.storage.enable=true --set local.retention.ms=1";
+    let tiered = "--set remote.storage.enable=true --set local.retention.ms=1 --set retention.bytes=1GiB";
     semel(at, &format!("topic create t -p 1 --set message.timestamp.type=LogAppendTime {tiered}"), "")?;
     semel(at, "produce t", "deleted\ntiered")?;
     client.delete_before("t", 0, 1)?;
@@ -123,8 +127,9 @@ fn one_topic_is_restored_into_the_running_cluster() -> Result<()> {
 
     let restore = format!("restore-topic t --server {at} --cut {}", cut["cut"]);
     refused(&store.backup(&format!("{restore} --dry-run"))?, "topic t exists")?;
-    refused(&store.backup(&format!("{restore} --resume"))?, "other records than this cut")?;
-    assert_eq!(store.json(&format!("{restore} --as before"))?["records"], 4);
+    refused(&store.backup(&format!("{restore} --resume"))?, "not one that an interrupted restore has left")?;
+    let report = store.json(&format!("{restore} --as before --client-id restore"))?;
+    assert_eq!([&report["records"], &report["suspended_retention_bytes"]], [4, 1 << 30]);
     assert_eq!(records("before")?, before);
     ensure!(semel(at, "topic configs before --changed", "")?.contains("LogAppendTime"));
 
@@ -149,12 +154,16 @@ fn uploads_keep_to_their_rate_and_a_killed_restore_of_a_topic_doubles_nothing() 
         expected += &lines(count, 1000);
         store.next_cut()?;
     }
+    read(at, "t -g g -c 7")?;
     ensure!(began.elapsed() > Duration::from_secs(3));
 
     let restore = format!("restore-topic t --as copy --server {at} --cut {}", store.next_cut()?["cut"]);
     let has_records = || Ok(read(at, "copy -c 1").is_ok_and(|found| !found.is_empty()));
     interrupt(&format!("backup {restore} --from {} --rate 400KB", store.url()), has_records)?;
-    store.json(&format!("{restore} --resume"))?;
+    // A group that has gone on since an earlier run is not set back.
+    assert_eq!(read(at, "copy -g g -c 1")?.len(), 1003);
+    store.json(&format!("{restore} --resume --groups"))?;
+    ensure!(read(at, "copy -g g -c 1")?.starts_with("1:"));
     ensure!(semel(at, "consume copy -eq", "")? == expected);
     Ok(())
 }
@@ -168,7 +177,9 @@ fn a_schema_that_was_deleted_after_the_cut_comes_back() -> Result<()> {
     semel(at, "topic create t -p 1", "")?;
     run("schema register t-value - --type avro", "\"int\"")?;
     run("produce t --encode", "42")?;
+    semel(at, "topic alter t --set semel.value.schema.validation=id", "")?;
     let cut = store.next_cut()?;
+    assert_eq!(store.json(&format!("restore-topic t --as other --server {at}"))?["records"], 1);
     run("schema delete t-value --permanent", "")?;
     store.next_cut()?;
     let report = store.replace(&mut node, &format!("--cut {}", cut["cut"]))?;

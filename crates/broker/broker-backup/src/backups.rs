@@ -9,7 +9,9 @@ use semel_broker_membership::Membership;
 use semel_broker_replicas::Partitions;
 use semel_budget::Budget;
 use semel_env::Clock;
-use semel_metadata::config::broker::{SEMEL_BACKUP_INTERVAL_MS, SEMEL_BACKUP_RETENTION_MS};
+use semel_metadata::config::broker::{
+    SEMEL_BACKUP_INTERVAL_MS, SEMEL_BACKUP_MAX_BYTES_PER_SECOND, SEMEL_BACKUP_RETENTION_MS,
+};
 use semel_metrics::Registry;
 use semel_model::Timestamp;
 use semel_runtime::critical;
@@ -159,7 +161,12 @@ impl Backups {
         self.metrics.last_cut_age.set(age.as_secs().cast_signed());
         self.metrics.last_cut_timestamp.set(progress.cut_time.map_or(0, |time| time.0 / 1000));
         let overdue = (waited > self.overdue_after()).then(|| {
-            let why = progress.cut_error.as_deref().unwrap_or("the upload is still in progress");
+            let why = progress.cut_error.as_deref().unwrap_or(
+                match self.membership.settings.value(SEMEL_BACKUP_MAX_BYTES_PER_SECOND) {
+                    i64::MAX => "the upload is still in progress",
+                    _ => "the upload is still in progress, within semel.backup.max.bytes.per.second",
+                },
+            );
             format!("no cut has been completed for more than {OVERDUE_INTERVALS} backup intervals: {why}")
         });
         let damaged = progress.damage.as_ref().and_then(|(number, damage)| {

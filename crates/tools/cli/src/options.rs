@@ -132,8 +132,9 @@ fn refine_at(command: clap::Command, path: &str) -> clap::Command {
     if registry::COMMANDS.contains(&path) {
         command = RegistryFlags::augment_args(command);
     }
-    // A binary's own commands connect to no cluster.
-    if path.split_whitespace().next().is_none_or(AnyCommand::has_subcommand) {
+    // A binary's other commands connect to no cluster.
+    if path.split_whitespace().next().is_none_or(AnyCommand::has_subcommand) || path == "backup restore-topic"
+    {
         command = login::add_flags(command);
     }
     if let Some(help) = examples::help(path) {

@@ -163,7 +163,7 @@ pub struct TopicArgs {
     /// The replication factor [default: as in the cut, but at most the number of brokers]
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u16).range(1..))]
     pub(crate) replication_factor: Option<u16>,
-    /// Do not suspend retention.ms, even if that deletes restored records at once
+    /// Do not suspend retention.ms and retention.bytes, even if that deletes restored records at once
     #[arg(long)]
     pub(crate) keep_retention: bool,
     /// Continue in the topic that an interrupted run has created, from the same --cut

@@ -52,3 +52,8 @@ impl Holder {
         drop(block_on(self.bucket.delete(&keys)));
     }
 }
+
+/// The name of a restore that has none from its user. `target` is its directory or topic.
+pub(crate) fn on_this_host(target: &str) -> String {
+    std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default() + target
+}

@@ -54,7 +54,7 @@ pub(crate) fn already_restored(cluster_id: &str, terminal: &Terminal<'_>) {
     (terminal.print)(&if terminal.json {
         format!("{}\n", json!({"restored": false, "already_restored": true, "cluster_id": cluster_id}))
     } else {
-        format!("This directory is already restored, for cluster {cluster_id}. Nothing was changed.\n")
+        format!("This directory is already restored, for cluster {cluster_id}. Its data was not changed.\n")
     });
 }
 

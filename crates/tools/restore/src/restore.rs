@@ -9,7 +9,7 @@ use semel_env::{Clock as _, Entropy as _, RealClock, RealEntropy};
 use crate::{
     RestoreArgs, Terminal,
     agreement::Agreement,
-    hold::Holder,
+    hold::{self, Holder},
     plan::{Attempt, Plan, layout::Layout},
     report::{self, time},
     schemas::DeletedSchemas,
@@ -41,14 +41,18 @@ pub(crate) fn run(arguments: &RestoreArgs, terminal: &Terminal<'_>) -> Result<()
         report::already_restored(&cluster_id, terminal);
         return Ok(());
     }
+    if let Some(cluster_id) = target.half_finished().filter(|_| !arguments.dry_run) {
+        target.finish()?;
+        report::already_restored(&cluster_id, terminal);
+        return Ok(());
+    }
     target.check_unused()?;
     let mut restore = Restore::open(arguments, target)?;
     let interrupted = restore.target.interrupted();
     let attempt = restore.attempt(interrupted.as_ref())?;
     let (cut, users_cut) = restore.cuts(interrupted.as_ref(), terminal)?;
 
-    let holder =
-        (!arguments.dry_run).then(|| restore.hold(cut.min(users_cut), &attempt)).transpose()?.flatten();
+    let holder = (!arguments.dry_run).then(|| restore.hold(cut.min(users_cut))).transpose()?.flatten();
     let mut plan = match restore.plan(layout, attempt, cut, users_cut) {
         Ok(plan) => plan,
         Err(error) => {
@@ -60,16 +64,27 @@ pub(crate) fn run(arguments: &RestoreArgs, terminal: &Terminal<'_>) -> Result<()
     let mut written = None;
     if !arguments.dry_run {
         restore.target.begin(&plan)?;
+        store::warn(&format!(
+            "Restoring cut {} of {}. If this is interrupted, run it again to resume.",
+            cut.number,
+            time(cut.time)
+        ));
+        if let Some(earlier) = interrupted.map(|run| run.cluster_id).filter(|id| *id != plan.cluster_id) {
+            let prefix = restore.store.under(&earlier);
+            plan.notes.push(format!(
+                "an unfinished restore with other options is discarded: delete {prefix} if it exists"
+            ));
+        }
         written = match write::all(arguments, &restore.source, &restore.store, &mut plan, &restore.target) {
             Ok(written) => Some(written),
             Err(error) => return Err(unfinished(cut, &error, holder)),
         };
         let is_last = restore.agreement.as_ref().map_or(Ok(true), |agreed| agreed.finish(&plan))?;
-        restore.target.finish()?;
         holder.filter(|_| is_last).into_iter().for_each(Holder::release);
     }
     report::restored(arguments, &restore.source, &plan, &restore.target, written.as_ref(), terminal);
-    Ok(())
+    // Last: once a directory is finished, no further run can tell what this one has found.
+    written.map_or(Ok(()), |_| restore.target.finish())
 }
 
 impl<'a> Restore<'a> {
@@ -131,8 +146,12 @@ impl<'a> Restore<'a> {
     }
 
     /// `None` with keys that cannot write.
-    fn hold(&self, cut: CutName, attempt: &Attempt) -> Result<Option<Holder>> {
-        match Holder::new(&self.source.bucket, cut.number, &attempt.name) {
+    fn hold(&self, cut: CutName) -> Result<Option<Holder>> {
+        let name = match &self.arguments.name {
+            Some(name) => name.clone(),
+            None => hold::on_this_host(&std::path::absolute(&self.arguments.to)?.to_string_lossy()),
+        };
+        match Holder::new(&self.source.bucket, cut.number, &name) {
             Err(error) if error.is_unavailable() => Err(error.into()),
             held => Ok(held.ok()),
         }

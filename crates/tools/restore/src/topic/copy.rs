@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Result, anyhow, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use semel_client::{AppendError, Appender, Cluster, Isolation, NewRecord, ReadOptions, v1};
 use semel_model::Offset;
 use semel_record::Record;
@@ -14,7 +14,8 @@ use crate::source::{SavedPartition, Source};
 /// Half of what consumers fetch from a partition by default.
 const BATCH_BYTES: usize = 512 << 10;
 const RECORD_OVERHEAD_BYTES: usize = 16;
-const NOT_RESUMABLE: &str = "it has other records than this cut, so the restore cannot be resumed in it";
+const START_AGAIN: &str =
+    "stop the topic's producers, delete it, and start again, as it still has the settings for the copy";
 
 pub(super) struct Copier<'a> {
     pub(super) source: &'a Source,
@@ -42,13 +43,15 @@ impl Copier<'_> {
             .end;
         let (mut appender, mut offsets) = (self.cluster.appender(self.topic, partition), BTreeMap::new());
         let (mut next, mut batch, mut bytes) = (Offset::ZERO, Vec::new(), 0);
+        let mut last_stored = None;
         committed::for_each(self.source, saved, self.threads, |offset, record| {
             while asked.first().is_some_and(|first| *first <= offset) {
                 offsets.extend(asked.pop_first().map(|old| (old, next)));
             }
-            if next.plus(1) == stored {
-                ensure!(self.read(saved, next)?.is_some_and(|found| is_same(&found, &record)), NOT_RESUMABLE);
-            } else if next >= stored {
+            if next < stored {
+                last_stored = Some((next, record));
+            } else {
+                self.check_stored(saved, last_stored.take())?;
                 let Record { timestamp, key, value, headers, .. } = record;
                 let parts = key
                     .iter()
@@ -65,10 +68,19 @@ impl Copier<'_> {
             next = next.plus(1);
             Ok(())
         })?;
-        ensure!(next >= stored, NOT_RESUMABLE);
+        // Other clients may have written since the copy was complete.
+        self.check_stored(saved, last_stored)?;
         self.append(&mut appender, next, &batch)?;
         offsets.extend(asked.into_iter().map(|old| (old, next)));
         Ok(Copied { records: next.0, offsets })
+    }
+
+    /// Checks that an earlier run has stored this record at this offset.
+    fn check_stored(&self, saved: &SavedPartition, expected: Option<(Offset, Record)>) -> Result<()> {
+        let Some((offset, record)) = expected else { return Ok(()) };
+        let is_stored = self.read(saved, offset)?.is_some_and(|found| is_same(&found, &record));
+        ensure!(is_stored, "it has other records than this cut: {START_AGAIN}");
+        Ok(())
     }
 
     /// `end` is the offset behind the records.
@@ -79,7 +91,7 @@ impl Copier<'_> {
         match self.runtime.block_on(appender.append_at(end.plus(-(records.len() as i64)), records)) {
             Ok(_) => Ok(()),
             Err(error @ AppendError::UnexpectedOffset { .. }) => {
-                bail!("another client has written to {}: {error}", self.topic)
+                bail!("another client has written to it ({error}): {START_AGAIN}")
             }
             Err(error) => Err(error.into()),
         }
@@ -93,12 +105,7 @@ impl Copier<'_> {
         self.runtime.block_on(async {
             let mut reader = self.cluster.read(options);
             while let Some(response) = reader.next().await {
-                let mut records = response
-                    .map_err(|error| anyhow!("{NOT_RESUMABLE}: {error}"))?
-                    .records
-                    .unwrap_or_default()
-                    .records
-                    .into_iter();
+                let mut records = response?.records.unwrap_or_default().records.into_iter();
                 if let Some(found) = records.find(|record| record.offset == offset.0) {
                     return Ok(Some(found));
                 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod committed;
 mod copy;
+mod groups;
 mod settings;
 
 use std::{
@@ -11,30 +12,26 @@ use std::{
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use indicatif::HumanBytes;
-use semel_client::{Cluster, GroupPosition, Resource, v1};
-use semel_env::{Entropy as _, RealEntropy};
-use semel_metadata::{CoordinatorKind, Topic};
-use semel_model::{Offset, PartitionIndex};
+use semel_client::{Cluster, Resource, v1};
+use semel_metadata::Topic;
+use semel_model::PartitionIndex;
 use semel_record::{Batches, Codec};
 use serde_json::json;
 use tokio::runtime::Handle;
 
 use self::{
     copy::{Copied, Copier},
+    groups::Positions,
     settings::Settings,
 };
 use crate::{
     Terminal, TopicArgs,
-    hold::Holder,
+    hold::{self, Holder},
     plan::joined,
     report::{cut_json, time},
     source::{LoadedCut, SavedPartition, Source},
     store, workers,
-    write::groups::GroupShard,
 };
-
-/// By group.
-type Positions = BTreeMap<String, Vec<(PartitionIndex, Offset)>>;
 
 struct TopicRestore<'a> {
     arguments: &'a TopicArgs,
@@ -52,12 +49,13 @@ pub(crate) fn run(
 ) -> Result<()> {
     let source = Source::only(Source::all(&arguments.store)?)?;
     let name = source.choose(&arguments.which, terminal)?;
-    let holder = (!arguments.dry_run)
-        .then(|| Holder::new(&source.bucket, name.number, &RealEntropy.uuid().to_string()));
+    let new_name = arguments.new_name.as_ref().unwrap_or(&arguments.topic);
+    let holder =
+        (!arguments.dry_run).then(|| Holder::new(&source.bucket, name.number, &hold::on_this_host(new_name)));
     let result = source.load(name).and_then(|cut| {
         let restore = TopicRestore::prepare(arguments, &source, &cut, runtime, cluster)?;
-        let records = (!arguments.dry_run).then(|| restore.carry_out(name.number)).transpose()?;
-        restore.report(&cut, records, terminal);
+        let copied = (!arguments.dry_run).then(|| restore.carry_out(name.number)).transpose()?;
+        restore.report(&cut, copied.as_ref(), terminal);
         Ok(())
     });
     if !result.as_ref().is_err_and(store::is_failure) {
@@ -89,7 +87,13 @@ impl<'a> TopicRestore<'a> {
         );
         let partitions = cut.partitions_of(topic).collect::<Result<Vec<_>>>()?;
         source.check_present(&partitions)?;
-        let positions = if arguments.groups { positions(source, cut, topic)? } else { Positions::new() };
+        let name = arguments.new_name.as_deref().unwrap_or(&arguments.topic);
+        let mut positions =
+            if arguments.groups { Positions::read(source, cut, topic, name)? } else { Positions::default() };
+        if arguments.resume {
+            runtime.block_on(positions.drop_committed(cluster))?;
+        }
+        runtime.block_on(positions.check(cluster))?;
 
         let had =
             topic.iter().map(|(_, state)| state.replicas.len().saturating_sub(state.removing_replicas.len()));
@@ -98,77 +102,73 @@ impl<'a> TopicRestore<'a> {
             .map_or(had.fold(1, usize::max).min(cluster.brokers().len()), usize::from);
         let settings =
             Settings::new(&cut.image, topic, factor, codec(source, &partitions)?, arguments.keep_retention);
-        let name = arguments.new_name.as_deref().unwrap_or(&arguments.topic);
-        if arguments.resume {
-            let count = runtime.block_on(cluster.admin().describe_topic(name))?.partitions.len();
-            ensure!(
-                count == partitions.len(),
-                "{name} has {count} partitions, and the cut has {}",
-                partitions.len()
-            );
-        } else {
-            let new = v1::NewTopic {
-                name: name.to_owned(),
-                partitions: topic.partition_count(),
-                replication_factor: factor.try_into()?,
-                configs: settings.while_copying.clone().into_iter().collect(),
-                assignments: Vec::new(),
-            };
-            runtime.block_on(cluster.admin().create_topic(new, arguments.dry_run)).map_err(|error| match error.code() {
-                Some(v1::ErrorCode::TopicAlreadyExists) => anyhow!(
-                    "topic {name} exists: choose another name with --as, or delete it first; if an interrupted restore has created \
-                     it, add --resume with that run's --cut"
-                ),
-                _ => error.into(),
-            })?;
-        }
         let copier =
             Copier { source, runtime, cluster, topic: name, threads: partitions.len().min(workers::THREADS) };
-        Ok(Self { arguments, copier, partitions, settings, positions })
+        let restore = Self { arguments, copier, partitions, settings, positions };
+        runtime.block_on(restore.create(topic, factor))?;
+        Ok(restore)
     }
 
-    /// Returns the number of records.
-    fn carry_out(&self, cut: u64) -> Result<i64> {
+    async fn create(&self, topic: &Topic, factor: usize) -> Result<()> {
+        let (name, admin) = (self.copier.topic, self.copier.cluster.admin());
+        let resource = Resource::Topic(name.to_owned());
+        if let Err(error) = admin.alter_configs(&resource, &self.settings.finish(), true).await
+            && error.code() == Some(v1::ErrorCode::TopicAuthorizationFailed)
+        {
+            return Err(error.into());
+        }
+        if self.arguments.resume {
+            let entries = admin.describe_configs(&resource).await?;
+            let value_of = |name: &str| Some(entries.iter().find(|entry| entry.name == name)?.value.clone());
+            let count = admin.describe_topic(name).await?.partitions.len();
+            ensure!(
+                Settings::is_copying(value_of) && count == self.partitions.len(),
+                "topic {name} is not one that an interrupted restore has left: choose another name with --as, and leave out --resume"
+            );
+            return Ok(());
+        }
+        let new = v1::NewTopic {
+            name: name.to_owned(),
+            partitions: topic.partition_count(),
+            replication_factor: factor.try_into()?,
+            configs: self.settings.while_copying.clone().into_iter().collect(),
+            assignments: Vec::new(),
+        };
+        admin.create_topic(new, self.arguments.dry_run).await.map(drop).map_err(|error| match error.code() {
+            Some(v1::ErrorCode::TopicAlreadyExists) => anyhow!(
+                "topic {name} exists: choose another name with --as, or delete it first; if an interrupted restore has created it, add \
+                 --resume with that run's --cut"
+            ),
+            _ => error.into(),
+        })
+    }
+
+    fn carry_out(&self, cut: u64) -> Result<BTreeMap<PartitionIndex, Copied>> {
         let Copier { runtime, cluster, topic, .. } = self.copier;
         store::warn(&format!(
             "Restoring {topic}. If this is interrupted, continue it with --cut {cut} --resume."
         ));
-        let (bar, copied) =
-            (workers::progress_bar(cut, self.bytes()), Mutex::new(BTreeMap::<PartitionIndex, Copied>::new()));
+        let (bar, copied) = (workers::progress_bar(cut, self.bytes()), Mutex::new(BTreeMap::new()));
         workers::for_each(&self.partitions, |saved| {
-            let asked =
-                self.positions.values().flatten().filter(|(partition, _)| *partition == saved.id.partition);
-            let done = self.copier.copy(saved, asked.map(|(_, offset)| *offset).collect());
+            let done = self.copier.copy(saved, self.positions.offsets_in(saved.id.partition));
             let done = done.with_context(|| format!("{topic}-{}", saved.id.partition))?;
             copied.lock().unwrap_or_else(PoisonError::into_inner).insert(saved.id.partition, done);
             bar.inc(saved.bytes());
             Ok(())
         })?;
-        let (copied, mut refused) = (copied.into_inner().unwrap_or_else(PoisonError::into_inner), Vec::new());
-        for (group, offsets) in &self.positions {
-            let translate = |(partition, old): &(PartitionIndex, Offset)| {
-                Some(GroupPosition::new(topic, *partition, *copied.get(partition)?.offsets.get(old)?))
-            };
-            let positions: Vec<_> = offsets.iter().filter_map(translate).collect();
-            let committed = runtime.block_on(cluster.group(group).commit(&positions));
-            refused.extend(committed.err().map(|error| format!("\n  {error}")));
-        }
-        // Before the settings, as compaction or retention would keep a further run from recognising the records.
-        ensure!(
-            refused.is_empty(),
-            "the records are copied, but not all groups' offsets; stop those groups, and continue with --cut {cut} --resume:{}",
-            refused.concat()
-        );
+        let copied = copied.into_inner().unwrap_or_else(PoisonError::into_inner);
+        runtime.block_on(self.positions.commit(cluster, &copied))?;
+        // Last, as compaction or retention would keep a further run from recognising the records.
         let (resource, changes) = (Resource::Topic(topic.to_owned()), self.settings.finish());
         runtime.block_on(cluster.admin().alter_configs(&resource, &changes, false))?;
-        Ok(copied.values().map(|one| one.records).sum())
+        Ok(copied)
     }
 
     fn bytes(&self) -> u64 {
         self.partitions.iter().map(SavedPartition::bytes).sum()
     }
 
-    fn notes(&self) -> Vec<String> {
+    fn notes(&self, copied: &BTreeMap<PartitionIndex, Copied>) -> Vec<String> {
         let topic = self.copier.topic;
         let mut notes = vec![
             "the topic is not consistent with other topics: what was derived from its later records is still there".to_owned(),
@@ -182,15 +182,31 @@ impl<'a> TopicRestore<'a> {
                 .has_keys
                 .then(|| "the idempotency keys of its records are not remembered".to_owned()),
         );
-        notes.extend(self.settings.suspended_retention_ms.map(|limit| {
-            format!("it grows until you run `semel topic alter {topic} --set retention.ms={limit}`")
-        }));
+        notes.extend(self.positions.share_notes(copied));
+        if self.settings.validates_schemas && topic != self.arguments.topic {
+            notes.push(format!(
+                "it validates schemas, so new records may need the subjects {topic}-key and {topic}-value"
+            ));
+        }
+        let limits =
+            joined(self.settings.suspended.iter().map(|(name, limit)| format!("--set {name}={limit}")), " ");
+        notes.extend(
+            (!limits.is_empty())
+                .then(|| format!("it grows until you run `semel topic alter {topic} {limits}`")),
+        );
         notes
     }
 
-    /// `records` is `None` in a dry run.
-    fn report(&self, cut: &LoadedCut, records: Option<i64>, terminal: &Terminal<'_>) {
+    /// `copied` is `None` in a dry run.
+    fn report(
+        &self,
+        cut: &LoadedCut,
+        copied: Option<&BTreeMap<PartitionIndex, Copied>>,
+        terminal: &Terminal<'_>,
+    ) {
         let (name, topic, partitions) = (cut.cut.name, self.copier.topic, self.partitions.len());
+        let records = copied.map(|copied| copied.values().map(|one| one.records).sum::<i64>());
+        let (notes, groups) = (self.notes(copied.unwrap_or(&BTreeMap::new())), &self.positions.committed);
         if terminal.json {
             let mut all = cut_json(self.copier.source, name);
             for (key, value) in [
@@ -198,9 +214,10 @@ impl<'a> TopicRestore<'a> {
                 ("topic", json!(topic)),
                 ("partitions", json!(partitions)),
                 ("records", json!(records)),
-                ("groups", self.positions.keys().map(String::as_str).collect()),
-                ("suspended_retention_ms", json!(self.settings.suspended_retention_ms)),
-                ("notes", json!(self.notes())),
+                ("groups", groups.keys().map(String::as_str).collect()),
+                ("suspended_retention_ms", json!(self.settings.suspended.get("retention.ms"))),
+                ("suspended_retention_bytes", json!(self.settings.suspended.get("retention.bytes"))),
+                ("notes", json!(notes)),
             ] {
                 all[key] = value;
             }
@@ -208,10 +225,10 @@ impl<'a> TopicRestore<'a> {
         }
         let mut lines =
             vec![format!("cut     {} of {}, {}", name.number, time(name.time), HumanBytes(self.bytes()))];
-        if !self.positions.is_empty() {
-            lines.push(format!("groups  {}", semel_input::escaped(&joined(self.positions.keys(), ", "))));
+        if !groups.is_empty() {
+            lines.push(format!("groups  {}", semel_input::escaped(&joined(groups.keys(), ", "))));
         }
-        lines.extend(self.notes().iter().map(|note| format!("note: {note}")));
+        lines.extend(notes.iter().map(|note| format!("note: {note}")));
         lines.push(match records {
             Some(records) => {
                 format!("Restored topic {topic} (partitions: {partitions}, records: {records}).")
@@ -222,23 +239,6 @@ impl<'a> TopicRestore<'a> {
         });
         (terminal.print)(&(lines.join("\n") + "\n"));
     }
-}
-
-fn positions(source: &Source, cut: &LoadedCut, topic: &Topic) -> Result<Positions> {
-    let mut positions = Positions::new();
-    let shards = cut.image.topic_by_name(CoordinatorKind::Group.topic()).into_iter();
-    for saved in shards.flat_map(|shards| cut.partitions_of(shards)) {
-        let (mut shard, extents) = (GroupShard::new(), source.extents(&saved?)?);
-        source.download(&extents, 1).try_for_each(|bytes| shard.replay(bytes?))?;
-        for (group, partition, offset) in shard.offsets_in(topic.name.as_str()) {
-            positions
-                .entry(group)
-                .or_default()
-                .extend((offset >= Offset::ZERO).then_some((partition, offset)));
-        }
-    }
-    positions.retain(|_, offsets| !offsets.is_empty());
-    Ok(positions)
 }
 
 /// Of the first compressed batch among the newest of the largest partition.

@@ -24,9 +24,10 @@ const WHILE_COPYING: [(&str, &str); 8] = [
 pub(super) struct Settings {
     pub(super) while_copying: BTreeMap<String, String>,
     afterwards: BTreeMap<String, String>,
-    /// The limit that is replaced by -1.
-    pub(super) suspended_retention_ms: Option<i64>,
+    /// The limits of retention that are replaced by -1. The copy can be larger than the log was.
+    pub(super) suspended: BTreeMap<&'static str, i64>,
     pub(super) has_keys: bool,
+    pub(super) validates_schemas: bool,
 }
 
 impl Settings {
@@ -47,12 +48,21 @@ impl Settings {
             afterwards.insert(MIN_INSYNC_REPLICAS.name().to_owned(), factor.to_string());
         }
         let deletes = before.value(CLEANUP_POLICY).iter().any(|policy| policy == "delete");
-        let suspended =
-            Some(before.value(RETENTION_MS)).filter(|limit| *limit >= 0 && deletes && !keeps_retention);
-        afterwards.extend(suspended.map(|_| (RETENTION_MS.name().to_owned(), "-1".to_owned())));
+        let limits = [RETENTION_BYTES, RETENTION_MS].map(|key| (key.name(), before.value(key)));
+        let suspended: BTreeMap<_, _> =
+            limits.into_iter().filter(|(_, limit)| *limit >= 0 && deletes && !keeps_retention).collect();
+        afterwards.extend(suspended.keys().map(|name| ((*name).to_owned(), "-1".to_owned())));
 
         let mut while_copying = afterwards.clone();
         while_copying.extend(WHILE_COPYING.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let mut validates_schemas = false;
+        for key in [SEMEL_KEY_SCHEMA_VALIDATION, SEMEL_VALUE_SCHEMA_VALIDATION]
+            .into_iter()
+            .filter(|key| before.value(*key) != "none")
+        {
+            while_copying.insert(key.name().to_owned(), "none".to_owned());
+            validates_schemas = true;
+        }
         // The client does not compress conditional appends.
         if codec != Codec::None {
             while_copying.insert(COMPRESSION_TYPE.name().to_owned(), codec.name().to_owned());
@@ -60,9 +70,15 @@ impl Settings {
         Self {
             while_copying,
             afterwards,
-            suspended_retention_ms: suspended,
+            suspended,
+            validates_schemas,
             has_keys: before.value(SEMEL_IDEMPOTENCY_KEYS),
         }
+    }
+
+    /// Whether a topic with these settings is one that a restore has not finished.
+    pub(super) fn is_copying(value_of: impl Fn(&str) -> Option<String>) -> bool {
+        WHILE_COPYING.iter().all(|(name, value)| value_of(name).as_deref() == Some(value))
     }
 
     /// The changes that end the copying.

@@ -26,15 +26,8 @@ impl GroupShard {
         Ok(semel_shard::read::<Group>(batches, |record| self.0.apply(record), |_| {})?)
     }
 
-    /// Each group's committed offset in each partition of a topic.
-    pub(crate) fn offsets_in(&self, topic: &str) -> Vec<(String, PartitionIndex, Offset)> {
-        let offsets = self.0.snapshot().into_iter().filter_map(|record| match record {
-            Record::Offset { key, offset: Some(offset) } if &*key.topic == topic => {
-                Some((key.group_id.to_string(), key.partition, offset.offset))
-            }
-            _ => None,
-        });
-        offsets.collect()
+    pub(crate) fn records(&self) -> Vec<Record> {
+        self.0.snapshot()
     }
 
     /// The committed offsets and share groups' progress, and the producers whose undecided offsets are dropped. A group that has

@@ -34,6 +34,8 @@ pub(crate) struct Target {
 /// A restore that has not finished.
 pub(crate) struct Interrupted {
     pub(crate) name: String,
+    /// The new cluster's.
+    pub(crate) cluster_id: String,
     /// An earlier release has not recorded them.
     pub(crate) inputs: Option<Inputs>,
 }
@@ -72,22 +74,26 @@ impl Target {
 
     /// The new cluster's id, if the restore of this name has finished here.
     pub(crate) fn restored_as(&self, name: &str) -> Option<String> {
-        self.marker(RESTORE_FINISHED).filter(|(run, _)| run.name == name).map(|(_, cluster_id)| cluster_id)
+        self.marker(RESTORE_FINISHED).filter(|run| run.name == name).map(|run| run.cluster_id)
     }
 
     pub(crate) fn interrupted(&self) -> Option<Interrupted> {
-        self.marker(RESTORE_UNFINISHED).map(|(run, _)| run)
+        self.marker(RESTORE_UNFINISHED)
     }
 
-    fn marker(&self, file: &str) -> Option<(Interrupted, String)> {
+    /// The new cluster's id, if a restore was interrupted while it renamed its markers.
+    pub(crate) fn half_finished(&self) -> Option<String> {
+        let finished = self.marker(RESTORE_FINISHED)?.cluster_id;
+        let has = |file, (node, path): (&Node, &PathBuf)| {
+            read_marker(*node, &path.join(file)).is_some_and(|run| run.cluster_id == finished)
+        };
+        let mut left = self.directories.iter().skip_while(|one| has(RESTORE_FINISHED, *one)).peekable();
+        (left.peek().is_some() && left.all(|one| has(RESTORE_UNFINISHED, one))).then(|| finished.clone())
+    }
+
+    fn marker(&self, file: &str) -> Option<Interrupted> {
         let (node, path) = self.directories.first_key_value()?;
-        let text = fs::read_to_string(path.join(file)).ok()?;
-        let mut lines = text.lines();
-        let (name, cluster_id) = lines.next()?.split_once(&format!(" {node} "))?;
-        Some((
-            Interrupted { name: name.to_owned(), inputs: lines.next().and_then(Inputs::parse) },
-            cluster_id.to_owned(),
-        ))
+        read_marker(*node, &path.join(file))
     }
 
     /// Warns if the logs will not fit, as far as that can be told: a file system may compress them.
@@ -148,13 +154,21 @@ impl Target {
     }
 
     pub(crate) fn finish(&self) -> Result<()> {
-        for path in self.directories.values() {
+        for path in self.directories.values().filter(|path| !path.join(RESTORE_FINISHED).exists()) {
             fs::rename(path.join(RESTORE_UNFINISHED), path.join(RESTORE_FINISHED))
                 .and_then(|()| RealDisk.sync_dir(path))
                 .with_context(|| format!("cannot finish {}", path.display()))?;
         }
         Ok(())
     }
+}
+
+fn read_marker(node: Node, path: &Path) -> Option<Interrupted> {
+    let text = fs::read_to_string(path).ok()?;
+    let mut lines = text.lines();
+    let (name, cluster_id) = lines.next()?.split_once(&format!(" {node} "))?;
+    let inputs = lines.next().and_then(Inputs::parse);
+    Some(Interrupted { name: name.to_owned(), cluster_id: cluster_id.to_owned(), inputs })
 }
 
 fn mark(path: &Path, text: &str, has_logs: bool) -> Result<File> {
