@@ -12,12 +12,17 @@ class Clock:
         library, self.file, self.day = folder / "clock.so", folder / "clock", 0
         subprocess.run(["cc", "-O2", "-Wall", "-shared", "-fPIC", "-o", library, Path(__file__).with_name("clock.c"), "-ldl"], check=True)
         self.file.write_bytes(bytes(8))
+        self.previous_day = 0
         self.environment = {"LD_PRELOAD": str(library), "YEAR_CLOCK_FILE": str(self.file)}
 
     def step(self, days: int) -> None:
-        self.day += days
+        self.previous_day, self.day = self.day, self.day + days
         with self.file.open("r+b", buffering=0) as file:
             file.write(struct.pack("q", self.day * DAY_S))
 
     def now_ms(self) -> int:
         return int((time.time() + self.day * DAY_S) * 1000)
+
+    def record_time_ms(self) -> int:
+        """From before the last step. A broker may not know of that yet, and would then go by its files' times, which are not stepped."""
+        return self.now_ms() - (self.day - self.previous_day) * DAY_S * 1000

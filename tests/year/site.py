@@ -28,12 +28,14 @@ TIMERS = {
 }
 BROKERS = {"auto.create.topics.enable": "false", "sasl.enabled.mechanisms": "SCRAM-SHA-512", "semel.journal.bytes": 8 << 20,
            "offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
+# A year of few records must still fill the metadata log many times.
+SHAPE = Separate(controllers=3, controller_keys={"snapshot-entries": 512, "keep-entries": 128})
 CLUSTER = ["min.insync.replicas=2", "semel.backup.interval.ms=2s", "semel.topic.restore.window.ms=86400000"]
 
 
 class Site(Cluster):
     def __init__(self, folder: Path, programs: Path, clock: Clock, bucket: Bucket) -> None:
-        super().__init__(folder, Separate(controllers=3), BROKERS | TIMERS | ACCESS | bucket.settings(), programs)
+        super().__init__(folder, SHAPE, BROKERS | TIMERS | ACCESS | bucket.settings(), programs)
         self.clock, self.bucket, addresses = clock, bucket, iter(free_address, None)
         self.registry = Node(folder, REGISTRY, 1, {"http": next(addresses), "rest": next(addresses)})
         for node in [*(Node(folder, role, 2, listen(addresses)) for role in COORDINATORS), self.registry]:

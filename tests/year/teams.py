@@ -107,10 +107,10 @@ class Team:
         began, errors = time.monotonic(), list[KafkaError]()
         for _ in range(ORDERS_PER_ROUND):
             order, account = len(self.sent), f"a{self.random.randrange(ACCOUNTS)}"
-            self.sent[order] = self.site.clock.day
+            self.sent[order] = self.site.clock.previous_day
             self.last_orders[account] = order
             self.shop.produce(self.orders, struct.pack(">bi", 0, self.schema_id) + str(order).encode(), account,
-                              timestamp=self.site.clock.now_ms(), on_delivery=lambda error, _: errors.append(error))
+                              timestamp=self.site.clock.record_time_ms(), on_delivery=lambda error, _: errors.append(error))
         if self.shop.flush(TIMEOUT_S) or any(errors):
             raise CheckError(f"{self.name} cannot send its orders: {next(filter(None, errors), 'timed out')}")
         while len(self.audited) < len(self.sent):
@@ -126,7 +126,7 @@ class Team:
         try:
             self.writer.begin_transaction()
             for order in orders:
-                number, now = (order.value() or b"")[5:].decode(), self.site.clock.now_ms()
+                number, now = (order.value() or b"")[5:].decode(), self.site.clock.record_time_ms()
                 self.writer.produce(self.ledger, f"{number}:{PADDING}", order.key(), timestamp=now)
                 self.writer.produce(self.accounts, number, order.key(), timestamp=now)
             self.writer.send_offsets_to_transaction(ends(orders), self.processor.consumer_group_metadata(), STANDSTILL_S / 3)

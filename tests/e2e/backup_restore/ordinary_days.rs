@@ -1,7 +1,6 @@
 //! Backups under interruptions, slips and limits, and the restore of one topic.
 
 use std::process::Stdio;
-use std::time::{Duration, Instant};
 
 use super::*;
 
@@ -148,14 +147,14 @@ fn uploads_keep_to_their_rate_and_a_killed_restore_of_a_topic_doubles_nothing() 
     let at = node.addresses().grpc;
     semel(at, "topic create t -p 1", "")?;
     semel(at, "config set semel.backup.max.bytes.per.second=1MB", "")?;
-    let (began, mut expected) = (Instant::now(), String::new());
+    let (began, mut expected) = (clock::unix_ms(), String::new());
     for count in 1000..1004 {
         semel(at, "produce t", &lines(count, 1000))?;
         expected += &lines(count, 1000);
         store.next_cut()?;
     }
     read(at, "t -g g -c 7")?;
-    ensure!(began.elapsed() > Duration::from_secs(3));
+    ensure!(clock::unix_ms() - began > 3000);
 
     let restore = format!("restore-topic t --as copy --server {at} --cut {}", store.next_cut()?["cut"]);
     let has_records = || Ok(read(at, "copy -c 1").is_ok_and(|found| !found.is_empty()));

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     sync::{Mutex, OnceLock, PoisonError},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures::{StreamExt as _, executor::block_on, stream::FuturesOrdered};
 use semel_backup::{CutManifest, CutName, DATA, Extent, NewestFirst, OBJECT_BYTES, ObjectId, PartitionCopy};
 use semel_bucket::{Bucket, Throttle};
+use semel_env::{Clock as _, RealClock};
 use semel_log::PartitionName;
 use semel_metadata::{ClusterImage, CoordinatorKind, Topic, tier::TierPointer};
 use semel_model::TopicPartition;
@@ -133,11 +134,15 @@ impl Source {
 
     /// In order, each checked against its checksum. So many `streams` share the read-ahead.
     pub(crate) fn download(&self, extents: &[Extent], streams: usize) -> impl Iterator<Item = Result<Bytes>> {
-        let (mut left, mut reads, began) = (extents.iter().peekable(), FuturesOrdered::new(), Instant::now());
+        let (mut left, mut reads, clock) =
+            (extents.iter().peekable(), FuturesOrdered::new(), RealClock::new());
+        let began = clock.monotonic();
         let (mut begun, mut done) = (0, 0);
         std::iter::from_fn(move || {
             // On a slow link, what is under way is lost to an interruption.
-            let soon = (done as f64 * READ_AHEAD_TIME.div_duration_f64(began.elapsed())) as u64;
+            let soon = (done as f64
+                * READ_AHEAD_TIME.div_duration_f64(clock.monotonic().saturating_sub(began)))
+                as u64;
             let window = soon.max(OBJECT_BYTES as u64).min(READ_AHEAD_BYTES / streams.max(1) as u64);
             while let Some(extent) = left.peek().copied() {
                 let len = u64::from(extent.len);

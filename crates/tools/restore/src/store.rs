@@ -4,12 +4,13 @@ use std::{
     collections::BTreeMap,
     io::Write as _,
     sync::{Mutex, PoisonError},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use anyhow::{Result, ensure};
 use futures::executor::block_on;
 use semel_bucket::{Bucket, BucketConfig, SETTING_PREFIX};
+use semel_env::{Clock as _, RealClock};
 
 const NOTICE_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -29,11 +30,11 @@ pub(crate) fn open(flag: &str, url: &str, given: &[(String, String)], wait: Dura
         ensure!(name.strip_prefix(SETTING_PREFIX) != Some("url"), "give {name} with {flag}");
         config.set(&name, &value)?;
     }
-    let told_at = Mutex::new(None::<Instant>);
+    let (clock, told_at) = (RealClock::new(), Mutex::new(None::<Duration>));
     Ok(Bucket::open(&config)?.patient(wait, move |error| {
         let mut told_at = told_at.lock().unwrap_or_else(PoisonError::into_inner);
-        if told_at.is_none_or(|at| at.elapsed() >= NOTICE_INTERVAL) {
-            *told_at = Some(Instant::now());
+        if told_at.is_none_or(|at| clock.monotonic() >= at + NOTICE_INTERVAL) {
+            *told_at = Some(clock.monotonic());
             warn(&format!("waiting for the object store: {error}"));
         }
     }))

@@ -5,8 +5,9 @@ use std::{
     net::{TcpListener, TcpStream},
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
     thread,
-    time::Instant,
 };
+
+use tokio::time::Instant;
 
 use super::*;
 
