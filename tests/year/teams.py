@@ -26,6 +26,8 @@ ACCOUNTS, ORDERS_PER_ROUND, PADDING = 40, 40, "." * 1000
 LEDGER_DAYS = 30
 # The longest that an order may take, with a host lost meanwhile.
 STANDSTILL_S = 90
+# As the manual advises, against librdkafka's hang in send_offsets_to_transaction.
+WORKAROUNDS = {"metadata.recovery.strategy": "none", "connections.max.idle.ms": 5000}
 
 
 class Team:
@@ -89,7 +91,7 @@ class Team:
 
     def start_processor(self) -> None:
         # First, so that no open transaction holds the group's offsets back.
-        self.writer = Producer(self.connection() | {"transactional.id": f"{self.name}-processor"})
+        self.writer = Producer(self.connection() | WORKAROUNDS | {"transactional.id": f"{self.name}-processor"})
         self.writer.init_transactions(TIMEOUT_S)
         self.processor = self.consumer("processor", self.orders)
 
