@@ -2,10 +2,11 @@
 import json
 import shutil
 import subprocess
+import time
 from pathlib import Path
 
 from tests.rig import CheckError
-from tests.rig.cluster import Cluster
+from tests.rig.cluster import Cause, Cluster
 from tests.rig.net import free_address
 from tests.rig.nodes import BROKER, CONTROLLER, COORDINATORS, Node
 from tests.rig.presets import PLAIN_LOGS
@@ -17,6 +18,7 @@ from .store import Bucket
 
 REGISTRY = "registry"
 CERTIFICATE_DAYS = 150
+MONITOR_INTERVAL_S = 2
 NODES = {"semel.node.principals": "CN=semel-node"}
 ACCESS = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:CN=admin"}
 # A day lasts seconds, so whatever runs on a timer runs more often. What depends on the wall clock has its default.
@@ -82,6 +84,13 @@ class Site(Cluster):
             return not found
 
         until(lambda: f"health, which reports {', '.join(map(str, found))}", is_healthy, 0.5)
+
+    def alarms(self) -> list[Cause]:
+        """What health reports twice in a row, like the brokers' own monitor. A busy machine can delay a node's response."""
+        if not (first := {(cause.name, cause.subject) for cause in self.health()}):
+            return []
+        time.sleep(MONITOR_INTERVAL_S)
+        return [cause for cause in self.health() if (cause.name, cause.subject) in first]
 
     def roll(self) -> None:
         for node in self.nodes:
