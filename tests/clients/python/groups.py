@@ -12,7 +12,7 @@ import threading
 import time
 
 from client import LIMIT, admin, check, create, producer
-from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
+from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaError, KafkaException, Producer, TopicPartition
 
 
 class Member(threading.Thread):
@@ -171,6 +171,19 @@ def static(bootstrap):
     print("a static member came back without a rebalance")
 
 
+def committed_in_any_case(reader):
+    """librdkafka gives up after a few attempts while the group has no coordinator."""
+    deadline = time.monotonic() + LIMIT
+    while True:
+        try:
+            return reader.committed(reader.assignment(), timeout=LIMIT)
+        except KafkaException as error:
+            moving = (KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_LOAD_IN_PROGRESS)
+            if error.args[0].code() not in moving or time.monotonic() > deadline:
+                raise
+            time.sleep(0.1)
+
+
 def transact(bootstrap, count):
     source, target, group = (f"{name}-{os.getpid()}" for name in ("txn-source", "txn-target", "txn-group"))
     create(bootstrap, source, 2)
@@ -198,7 +211,7 @@ def transact(bootstrap, count):
         if rounds % 3 == 0:
             writer.abort_transaction(LIMIT)
             # The consumer goes back to where the group stands.
-            for at in reader.committed(reader.assignment(), timeout=LIMIT):
+            for at in committed_in_any_case(reader):
                 reader.seek(TopicPartition(at.topic, at.partition, max(at.offset, 0)))
         else:
             writer.commit_transaction(LIMIT)

@@ -3,7 +3,7 @@
 use semel_client::{Cluster, Resource, v1};
 use semel_metadata::config::broker::SEMEL_BACKUP_RETENTION_MS;
 
-use crate::{failure::Failure, flags::setting_number, moves, topic::with_unit};
+use crate::{failure::Failure, flags::setting_number, moves, output::span};
 
 /// The changes of a topic's settings by which it would lose records. `None` is a setting that goes back to its default.
 pub(crate) async fn retention_losses(
@@ -54,7 +54,7 @@ pub(crate) async fn backup_loss(
     // Without an entry, the controllers' file may have any value.
     let is_kept =
         now.zip(value.and_then(|value| setting_number(name, value))).is_some_and(|(now, next)| next >= now);
-    let value = value.map_or_else(|| "its default".to_owned(), |value| with_unit(name, value));
+    let value = value.and_then(|value| setting_number(name, value)).map_or("its default".to_owned(), span);
     Ok((!is_kept).then(|| format!("change {name} to {value}, which deletes all older backup cuts")))
 }
 
