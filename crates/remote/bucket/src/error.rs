@@ -20,8 +20,8 @@ pub(crate) enum Kind {
     Unreachable,
     /// The request has made no progress.
     TimedOut,
-    /// The credentials are wrong, or lack a permission.
-    Forbidden,
+    /// The store has refused it for a reason that somebody must fix, such as credentials, a region or a disabled key.
+    Refused,
     /// The store does not take this form of the request.
     Unsupported,
     Other,
@@ -40,10 +40,10 @@ impl Error {
         matches!(self.kind, Kind::Busy(_) | Kind::Unreachable | Kind::TimedOut)
     }
 
-    /// Whether the store has refused the credentials.
+    /// Whether the store has refused the request, which says nothing about the object's contents.
     #[must_use]
-    pub const fn is_forbidden(&self) -> bool {
-        matches!(self.kind, Kind::Forbidden)
+    pub const fn is_refused(&self) -> bool {
+        matches!(self.kind, Kind::Refused | Kind::Unsupported)
     }
 
     pub(crate) fn new(message: impl Display) -> Self {

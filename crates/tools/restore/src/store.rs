@@ -60,5 +60,5 @@ pub(crate) fn is_failure(error: &anyhow::Error) -> bool {
         Some(semel_backup::Error::Store(inner)) => Some(inner),
         _ => error.downcast_ref::<semel_bucket::Error>(),
     };
-    of_store.is_some_and(|error| error.is_unavailable() || error.is_forbidden())
+    of_store.is_some_and(|error| error.is_unavailable() || error.is_refused())
 }

@@ -25,6 +25,16 @@ use crate::{BucketConfig, Error, error::Kind, location::is_name, transfer::Progr
 /// The limit for a response that is not an object, such as one page of a listing.
 const RESPONSE_BYTES_MAX: u64 = 32 << 20;
 
+/// S3 sends these with the status 400 or 409, although a retry can succeed.
+const TRANSIENT_CODES: [&str; 6] = [
+    "BadDigest",
+    "IncompleteBody",
+    "KMS.ThrottlingException",
+    "OperationAborted",
+    "RequestTimeout",
+    "ThrottlingException",
+];
+
 /// Marks a request that reads an object, and limits its response.
 #[derive(Clone, Copy)]
 pub(super) struct ObjectBytesMax(pub(super) u64);
@@ -120,21 +130,22 @@ fn rejection(origin: &str, head: &Parts, body: &[u8], is_for_object: bool) -> Er
         (404, Some("NoSuchKey" | "BlobNotFound")) if is_for_object => return Error::not_found(),
         // A gateway's own page says nothing about the object.
         (404, None) => (Kind::Unreachable, ": check semel.object.store.endpoint, and that the bucket exists"),
-        (404, _) => (Kind::Other, ": check that the bucket exists"),
+        (404, _) => (Kind::Refused, ": check that the bucket exists"),
         (301, _) | (_, Some("AuthorizationHeaderMalformed")) => {
-            (Kind::Other, ": check semel.object.store.region")
+            (Kind::Refused, ": check semel.object.store.region")
         }
-        (_, Some("RequestTimeTooSkewed")) => (Kind::Other, ": check this host's clock"),
+        (_, Some("RequestTimeTooSkewed")) => (Kind::Refused, ": check this host's clock"),
         (_, Some("InvalidObjectState")) => {
-            (Kind::Other, ": the object is archived, so restore it in the store")
+            (Kind::Refused, ": the object is archived, so restore it in the store")
         }
-        (401 | 403, _) => (Kind::Forbidden, ": check the credentials and their permissions"),
+        (_, Some("ExpiredToken" | "TokenRefreshRequired")) => (Kind::Refused, ": renew the credentials"),
+        (401 | 403, _) => (Kind::Refused, ": check the credentials and their permissions"),
         (405 | 501, _) | (400, Some("InvalidRequest" | "MissingContentMD5")) => (Kind::Unsupported, ""),
-        (408 | 429 | 500.., _)
-        | (_, Some("RequestTimeout" | "OperationAborted" | "KMS.ThrottlingException")) => {
-            (Kind::Busy(retry_after()), "")
-        }
-        _ => (Kind::Other, ""),
+        (408 | 429 | 500.., _) => (Kind::Busy(retry_after()), ""),
+        (_, Some(code)) if TRANSIENT_CODES.contains(&code) => (Kind::Busy(retry_after()), ""),
+        // The object is shorter than it should be.
+        (416, _) => (Kind::Other, ""),
+        _ => (Kind::Refused, ""),
     };
     let shown = code.map(|code| format!(" ({code})")).unwrap_or_default();
     Error::of(kind, format!("{origin} responded with {status}{shown}{hint}"))

@@ -61,9 +61,10 @@ async fn a_download_outlasts_the_timeout_and_continues_where_its_connection_brok
             range.map_or((0, 35), |(first, last)| (first.parse().unwrap(), last.parse().unwrap_or(35)));
         let headers = format!("content-range: bytes {first}-{last}/36\r\n");
         begin(stream, if range.is_some() { 206 } else { 200 }, &headers, last + 1 - first);
-        for byte in OBJECT[first..=last].iter().take(5) {
+        // Each connection lasts longer than the timeout.
+        for byte in OBJECT[first..=last].iter().take(20) {
             drop(stream.get_mut().write_all(&[*byte]));
-            thread::sleep(Duration::from_millis(25));
+            thread::sleep(Duration::from_millis(60));
         }
     });
     let (whole, part) = tokio::join!(bucket.get("k", 36), bucket.get_range("k", 3..34));
@@ -103,6 +104,25 @@ async fn an_outage_is_waited_out_only_with_patience() {
     let wrong_address = store(&[], |_, head, stream| reply(stream, head, 404, "", "no such page"));
     let error = wrong_address.patient(Duration::from_hours(1), |_| {}).get("k", 3).await.unwrap_err();
     assert!(error.is_unavailable() && error.to_string().contains("endpoint"), "{error}");
+}
+
+#[tokio::test]
+async fn s3s_error_codes_tell_what_to_repeat_and_none_of_them_is_damage() {
+    for (code, is_transient) in [
+        ("ThrottlingException", true),
+        ("IncompleteBody", true),
+        ("ExpiredToken", false),
+        ("KMS.DisabledException", false),
+    ] {
+        let bucket = store(&[], move |number, head, stream| match number {
+            0 => reply(stream, head, 400, "", &format!("<Error><Code>{code}</Code></Error>")),
+            _ => reply(stream, head, 200, "", "abc"),
+        });
+        match bucket.get("k", 3).await {
+            Ok(_) => assert!(is_transient, "{code}"),
+            Err(error) => assert!(!is_transient && error.is_refused(), "{error}"),
+        }
+    }
 }
 
 #[tokio::test]
