@@ -9,6 +9,7 @@ use semel_client_core::conditional::{Numbered, Sequencer, may_still_land};
 use semel_model::{Offset, PartitionIndex};
 use semel_proto::v1::{self, ErrorCode, produce_request::Payload};
 use semel_record::{Batch, BatchBuilder};
+use tonic::metadata::MetadataValue;
 
 use crate::{
     Cluster, Error, NewRecord, Refusal,
@@ -36,6 +37,7 @@ pub struct Appender {
     topic: String,
     partition: PartitionIndex,
     sequencer: Sequencer<(Offset, Vec<NewRecord>)>,
+    keeps_duplicates: bool,
 }
 
 /// A conditional append that is in the log.
@@ -92,11 +94,21 @@ impl Cluster {
             topic: topic.to_owned(),
             partition,
             sequencer: Sequencer::default(),
+            keeps_duplicates: false,
         }
     }
 }
 
 impl Appender {
+    /// For a copy of a log: the topic must check idempotency keys, and remembers them, but drops and refuses no record for its key.
+    /// Brokers of 0.1.2 and earlier check the keys as usual.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn keeping_duplicates(mut self) -> Self {
+        self.keeps_duplicates = true;
+        self
+    }
+
     /// Stores the records as one batch whose first offset is `expected`, with acks=all.
     ///
     /// Lost answers are retried, and the broker recognises the retry. So it does if this call is repeated with the same arguments
@@ -166,12 +178,17 @@ impl Appender {
             partition: self.partition.get(),
             payload: Some(Payload::Batch(batch.with_producer(identity.id, identity.epoch, sequence).bytes)),
             expected_offset: Some(expected.get()),
+            require_idempotency_keys: self.keeps_duplicates,
             ..v1::ProduceRequest::default()
         };
         let (cluster, in_doubt) = (&self.cluster, &AtomicBool::new(is_retry));
+        let keeps_duplicates = self.keeps_duplicates;
         let call = |address: String| async move {
-            let answer =
-                cluster.settle(&address, cluster.log_client(&address)?.produce(request.clone())).await;
+            let mut request = tonic::Request::new(request.clone());
+            if keeps_duplicates {
+                request.metadata_mut().insert("semel-keep-duplicates", MetadataValue::from_static("true"));
+            }
+            let answer = cluster.settle(&address, cluster.log_client(&address)?.produce(request)).await;
             in_doubt.fetch_or(answer.as_ref().is_err_and(Failed::may_have_appended), Ordering::Relaxed);
             answer
         };

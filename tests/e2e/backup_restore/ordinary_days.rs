@@ -141,6 +141,52 @@ fn one_topic_is_restored_into_the_running_cluster() -> Result<()> {
 }
 
 #[test]
+fn a_restored_topic_remembers_its_idempotency_keys_and_has_every_use_of_one() -> Result<()> {
+    let store = Store::new()?;
+    let node = store.node("")?;
+    let at = node.addresses().grpc;
+    let send_orders =
+        |topic: &str| semel(at, &format!("produce {topic} --idempotency-key-prefix order"), &lines(20, 2));
+    let send_unchecked = |topic: &str| {
+        let send =
+            |key: &str, values| semel(at, &format!("produce {topic} -H idempotency-key={key}"), values);
+        send("reused", "same\nsame\nother").and_then(|_| send(&"long".repeat(100), "invalid"))
+    };
+    semel(at, "topic create t -p 1", "")?;
+    send_unchecked("t")?;
+    semel(at, "topic alter t --set semel.idempotency.keys=true", "")?;
+    wait::until("keys to be checked", LIMIT, || Ok(send_orders("t").ok()))?;
+    semel(at, "topic add-partitions t --total 3", "")?;
+
+    // The keys of this one's first records have expired, so it is copied in two parts.
+    semel(
+        at,
+        "topic create brief -p 1 --set semel.idempotency.keys=true --set semel.idempotency.window.ms=1",
+        "",
+    )?;
+    send_orders("brief")?;
+    let manifest = node.partition_dir("brief", 0)?.join("semel-keys");
+    semel(at, "topic alter brief --set semel.idempotency.window.ms=2", "")?;
+    wait::until("the keys to be sealed", LIMIT, || {
+        Ok(fs::read(&manifest).ok().filter(|bytes| bytes.get(8..16) == Some(&20_i64.to_be_bytes())))
+    })?;
+    semel(at, "produce brief", "read\nunread")?;
+    read(at, "brief -g g -c 21")?;
+
+    store.next_cut()?;
+    for topic in ["t", "brief"] {
+        let records = |topic: &str| semel(at, &format!("consume {topic} -eq -f %p:%o:%h:%s,"), "");
+        store.json(&format!("restore-topic {topic} --as {topic}-copy --groups --server {at}"))?;
+        if topic == "t" {
+            send_orders("t-copy")?;
+        }
+        assert_eq!(records(&format!("{topic}-copy"))?, records(topic)?);
+    }
+    assert_eq!(read(at, "brief-copy -g g")?, "21:unread,");
+    Ok(())
+}
+
+#[test]
 fn uploads_keep_to_their_rate_and_a_killed_restore_of_a_topic_doubles_nothing() -> Result<()> {
     let store = Store::new()?;
     let node = store.node("")?;

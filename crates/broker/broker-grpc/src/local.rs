@@ -29,7 +29,7 @@ impl LocalLog {
         let Self { gate, produce_memory } = self.clone();
         async move {
             let grant = grant(&gate, &produce_memory, &context, length).await;
-            produce(&gate, &context, request, Some(grant)).await
+            produce(&gate, &context, request, Some(grant), false).await
         }
         .boxed()
     }

@@ -40,8 +40,10 @@ impl LogService for LogApi {
         request: Request<v1::ProduceRequest>,
     ) -> Result<Response<v1::ProduceResponse>, Status> {
         let grant = request.extensions().get::<Arc<Grants<Grant>>>().and_then(|grants| grants.take());
+        // See `semel_client::Appender::keeping_duplicates`.
+        let keeps_duplicates = request.metadata().contains_key("semel-keep-duplicates");
         let (context, request) = split(request);
-        Ok(Response::new(produce(&self.gate, &context, request, grant).await?))
+        Ok(Response::new(produce(&self.gate, &context, request, grant, keeps_duplicates).await?))
     }
 
     async fn produce_stream(

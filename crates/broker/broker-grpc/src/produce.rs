@@ -47,8 +47,9 @@ pub(crate) async fn produce(
     context: &RequestContext,
     request: v1::ProduceRequest,
     grant: Option<Grant>,
+    keeps_duplicates: bool,
 ) -> Result<v1::ProduceResponse, Failure> {
-    append_in_turn(gate, context, request, grant).await?.done(gate, context).await
+    append_in_turn(gate, context, request, grant, keeps_duplicates).await?.done(gate, context).await
 }
 
 pub(crate) fn produce_stream(
@@ -65,7 +66,7 @@ pub(crate) fn produce_stream(
             Ok(v1::ProduceStreamRequest { number, request }) => {
                 let grant = grants.as_ref().and_then(|grants| grants.take());
                 let pending = match request {
-                    Some(request) => append_in_turn(&gate, &context, request, grant).await,
+                    Some(request) => append_in_turn(&gate, &context, request, grant, false).await,
                     None => {
                         Err(Failure::new(ErrorCode::InvalidRequest, "a produce stream item has no request"))
                     }
@@ -96,12 +97,15 @@ async fn append_in_turn(
     context: &RequestContext,
     request: v1::ProduceRequest,
     grant: Option<Grant>,
+    keeps_duplicates: bool,
 ) -> Result<Pending, Failure> {
     if let Some(_permit) = CLIENT_THREADS.try_acquire(|| context.into()) {
-        return append(gate, context, request, grant);
+        return append(gate, context, request, grant, keeps_duplicates);
     }
     let (gate, context) = (gate.clone(), context.clone());
-    CLIENT_THREADS.offload((&context).into(), move || append(&gate, &context, request, grant)).await?
+    CLIENT_THREADS
+        .offload((&context).into(), move || append(&gate, &context, request, grant, keeps_duplicates))
+        .await?
 }
 
 /// Appends at once; the order of calls is the order in the log.
@@ -110,6 +114,7 @@ fn append(
     context: &RequestContext,
     mut request: v1::ProduceRequest,
     grant: Option<Grant>,
+    keeps_duplicates: bool,
 ) -> Result<Pending, Failure> {
     let acks = match request.acks() {
         v1::Acks::Unspecified | v1::Acks::All => Acks::All,
@@ -137,16 +142,16 @@ fn append(
     let (partition, transactional_id) = (request.partition, request.transactional_id.clone());
     let (append, _in_flight) = gate.write(|ops| {
         let _timed = ops.quotas.time(context);
-        ops.records.produce(context, acks, transaction).demanding(demands).append(
-            TopicRef::Name(&topic),
-            request.partition,
-            |now| {
+        ops.records
+            .produce(context, acks, transaction)
+            .demanding(demands)
+            .keeping_duplicates(keeps_duplicates)
+            .append(TopicRef::Name(&topic), request.partition, |now| {
                 let batch = build_batch(request, now)?;
                 drop(announced);
                 ops.quotas.charge(context, QuotaKind::Produce, batch.len() as u64);
                 Ok(batch)
-            },
-        )
+            })
     })?;
     Ok(Pending {
         memory: memory.filter(|_| append.awaits_coordinator()),

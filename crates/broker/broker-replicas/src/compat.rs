@@ -23,7 +23,16 @@ impl Partition {
         now: Timestamp,
     ) -> Result<Append, Failure> {
         let (principal, connection) = (&crate::reserve::anonymous(), None);
-        let options = AppendOptions { principal, connection, is_slow: false, acks, claim, demands, now };
+        let options = AppendOptions {
+            principal,
+            connection,
+            is_slow: false,
+            acks,
+            claim,
+            demands,
+            keeps_duplicates: false,
+            now,
+        };
         Appender(self).append(&records, options)
     }
 

@@ -26,13 +26,17 @@ pub(crate) struct Holder {
 }
 
 impl Holder {
-    /// All runs and nodes of one restore have the same `name`.
-    pub(crate) fn new(bucket: &Bucket, number: u64, name: &str) -> Result<Self, semel_bucket::Error> {
+    /// All runs and nodes of one restore have the same `name`. `None` with keys that cannot write.
+    pub(crate) fn new(bucket: &Bucket, number: u64, name: &str) -> Result<Option<Self>, semel_bucket::Error> {
         let hash = Sha256::digest(name);
         let (id, to) = (u64::from_be_bytes(std::array::from_fn(|at| hash[at])), bucket.clone());
         let write =
             move || block_on(Hold { number, until: RealClock::new().now().plus(LIFETIME), id }.write(&to));
-        write()?;
+        match write() {
+            Ok(()) => {}
+            Err(error) if error.is_unavailable() => return Err(error),
+            Err(_) => return Ok(None),
+        }
         let (stop, stopped) = mpsc::channel();
         let renewer = thread::spawn(move || {
             while stopped.recv_timeout(RENEWAL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
@@ -40,7 +44,7 @@ impl Holder {
                 drop(write());
             }
         });
-        Ok(Self { bucket: bucket.clone(), id, stop, renewer })
+        Ok(Some(Self { bucket: bucket.clone(), id, stop, renewer }))
     }
 
     /// Deletes the holds of all its runs and nodes, if it can.

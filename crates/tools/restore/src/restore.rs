@@ -151,10 +151,7 @@ impl<'a> Restore<'a> {
             Some(name) => name.clone(),
             None => hold::on_this_host(&std::path::absolute(&self.arguments.to)?.to_string_lossy()),
         };
-        match Holder::new(&self.source.bucket, cut.number, &name) {
-            Err(error) if error.is_unavailable() => Err(error.into()),
-            held => Ok(held.ok()),
-        }
+        Ok(Holder::new(&self.source.bucket, cut.number, &name)?)
     }
 
     /// Also checks whatever can be checked without a download of the records.

@@ -55,6 +55,7 @@ pub struct Produce<'a> {
     acks: Acks,
     transaction: Option<Arc<Claim>>,
     demands: Demands,
+    keeps_duplicates: bool,
     now: Timestamp,
     began: Instant,
     unverified: Vec<Asked>,
@@ -113,6 +114,7 @@ impl Records {
             acks,
             transaction: transaction.map(Arc::new),
             demands: Demands::default(),
+            keeps_duplicates: false,
             now: self.clock.now(),
             began,
             unverified: Vec::new(),
@@ -164,6 +166,14 @@ impl Produce<'_> {
     #[must_use]
     pub const fn demanding(mut self, demands: Demands) -> Self {
         self.demands = demands;
+        self
+    }
+
+    /// See [`AppendOptions::keeps_duplicates`].
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn keeping_duplicates(mut self, keeps_duplicates: bool) -> Self {
+        self.keeps_duplicates = keeps_duplicates;
         self
     }
 
@@ -241,6 +251,7 @@ impl Produce<'_> {
             acks: self.acks,
             claim: self.transaction.as_ref(),
             demands: self.demands,
+            keeps_duplicates: self.keeps_duplicates,
             now: self.now,
         };
         let append = Appender(&partition).append(&batch, options);

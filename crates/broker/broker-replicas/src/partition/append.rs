@@ -13,7 +13,7 @@ use semel_budget::{Permit, Principal};
 use semel_kafka_wire::ErrorCode;
 use semel_log::ReadError;
 use semel_model::{LeaderEpoch, Offset, ProducerId, Timestamp};
-use semel_partition::Acks;
+use semel_partition::{Acks, idempotency::Rejection};
 use semel_record::{BatchHeader, idempotency::Inspected};
 use semel_store::{
     Refusal, ToWrite,
@@ -55,6 +55,8 @@ pub struct AppendOptions<'a> {
     pub claim: Option<&'a Arc<Claim>>,
     /// The request's conditions.
     pub demands: Demands,
+    /// Store every record whatever its idempotency key, and remember the keys. For a copy of a log, where a key may have been used again.
+    pub keeps_duplicates: bool,
     /// When the request came.
     pub now: Timestamp,
 }
@@ -196,6 +198,9 @@ impl Appender<'_> {
         let mut produced = Produced { batch, acks, claim: claim.cloned(), now, conditions };
         let mut state = self.0.lock();
         let memory = admission.admit_waiting(&state, &mut produced)?;
+        // The store then looks up no keys. A batch that waits for its coordinator is written elsewhere, and is checked like any other.
+        let unchecked_keys = (options.keeps_duplicates && memory.is_none())
+            .then(|| produced.conditions.keys.replace(Vec::new()));
         let Produced { batch, conditions, .. } = &produced;
         let State { store, verifications, moved_keys, reserved, retrying, .. } = &mut *state;
         let (producer_id, refused) = (batch.header.producer_id, &self.0.metrics.refused);
@@ -227,7 +232,13 @@ impl Appender<'_> {
             (waiter, memory)
         };
         let put = &mut |store: &mut DiskStore, to: ToWrite<'_>| {
-            Ok(admission.write(store, moved_keys, reserved, to)?)
+            let Some(keys) = &unchecked_keys else {
+                return Ok(admission.write(store, moved_keys, reserved, to)?);
+            };
+            if let Some(Err(full)) = store.log.keys().map(|index| index.admit()) {
+                return Err(Refusal::from(Rejection::KeysFull(full.to_string())).into());
+            }
+            Ok(admission.write(store, moved_keys, reserved, ToWrite { keys: keys.as_deref(), ..to })?)
         };
         let may_resend = || {
             connection.is_some_and(|(_, is_librdkafka)| is_librdkafka)

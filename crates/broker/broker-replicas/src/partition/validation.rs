@@ -8,7 +8,7 @@ use semel_kafka_wire::ErrorCode;
 use semel_metadata::config::broker::SEMEL_SCHEMA_REGISTRY_URL;
 use semel_record::{
     BatchError, BatchHeader, Codec, Compression, Limits, RecordView,
-    idempotency::{Inspected, inspect_produced, inspect_visiting},
+    idempotency::{HeaderError, Inspected, inspect_produced, inspect_visiting},
     refused_records,
 };
 use tokio::time::Instant;
@@ -122,10 +122,15 @@ impl BatchCheck<'_> {
     fn inspect(&self, limits: &Limits, visit: impl FnMut(&RecordView<'_>)) -> Result<Inspected, BatchError> {
         let (records, settings) = (self.records.clone(), self.settings);
         let with_keys = settings.idempotency_window.is_some();
-        match settings.schemas {
-            None => inspect_produced(records, limits, settings.compressed, with_keys),
-            Some(_) => inspect_visiting(records, limits, settings.compressed, with_keys, visit),
+        let mut inspected = match settings.schemas {
+            None => inspect_produced(records, limits, settings.compressed, with_keys)?,
+            Some(_) => inspect_visiting(records, limits, settings.compressed, with_keys, visit)?,
+        };
+        if self.options.keeps_duplicates {
+            // The original may have stored any header before it checked keys.
+            inspected.invalid.retain(|(_, error)| *error == HeaderError::BadOffset);
         }
+        Ok(inspected)
     }
 
     /// What the topic does to a batch before it is stored: another codec, the broker's time.

@@ -4,9 +4,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use semel_env::Disk;
-use semel_model::Offset;
+use semel_model::{Offset, Timestamp};
 
-use super::{KeyIndex, format::PAGE_BYTES, manifest::OpenManifest, run::RunFile};
+use super::{
+    KeyIndex,
+    format::PAGE_BYTES,
+    manifest::{Manifest, OpenManifest},
+    run::RunFile,
+};
 use crate::{
     error::StorageError,
     names::{KEY_MANIFEST, KEY_RUN},
@@ -47,6 +52,15 @@ impl<D: Disk> HeldKeys<D> {
         let intact = self.0.runs.iter().filter(|run| !run.file.is_damaged());
         intact.map(|run| HeldRun(Arc::clone(&run.file))).collect()
     }
+}
+
+/// The offset from which the index with this manifest remembers keys at the time `now`. `None` if the manifest is damaged.
+#[doc(hidden)]
+#[must_use]
+pub fn first_remembered_offset(manifest: &[u8], now: Timestamp) -> Option<Offset> {
+    let manifest = Manifest::parse(manifest)?;
+    let first = manifest.runs.iter().map(|run| run.span).find(|span| !span.is_expired(now));
+    Some(first.map_or(manifest.sealed_end, |span| span.start_offset))
 }
 
 impl<D: Disk> HeldRun<D> {

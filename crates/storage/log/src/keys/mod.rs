@@ -47,7 +47,7 @@ use semel_model::{LeaderEpoch, Millis, Offset, ProducerId, Regression, Timestamp
 use semel_record::{BatchHeader, idempotency::KeyedRecord};
 
 #[doc(hidden)]
-pub use self::held::{HeldKeys, HeldRun};
+pub use self::held::{HeldKeys, HeldRun, first_remembered_offset};
 pub use self::{
     budget::{KeyBudget, KeyLimits, KeysFull},
     log::KeyStart,

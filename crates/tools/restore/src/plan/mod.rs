@@ -204,9 +204,7 @@ impl Plan {
         id: TopicId,
     ) -> Result<()> {
         self.push(&Record::TopicCreated { name: topic.name.clone(), id });
-        let factors =
-            topic.iter().map(|(_, state)| state.replicas.len().saturating_sub(state.removing_replicas.len()));
-        let had = factors.fold(1, usize::max);
+        let had = replication_factor(topic);
         let factor = arguments.replication_factor.map_or(had, usize::from).min(self.layout.brokers.len());
         for saved in from.partitions_of(topic) {
             let saved = saved?;
@@ -336,6 +334,13 @@ fn summary(arguments: &RestoreArgs, layout: &Layout, data: &LoadedCut, users: &L
             .map(|(topic, index, offset)| format!("--drop-tiered {topic}:{index}:{offset}")),
     );
     words.join(" ")
+}
+
+/// The highest of its partitions, without the replicas that are being removed.
+pub(crate) fn replication_factor(topic: &Topic) -> usize {
+    let factors =
+        topic.iter().map(|(_, state)| state.replicas.len().saturating_sub(state.removing_replicas.len()));
+    factors.fold(1, usize::max)
 }
 
 pub(crate) fn joined<T: ToString>(items: impl IntoIterator<Item = T>, separator: &str) -> String {

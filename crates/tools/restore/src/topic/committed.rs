@@ -1,6 +1,6 @@
 //! The records of a saved partition that a `read_committed` consumer would get once its open transactions were aborted.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range};
 
 use anyhow::Result;
 use bytes::Bytes;
@@ -40,24 +40,27 @@ impl Outcomes {
     }
 }
 
-/// Calls `each` with every record and its offset, in order. A partition with transactions is downloaded twice, as their records may not
+/// Calls `each` with every record in `range` and its offset, in order. A partition with transactions is downloaded twice, as their records may not
 /// fit into memory until their markers come.
 pub(super) fn for_each(
     source: &Source,
     saved: &SavedPartition,
+    range: &Range<Offset>,
     threads: usize,
     mut each: impl FnMut(Offset, Record) -> Result<()>,
 ) -> Result<()> {
     let mut outcomes = None;
     // Each pass has half the read-ahead.
-    batches(source, saved, saved.copy.start, 2 * threads, &mut |batch| {
+    batches(source, saved, range.clone(), 2 * threads, &mut |batch| {
         let header = &batch.header;
         if header.attributes.is_control() {
             return Ok(());
         }
         if header.attributes.is_transactional() && outcomes.is_none() {
             let found = outcomes.insert(Outcomes::default());
-            batches(source, saved, header.base_offset, 2 * threads, &mut |batch| found.note(&batch))?;
+            batches(source, saved, header.base_offset..saved.copy.end, 2 * threads, &mut |batch| {
+                found.note(&batch)
+            })?;
         }
         if header.attributes.is_transactional()
             && !outcomes.as_ref().is_some_and(|all| all.is_committed(header))
@@ -67,7 +70,7 @@ pub(super) fn for_each(
         for record in batch.records(&LIMITS)? {
             let record = record?;
             let offset = header.base_offset.plus(record.offset_delta.into());
-            if offset >= saved.copy.start {
+            if range.contains(&offset) {
                 each(offset, record)?;
             }
         }
@@ -75,25 +78,31 @@ pub(super) fn for_each(
     })
 }
 
-/// Calls `each` once with every batch that ends after `from`, tiered or not.
+/// Calls `each` once with every batch that has offsets in the range, tiered or not.
 fn batches(
     source: &Source,
     saved: &SavedPartition,
-    mut from: Offset,
+    Range { start: mut from, end }: Range<Offset>,
     streams: usize,
     each: &mut dyn FnMut(Batch) -> Result<()>,
 ) -> Result<()> {
+    if from >= end {
+        return Ok(());
+    }
     let (mut tiered, mut extents) = (source.tiered_objects(saved)?, source.extents(saved)?);
     tiered.retain(|(_, entry)| entry.kind == semel_tier::Kind::Batches && entry.end > from);
     tiered.sort_by_key(|(_, entry)| entry.end);
-    extents.retain(|extent| extent.end > from.0);
+    extents.retain(|extent| extent.end > from.0 && extent.start < end.0);
     let older = tiered.iter().map(|(key, entry)| -> Result<Bytes> {
         Ok(source.download_tiered(key, entry)?.slice(..entry.bytes as usize))
     });
     for bytes in older.chain(source.download(&extents, streams)) {
         for batch in Batches::new(bytes?) {
             let batch = batch?;
-            if batch.header.next_offset() > from && batch.header.base_offset < saved.copy.end {
+            if batch.header.base_offset >= end {
+                return Ok(());
+            }
+            if batch.header.next_offset() > from {
                 batch.verify_crc()?;
                 from = batch.header.next_offset();
                 each(batch)?;

@@ -1,9 +1,13 @@
 //! Copies one partition. Its n-th committed record gets the offset n by a conditional append, so none is stored twice.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    time::Duration,
+};
 
 use anyhow::{Result, bail, ensure};
-use semel_client::{AppendError, Appender, Cluster, Isolation, NewRecord, ReadOptions, v1};
+use semel_client::{AppendError, Appender, Cluster, Isolation, NewRecord, ReadOptions, Refusal, v1};
 use semel_model::Offset;
 use semel_record::Record;
 use tokio::runtime::Handle;
@@ -14,6 +18,8 @@ use crate::source::{SavedPartition, Source};
 /// Half of what consumers fetch from a partition by default.
 const BATCH_BYTES: usize = 512 << 10;
 const RECORD_OVERHEAD_BYTES: usize = 16;
+const SETTINGS_WAIT: Duration = Duration::from_millis(100);
+const SETTINGS_WAITS_MAX: u32 = 600;
 const START_AGAIN: &str =
     "stop the topic's producers, delete it, and start again, as it still has the settings for the copy";
 
@@ -27,27 +33,48 @@ pub(super) struct Copier<'a> {
     pub(super) threads: usize,
 }
 
-/// A partition that is complete.
+/// How far a partition is.
 pub(super) struct Copied {
     pub(super) records: i64,
     /// The new offset of the first record at or after each of the old offsets that were asked for.
     pub(super) offsets: BTreeMap<Offset, Offset>,
+    /// The old offsets that have not been passed yet.
+    asked: BTreeSet<Offset>,
+}
+
+impl Copied {
+    pub(super) const fn new(asked: BTreeSet<Offset>) -> Self {
+        Self { records: 0, offsets: BTreeMap::new(), asked }
+    }
+
+    /// Translates the old offsets up to `offset`, which is that of the next record.
+    fn pass(&mut self, offset: Offset) {
+        while self.asked.first().is_some_and(|first| *first <= offset) {
+            self.offsets.extend(self.asked.pop_first().map(|old| (old, Offset(self.records))));
+        }
+    }
 }
 
 impl Copier<'_> {
-    pub(super) fn copy(&self, saved: &SavedPartition, mut asked: BTreeSet<Offset>) -> Result<Copied> {
+    /// Copies the records with these old offsets, which follow those that are `copied`.
+    pub(super) fn copy(
+        &self,
+        saved: &SavedPartition,
+        range: &Range<Offset>,
+        remembers_keys: bool,
+        copied: &mut Copied,
+    ) -> Result<()> {
         let partition = saved.id.partition;
         let stored = self
             .runtime
             .block_on(self.cluster.offsets(self.topic, partition, Isolation::ReadUncommitted))?
             .end;
-        let (mut appender, mut offsets) = (self.cluster.appender(self.topic, partition), BTreeMap::new());
-        let (mut next, mut batch, mut bytes) = (Offset::ZERO, Vec::new(), 0);
-        let mut last_stored = None;
-        committed::for_each(self.source, saved, self.threads, |offset, record| {
-            while asked.first().is_some_and(|first| *first <= offset) {
-                offsets.extend(asked.pop_first().map(|old| (old, next)));
-            }
+        let appender = self.cluster.appender(self.topic, partition);
+        let mut appender = if remembers_keys { appender.keeping_duplicates() } else { appender };
+        let (mut batch, mut bytes, mut last_stored) = (Vec::new(), 0, None);
+        committed::for_each(self.source, saved, range, self.threads, |offset, record| {
+            copied.pass(offset);
+            let next = Offset(copied.records);
             if next < stored {
                 last_stored = Some((next, record));
             } else {
@@ -65,14 +92,16 @@ impl Copier<'_> {
                 batch.push(NewRecord { key, value, headers, timestamp: Some(timestamp) });
                 bytes += size;
             }
-            next = next.plus(1);
+            copied.records += 1;
             Ok(())
         })?;
         // Other clients may have written since the copy was complete.
         self.check_stored(saved, last_stored)?;
-        self.append(&mut appender, next, &batch)?;
-        offsets.extend(asked.into_iter().map(|old| (old, next)));
-        Ok(Copied { records: next.0, offsets })
+        self.append(&mut appender, Offset(copied.records), &batch)?;
+        if range.end == saved.copy.end {
+            copied.pass(Offset(i64::MAX));
+        }
+        Ok(())
     }
 
     /// Checks that an earlier run has stored this record at this offset.
@@ -88,12 +117,25 @@ impl Copier<'_> {
         if records.is_empty() {
             return Ok(());
         }
-        match self.runtime.block_on(appender.append_at(end.plus(-(records.len() as i64)), records)) {
-            Ok(_) => Ok(()),
-            Err(error @ AppendError::UnexpectedOffset { .. }) => {
-                bail!("another client has written to it ({error}): {START_AGAIN}")
+        let mut waits = 0;
+        loop {
+            match self.runtime.block_on(appender.append_at(end.plus(-(records.len() as i64)), records)) {
+                Ok(stored) if stored.duplicates.is_empty() => return Ok(()),
+                Ok(_) => bail!(
+                    "a broker of an earlier release has dropped records for their idempotency keys: upgrade it, {START_AGAIN}"
+                ),
+                Err(error @ AppendError::UnexpectedOffset { .. }) => {
+                    bail!("another client has written to it ({error}): {START_AGAIN}")
+                }
+                // The leader gets the topic's new settings a moment after they are confirmed.
+                Err(AppendError::Other(error))
+                    if error.refusal() == Some(Refusal::KeysOff) && waits < SETTINGS_WAITS_MAX =>
+                {
+                    waits += 1;
+                    std::thread::sleep(SETTINGS_WAIT);
+                }
+                Err(error) => return Err(error.into()),
             }
-            Err(error) => Err(error.into()),
         }
     }
 

@@ -3,6 +3,7 @@
 pub(crate) mod committed;
 mod copy;
 mod groups;
+mod keys;
 mod settings;
 
 use std::{
@@ -10,10 +11,11 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use indicatif::HumanBytes;
-use semel_client::{Cluster, Resource, v1};
-use semel_metadata::Topic;
+use semel_backup::PartitionCopy;
+use semel_client::{Cluster, ConfigChange, Resource, v1};
+use semel_metadata::{Topic, config::topic::SEMEL_IDEMPOTENCY_KEYS};
 use semel_model::PartitionIndex;
 use semel_record::{Batches, Codec};
 use serde_json::json;
@@ -22,12 +24,13 @@ use tokio::runtime::Handle;
 use self::{
     copy::{Copied, Copier},
     groups::Positions,
+    keys::RememberedKeys,
     settings::Settings,
 };
 use crate::{
     Terminal, TopicArgs,
     hold::{self, Holder},
-    plan::joined,
+    plan::{joined, replication_factor},
     report::{cut_json, time},
     source::{LoadedCut, SavedPartition, Source},
     store, workers,
@@ -39,6 +42,7 @@ struct TopicRestore<'a> {
     partitions: Vec<SavedPartition>,
     settings: Settings,
     positions: Positions,
+    keys: Option<RememberedKeys>,
 }
 
 pub(crate) fn run(
@@ -49,25 +53,39 @@ pub(crate) fn run(
 ) -> Result<()> {
     let source = Source::only(Source::all(&arguments.store)?)?;
     let name = source.choose(&arguments.which, terminal)?;
-    let new_name = arguments.new_name.as_ref().unwrap_or(&arguments.topic);
-    let holder =
-        (!arguments.dry_run).then(|| Holder::new(&source.bucket, name.number, &hold::on_this_host(new_name)));
-    let result = source.load(name).and_then(|cut| {
-        let restore = TopicRestore::prepare(arguments, &source, &cut, runtime, cluster)?;
-        let copied = (!arguments.dry_run).then(|| restore.carry_out(name.number)).transpose()?;
-        restore.report(&cut, copied.as_ref(), terminal);
-        Ok(())
-    });
-    if !result.as_ref().is_err_and(store::is_failure) {
-        holder.into_iter().flatten().for_each(Holder::release);
-    }
-    result
+    let topic = arguments.new_name.as_ref().unwrap_or(&arguments.topic);
+    let hold = || Holder::new(&source.bucket, name.number, &hold::on_this_host(topic));
+    let holder = if arguments.dry_run { None } else { hold()? };
+    let prepared = source
+        .load(name)
+        .and_then(|cut| Ok((TopicRestore::prepare(arguments, topic, &source, &cut, runtime, cluster)?, cut)));
+    // The hold stays as long as there is something to resume.
+    let (restore, cut) = match prepared {
+        Ok(prepared) => prepared,
+        Err(error) => {
+            holder.filter(|_| !arguments.resume).into_iter().for_each(Holder::release);
+            return Err(error);
+        }
+    };
+    let copied = match (!arguments.dry_run).then(|| restore.carry_out(name.number)).transpose() {
+        Err(error) if holder.is_none() && source.has_expired(name).unwrap_or(false) => {
+            bail!(
+                "cut {} has expired meanwhile, as only keys that can write keep it during a restore: {error:#}",
+                name.number
+            )
+        }
+        copied => copied?,
+    };
+    holder.into_iter().for_each(Holder::release);
+    restore.report(&cut, copied.as_ref(), terminal);
+    Ok(())
 }
 
 impl<'a> TopicRestore<'a> {
     /// Creates the topic, unless this is a dry run.
     fn prepare(
         arguments: &'a TopicArgs,
+        name: &'a str,
         source: &'a Source,
         cut: &LoadedCut,
         runtime: &'a Handle,
@@ -87,7 +105,7 @@ impl<'a> TopicRestore<'a> {
         );
         let partitions = cut.partitions_of(topic).collect::<Result<Vec<_>>>()?;
         source.check_present(&partitions)?;
-        let name = arguments.new_name.as_deref().unwrap_or(&arguments.topic);
+        let keys = RememberedKeys::find(source, cut, topic, &partitions)?;
         let mut positions =
             if arguments.groups { Positions::read(source, cut, topic, name)? } else { Positions::default() };
         if arguments.resume {
@@ -95,16 +113,14 @@ impl<'a> TopicRestore<'a> {
         }
         runtime.block_on(positions.check(cluster))?;
 
-        let had =
-            topic.iter().map(|(_, state)| state.replicas.len().saturating_sub(state.removing_replicas.len()));
         let factor = arguments
             .replication_factor
-            .map_or(had.fold(1, usize::max).min(cluster.brokers().len()), usize::from);
+            .map_or(replication_factor(topic).min(cluster.brokers().len()), usize::from);
         let settings =
             Settings::new(&cut.image, topic, factor, codec(source, &partitions)?, arguments.keep_retention);
         let copier =
             Copier { source, runtime, cluster, topic: name, threads: partitions.len().min(workers::THREADS) };
-        let restore = Self { arguments, copier, partitions, settings, positions };
+        let restore = Self { arguments, copier, partitions, settings, positions, keys };
         runtime.block_on(restore.create(topic, factor))?;
         Ok(restore)
     }
@@ -117,30 +133,47 @@ impl<'a> TopicRestore<'a> {
         {
             return Err(error.into());
         }
+        // Brokers look for a resent key in its former partitions only if the topic has grown as the old one did.
+        let former =
+            self.keys.iter().flat_map(|keys| &keys.former_counts).filter(|_| !self.arguments.dry_run);
+        let counts: Vec<_> = former.copied().chain([topic.partition_count()]).collect();
+        let grow_from = async |had: i32| {
+            for count in counts.iter().copied().filter(|count| *count > had) {
+                admin
+                    .create_partitions(v1::CreatePartitionsRequest {
+                        topic: name.to_owned(),
+                        count,
+                        ..Default::default()
+                    })
+                    .await?;
+            }
+            Ok(())
+        };
         if self.arguments.resume {
             let entries = admin.describe_configs(&resource).await?;
             let value_of = |name: &str| Some(entries.iter().find(|entry| entry.name == name)?.value.clone());
-            let count = admin.describe_topic(name).await?.partitions.len();
+            let count = admin.describe_topic(name).await?.partitions.len().try_into()?;
             ensure!(
-                Settings::is_copying(value_of) && count == self.partitions.len(),
+                Settings::is_copying(value_of) && counts.contains(&count),
                 "topic {name} is not one that an interrupted restore has left: choose another name with --as, and leave out --resume"
             );
-            return Ok(());
+            return grow_from(count).await;
         }
         let new = v1::NewTopic {
             name: name.to_owned(),
-            partitions: topic.partition_count(),
+            partitions: counts[0],
             replication_factor: factor.try_into()?,
             configs: self.settings.while_copying.clone().into_iter().collect(),
             assignments: Vec::new(),
         };
-        admin.create_topic(new, self.arguments.dry_run).await.map(drop).map_err(|error| match error.code() {
+        admin.create_topic(new, self.arguments.dry_run).await.map_err(|error| match error.code() {
             Some(v1::ErrorCode::TopicAlreadyExists) => anyhow!(
                 "topic {name} exists: choose another name with --as, or delete it first; if an interrupted restore has created it, add \
                  --resume with that run's --cut"
             ),
             _ => error.into(),
-        })
+        })?;
+        grow_from(counts[0]).await
     }
 
     fn carry_out(&self, cut: u64) -> Result<BTreeMap<PartitionIndex, Copied>> {
@@ -148,19 +181,34 @@ impl<'a> TopicRestore<'a> {
         store::warn(&format!(
             "Restoring {topic}. If this is interrupted, continue it with --cut {cut} --resume."
         ));
-        let (bar, copied) = (workers::progress_bar(cut, self.bytes()), Mutex::new(BTreeMap::new()));
-        workers::for_each(&self.partitions, |saved| {
-            let done = self.copier.copy(saved, self.positions.offsets_in(saved.id.partition));
-            let done = done.with_context(|| format!("{topic}-{}", saved.id.partition))?;
-            copied.lock().unwrap_or_else(PoisonError::into_inner).insert(saved.id.partition, done);
-            bar.inc(saved.bytes());
-            Ok(())
-        })?;
-        let copied = copied.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let (bar, resource) = (workers::progress_bar(cut, self.bytes()), Resource::Topic(topic.to_owned()));
+        let begun = self.partitions.iter().map(|saved| saved.id.partition);
+        let copied: BTreeMap<_, _> =
+            begun.map(|index| (index, Mutex::new(Copied::new(self.positions.offsets_in(index))))).collect();
+        let copy_all = |remembers_keys: bool| {
+            workers::for_each(&self.partitions, |saved| {
+                let (index, PartitionCopy { start, end, .. }) = (saved.id.partition, &saved.copy);
+                let middle = self.keys.as_ref().map_or(*end, |keys| keys.starts[&index]);
+                let range = if remembers_keys { middle..*end } else { *start..middle };
+                let mut copied = copied[&index].lock().unwrap_or_else(PoisonError::into_inner);
+                let done = self.copier.copy(saved, &range, remembers_keys, &mut copied);
+                done.with_context(|| format!("{topic}-{index}"))?;
+                bar.inc(if remembers_keys == self.keys.is_some() { saved.bytes() } else { 0 });
+                Ok(())
+            })
+        };
+        copy_all(false)?;
+        if self.keys.is_some() {
+            let on = [ConfigChange::Set(SEMEL_IDEMPOTENCY_KEYS.name().to_owned(), "true".to_owned())];
+            runtime.block_on(cluster.admin().alter_configs(&resource, &on, false))?;
+            copy_all(true)?;
+        }
+        let unlocked =
+            |(index, one): (_, Mutex<_>)| (index, one.into_inner().unwrap_or_else(PoisonError::into_inner));
+        let copied = copied.into_iter().map(unlocked).collect();
         runtime.block_on(self.positions.commit(cluster, &copied))?;
         // Last, as compaction or retention would keep a further run from recognising the records.
-        let (resource, changes) = (Resource::Topic(topic.to_owned()), self.settings.finish());
-        runtime.block_on(cluster.admin().alter_configs(&resource, &changes, false))?;
+        runtime.block_on(cluster.admin().alter_configs(&resource, &self.settings.finish(), false))?;
         Ok(copied)
     }
 
@@ -178,9 +226,9 @@ impl<'a> TopicRestore<'a> {
             (!self.arguments.groups).then(|| "no group has offsets in it; --groups restores them".to_owned()),
         );
         notes.extend(
-            self.settings
-                .has_keys
-                .then(|| "the idempotency keys of its records are not remembered".to_owned()),
+            self.keys.as_ref().is_some_and(|keys| keys.lacks_records).then(|| {
+                "it remembers the idempotency keys of its records, but not of those that compaction or retention had removed: do not send those again".to_owned()
+            }),
         );
         notes.extend(self.positions.share_notes(copied));
         if self.settings.validates_schemas && topic != self.arguments.topic {

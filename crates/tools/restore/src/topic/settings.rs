@@ -10,7 +10,7 @@ use crate::plan::settings::{OBSOLETE, effective, inherited};
 
 const UNLIMITED: &str = "9223372036854775807";
 /// With these, the broker stores every record as it is sent, and keeps it.
-const WHILE_COPYING: [(&str, &str); 8] = [
+const WHILE_COPYING: [(&str, &str); 7] = [
     (CLEANUP_POLICY.name(), "delete"),
     (MAX_MESSAGE_BYTES.name(), "67108864"),
     (MESSAGE_TIMESTAMP_AFTER_MAX_MS.name(), UNLIMITED),
@@ -18,7 +18,6 @@ const WHILE_COPYING: [(&str, &str); 8] = [
     (MESSAGE_TIMESTAMP_TYPE.name(), "CreateTime"),
     (RETENTION_BYTES.name(), "-1"),
     (RETENTION_MS.name(), "-1"),
-    (SEMEL_IDEMPOTENCY_KEYS.name(), "false"),
 ];
 
 pub(super) struct Settings {
@@ -26,7 +25,6 @@ pub(super) struct Settings {
     afterwards: BTreeMap<String, String>,
     /// The limits of retention that are replaced by -1. The copy can be larger than the log was.
     pub(super) suspended: BTreeMap<&'static str, i64>,
-    pub(super) has_keys: bool,
     pub(super) validates_schemas: bool,
 }
 
@@ -55,6 +53,8 @@ impl Settings {
 
         let mut while_copying = afterwards.clone();
         while_copying.extend(WHILE_COPYING.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        // Until the records whose keys have expired are copied.
+        while_copying.insert(SEMEL_IDEMPOTENCY_KEYS.name().to_owned(), "false".to_owned());
         let mut validates_schemas = false;
         for key in [SEMEL_KEY_SCHEMA_VALIDATION, SEMEL_VALUE_SCHEMA_VALIDATION]
             .into_iter()
@@ -67,13 +67,7 @@ impl Settings {
         if codec != Codec::None {
             while_copying.insert(COMPRESSION_TYPE.name().to_owned(), codec.name().to_owned());
         }
-        Self {
-            while_copying,
-            afterwards,
-            suspended,
-            validates_schemas,
-            has_keys: before.value(SEMEL_IDEMPOTENCY_KEYS),
-        }
+        Self { while_copying, afterwards, suspended, validates_schemas }
     }
 
     /// Whether a topic with these settings is one that a restore has not finished.
