@@ -15,7 +15,7 @@ use bytes::Bytes;
 use semel_model::Timestamp;
 use tokio::sync::Semaphore;
 
-use crate::{Error, Listed, bucket::Store, location::join, transfer::Progress};
+use crate::{Error, Listed, bucket::Store, error::Kind, location::join, transfer::Progress};
 
 /// Bounds the threads and buffers that a hung mount can hold.
 const OPERATIONS_MAX: usize = 32;
@@ -45,19 +45,20 @@ impl DirectoryStore {
         let progress = Progress::current();
         let task = tokio::task::spawn_blocking(move || {
             let _permit = permit;
-            let check_root = || match if_exists(fs::metadata(&root))? {
+            let check_root = || match if_exists(fs::metadata(&root)).map_err(Error::new)? {
                 Some(_) => Ok(()),
-                None => Err(io::Error::other(format!(
-                    "the directory {} does not exist: create or mount it",
-                    root.display()
-                ))),
+                // A volume may be mounted again.
+                None => Err(Error::of(
+                    Kind::Unreachable,
+                    format!("the directory {} does not exist: create or mount it", root.display()),
+                )),
             };
             // Without the root, whether before or after, a missing file says nothing about the object.
             check_root()?;
             let result = operation(&root, &progress);
-            check_root().and(result)
+            check_root().and(result.map_err(Error::new))
         });
-        task.await.map_err(Error::new)?.map_err(Error::new)
+        task.await.map_err(Error::new)?
     }
 }
 

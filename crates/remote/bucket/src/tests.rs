@@ -96,7 +96,7 @@ async fn a_missing_root_is_neither_empty_nor_created() {
             bucket.list_dirs("").await.unwrap_err(),
             bucket.delete(&["a/b".into()]).await.unwrap_err(),
         ] {
-            assert!(!error.is_not_found() && error.to_string().ends_with("create or mount it"), "{error}");
+            assert!(error.is_unavailable() && error.to_string().ends_with("create or mount it"), "{error}");
         }
     }
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
