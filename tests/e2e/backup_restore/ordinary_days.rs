@@ -187,6 +187,35 @@ fn a_restored_topic_remembers_its_idempotency_keys_and_has_every_use_of_one() ->
 }
 
 #[test]
+fn a_restored_topic_takes_no_offsets_of_its_namesake_and_its_keys_outlast_the_copy() -> Result<()> {
+    let store = Store::new()?;
+    let node = store.node("")?;
+    let at = node.addresses().grpc;
+    semel(at, "topic create t -p 1", "")?;
+    semel(at, "produce t", "old\nolder")?;
+    read(at, "t -g g")?;
+    semel(at, "topic delete t", "")?;
+    semel(
+        at,
+        "topic create t -p 1 --set semel.idempotency.keys=true --set semel.idempotency.window.ms=1",
+        "",
+    )?;
+    let send =
+        |topic: &str| semel(at, &format!("produce {topic} --idempotency-key-prefix n"), &lines(1500, 1000));
+    send("t")?;
+
+    // Nothing tells a user whether an earlier run has created the topic.
+    let restore = format!(
+        "restore-topic t --as copy --resume --groups --server {at} --cut {}",
+        store.next_cut()?["cut"]
+    );
+    store.json(&restore)?;
+    send("copy")?;
+    ensure!(semel(at, "consume copy -g g -eq", "")? == lines(1500, 1000));
+    Ok(())
+}
+
+#[test]
 fn uploads_keep_to_their_rate_and_a_killed_restore_of_a_topic_doubles_nothing() -> Result<()> {
     let store = Store::new()?;
     let node = store.node("")?;

@@ -117,15 +117,19 @@ impl Copier<'_> {
         if records.is_empty() {
             return Ok(());
         }
-        let mut waits = 0;
+        let (start, mut waits) = (end.plus(-(records.len() as i64)), 0);
+        // Another run of this restore may have stored them.
+        let is_in_place = |one: &v1::Duplicate| one.first_offset == start.plus(one.index.into()).0;
         loop {
-            match self.runtime.block_on(appender.append_at(end.plus(-(records.len() as i64)), records)) {
-                Ok(stored) if stored.duplicates.is_empty() => return Ok(()),
+            match self.runtime.block_on(appender.append_at(start, records)) {
+                Ok(stored) if stored.duplicates.iter().all(is_in_place) => return Ok(()),
                 Ok(_) => bail!(
                     "a broker of an earlier release has dropped records for their idempotency keys: upgrade it, {START_AGAIN}"
                 ),
                 Err(error @ AppendError::UnexpectedOffset { .. }) => {
-                    bail!("another client has written to it ({error}): {START_AGAIN}")
+                    bail!(
+                        "another client has written to it ({error}). Unless that is another run of this restore, {START_AGAIN}"
+                    )
                 }
                 // The leader gets the topic's new settings a moment after they are confirmed.
                 Err(AppendError::Other(error))

@@ -32,8 +32,11 @@ impl Positions {
             source.download(&extents, 1).try_for_each(|bytes| shard.replay(bytes?))?;
             for record in shard.records() {
                 match record {
+                    // The offsets of a deleted topic of this name stay until it is purged.
                     Record::Offset { key, offset: Some(one) }
-                        if *key.topic == *topic.name.as_str() && one.offset >= Offset::ZERO =>
+                        if *key.topic == *topic.name.as_str()
+                            && (one.topic_id == topic.id || one.topic_id.is_zero())
+                            && one.offset >= Offset::ZERO =>
                     {
                         let metadata = one.metadata.to_string();
                         let position =

@@ -63,7 +63,9 @@ pub(crate) fn run(
     let (restore, cut) = match prepared {
         Ok(prepared) => prepared,
         Err(error) => {
-            holder.filter(|_| !arguments.resume).into_iter().for_each(Holder::release);
+            let may_resume =
+                arguments.resume && (store::is_failure(&error) || error.is::<semel_client::Error>());
+            holder.filter(|_| !may_resume).into_iter().for_each(Holder::release);
             return Err(error);
         }
     };
@@ -108,7 +110,13 @@ impl<'a> TopicRestore<'a> {
         let keys = RememberedKeys::find(source, cut, topic, &partitions)?;
         let mut positions =
             if arguments.groups { Positions::read(source, cut, topic, name)? } else { Positions::default() };
-        if arguments.resume {
+        // The first run may have ended before it created the topic.
+        let resumes = arguments.resume
+            && match runtime.block_on(cluster.admin().describe_topic(name)) {
+                Err(error) if error.code() == Some(v1::ErrorCode::UnknownTopicOrPartition) => false,
+                found => found.map(|_| true)?,
+            };
+        if resumes {
             runtime.block_on(positions.drop_committed(cluster))?;
         }
         runtime.block_on(positions.check(cluster))?;
@@ -121,11 +129,11 @@ impl<'a> TopicRestore<'a> {
         let copier =
             Copier { source, runtime, cluster, topic: name, threads: partitions.len().min(workers::THREADS) };
         let restore = Self { arguments, copier, partitions, settings, positions, keys };
-        runtime.block_on(restore.create(topic, factor))?;
+        runtime.block_on(restore.create(topic, factor, resumes))?;
         Ok(restore)
     }
 
-    async fn create(&self, topic: &Topic, factor: usize) -> Result<()> {
+    async fn create(&self, topic: &Topic, factor: usize, resumes: bool) -> Result<()> {
         let (name, admin) = (self.copier.topic, self.copier.cluster.admin());
         let resource = Resource::Topic(name.to_owned());
         if let Err(error) = admin.alter_configs(&resource, &self.settings.finish(), true).await
@@ -149,7 +157,7 @@ impl<'a> TopicRestore<'a> {
             }
             Ok(())
         };
-        if self.arguments.resume {
+        if resumes {
             let entries = admin.describe_configs(&resource).await?;
             let value_of = |name: &str| Some(entries.iter().find(|entry| entry.name == name)?.value.clone());
             let count = admin.describe_topic(name).await?.partitions.len().try_into()?;
@@ -230,6 +238,9 @@ impl<'a> TopicRestore<'a> {
                 "it remembers the idempotency keys of its records, but not of those that compaction or retention had removed: do not send those again".to_owned()
             }),
         );
+        notes.extend(self.keys.as_ref().is_some_and(|keys| !keys.former_counts.is_empty()).then(|| {
+            "partitions were added shortly before the cut: the keys from before that are found for one idempotency window from the start of the restore".to_owned()
+        }));
         notes.extend(self.positions.share_notes(copied));
         if self.settings.validates_schemas && topic != self.arguments.topic {
             notes.push(format!(

@@ -9,6 +9,9 @@ use semel_record::Codec;
 use crate::plan::settings::{OBSOLETE, effective, inherited};
 
 const UNLIMITED: &str = "9223372036854775807";
+/// A key's window starts when its record is copied, and must outlast the copy with its interruptions. Keys keep the window that they
+/// were stored under, so it cannot be unlimited.
+const COPY_TIME_MAX_MS: i64 = 7 * 86_400_000;
 /// With these, the broker stores every record as it is sent, and keeps it.
 const WHILE_COPYING: [(&str, &str); 7] = [
     (CLEANUP_POLICY.name(), "delete"),
@@ -55,6 +58,10 @@ impl Settings {
         while_copying.extend(WHILE_COPYING.map(|(name, value)| (name.to_owned(), value.to_owned())));
         // Until the records whose keys have expired are copied.
         while_copying.insert(SEMEL_IDEMPOTENCY_KEYS.name().to_owned(), "false".to_owned());
+        if before.value(SEMEL_IDEMPOTENCY_KEYS) {
+            let window = before.value(SEMEL_IDEMPOTENCY_WINDOW_MS).saturating_add(COPY_TIME_MAX_MS);
+            while_copying.insert(SEMEL_IDEMPOTENCY_WINDOW_MS.name().to_owned(), window.to_string());
+        }
         let mut validates_schemas = false;
         for key in [SEMEL_KEY_SCHEMA_VALIDATION, SEMEL_VALUE_SCHEMA_VALIDATION]
             .into_iter()
