@@ -93,6 +93,7 @@ class Year:
         site.await_cut()
         for team in self.teams:
             team.check()
+        shutil.rmtree(folder, ignore_errors=True)
         (store := folder / "store").mkdir(parents=True)
         copy = Cluster(folder, Dev(), {"semel.object.store.url": store.as_uri()}, site.programs)
         copy.nodes[0].environment |= site.clock.environment
@@ -102,7 +103,6 @@ class Year:
         with copy:
             for team in self.teams:
                 team.check({"bootstrap.servers": copy.bootstrap})
-        shutil.rmtree(folder)
         name = f"{self.busy.name}-drill"
         site.semel("backup", "restore-topic", self.busy.ledger, f"--as={name}", *site.store_flags(True))
         self.busy.check_ledger(self.busy.read(name))
