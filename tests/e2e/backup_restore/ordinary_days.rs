@@ -239,6 +239,16 @@ fn uploads_keep_to_their_rate_and_a_killed_restore_of_a_topic_doubles_nothing() 
     store.json(&format!("{restore} --resume --groups"))?;
     ensure!(read(at, "copy -g g -c 1")?.starts_with("1:"));
     ensure!(semel(at, "consume copy -eq", "")? == expected);
+
+    let restore = restore.replace("--as copy", "--as replaced");
+    let ended = std::thread::scope(|scope| {
+        let running = scope.spawn(|| store.backup(&format!("{restore} --rate 400KB")));
+        wait::until("the topic", LIMIT, || Ok(semel(at, "topic describe replaced", "").ok()))?;
+        semel(at, "topic delete replaced", "")?;
+        semel(at, "topic create replaced -p 1", "")?;
+        running.join().expect("the restore's thread")
+    })?;
+    refused(&ended, "topic replaced")?;
     Ok(())
 }
 

@@ -20,8 +20,7 @@ const BATCH_BYTES: usize = 512 << 10;
 const RECORD_OVERHEAD_BYTES: usize = 16;
 const SETTINGS_WAIT: Duration = Duration::from_millis(100);
 const SETTINGS_WAITS_MAX: u32 = 600;
-const START_AGAIN: &str =
-    "stop the topic's producers, delete it, and start again, as it still has the settings for the copy";
+const START_AGAIN: &str = "stop the topic's producers, delete it, and start again";
 
 pub(super) struct Copier<'a> {
     pub(super) source: &'a Source,
@@ -29,6 +28,7 @@ pub(super) struct Copier<'a> {
     pub(super) cluster: &'a Cluster,
     /// The new one.
     pub(super) topic: &'a str,
+    pub(super) topic_id: String,
     /// That copy at the same time.
     pub(super) threads: usize,
 }
@@ -104,6 +104,17 @@ impl Copier<'_> {
         Ok(())
     }
 
+    /// Appends go by name, so they would continue in a topic that has replaced the new one.
+    pub(super) fn check_same_topic(&self) -> Result<()> {
+        let found = self.runtime.block_on(self.cluster.admin().describe_topic(self.topic))?;
+        ensure!(
+            found.topic_id == self.topic_id,
+            "topic {} was deleted and created again during the restore, and may have some of the records: {START_AGAIN}",
+            self.topic
+        );
+        Ok(())
+    }
+
     /// Checks that an earlier run has stored this record at this offset.
     fn check_stored(&self, saved: &SavedPartition, expected: Option<(Offset, Record)>) -> Result<()> {
         let Some((offset, record)) = expected else { return Ok(()) };
@@ -135,6 +146,7 @@ impl Copier<'_> {
                 Err(AppendError::Other(error))
                     if error.refusal() == Some(Refusal::KeysOff) && waits < SETTINGS_WAITS_MAX =>
                 {
+                    self.check_same_topic()?;
                     waits += 1;
                     std::thread::sleep(SETTINGS_WAIT);
                 }

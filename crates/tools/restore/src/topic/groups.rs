@@ -96,7 +96,7 @@ impl Positions {
     ) -> Result<()> {
         for (group, positions) in &self.committed {
             let committed = cluster.group(group).commit(&translated(positions, copied)).await;
-            committed.context("the records are copied, but not all groups' offsets: correct that, and continue with --resume")?;
+            committed.context("the records are copied, but not all groups' offsets: stop any members of the groups, and continue with --resume")?;
         }
         Ok(())
     }

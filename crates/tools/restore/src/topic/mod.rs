@@ -126,14 +126,21 @@ impl<'a> TopicRestore<'a> {
             .map_or(replication_factor(topic).min(cluster.brokers().len()), usize::from);
         let settings =
             Settings::new(&cut.image, topic, factor, codec(source, &partitions)?, arguments.keep_retention);
-        let copier =
-            Copier { source, runtime, cluster, topic: name, threads: partitions.len().min(workers::THREADS) };
-        let restore = Self { arguments, copier, partitions, settings, positions, keys };
-        runtime.block_on(restore.create(topic, factor, resumes))?;
+        let copier = Copier {
+            source,
+            runtime,
+            cluster,
+            topic: name,
+            topic_id: String::new(),
+            threads: partitions.len().min(workers::THREADS),
+        };
+        let mut restore = Self { arguments, copier, partitions, settings, positions, keys };
+        restore.copier.topic_id = runtime.block_on(restore.create(topic, factor, resumes))?;
         Ok(restore)
     }
 
-    async fn create(&self, topic: &Topic, factor: usize, resumes: bool) -> Result<()> {
+    /// Returns the new topic's id.
+    async fn create(&self, topic: &Topic, factor: usize, resumes: bool) -> Result<String> {
         let (name, admin) = (self.copier.topic, self.copier.cluster.admin());
         let resource = Resource::Topic(name.to_owned());
         if let Err(error) = admin.alter_configs(&resource, &self.settings.finish(), true).await
@@ -155,17 +162,18 @@ impl<'a> TopicRestore<'a> {
                     })
                     .await?;
             }
-            Ok(())
+            anyhow::Ok(())
         };
         if resumes {
             let entries = admin.describe_configs(&resource).await?;
             let value_of = |name: &str| Some(entries.iter().find(|entry| entry.name == name)?.value.clone());
-            let count = admin.describe_topic(name).await?.partitions.len().try_into()?;
+            let found = admin.describe_topic(name).await?;
+            let count = found.partitions.len().try_into()?;
             ensure!(
                 Settings::is_copying(value_of) && counts.contains(&count),
                 "topic {name} is not one that an interrupted restore has left: choose another name with --as, and leave out --resume"
             );
-            return grow_from(count).await;
+            return grow_from(count).await.map(|()| found.topic_id);
         }
         let new = v1::NewTopic {
             name: name.to_owned(),
@@ -174,14 +182,14 @@ impl<'a> TopicRestore<'a> {
             configs: self.settings.while_copying.clone().into_iter().collect(),
             assignments: Vec::new(),
         };
-        admin.create_topic(new, self.arguments.dry_run).await.map_err(|error| match error.code() {
+        let created = admin.create_topic(new, self.arguments.dry_run).await.map_err(|error| match error.code() {
             Some(v1::ErrorCode::TopicAlreadyExists) => anyhow!(
                 "topic {name} exists: choose another name with --as, or delete it first; if an interrupted restore has created it, add \
                  --resume with that run's --cut"
             ),
             _ => error.into(),
         })?;
-        grow_from(counts[0]).await
+        grow_from(counts[0]).await.map(|()| created.topic_id)
     }
 
     fn carry_out(&self, cut: u64) -> Result<BTreeMap<PartitionIndex, Copied>> {
@@ -194,7 +202,7 @@ impl<'a> TopicRestore<'a> {
         let copied: BTreeMap<_, _> =
             begun.map(|index| (index, Mutex::new(Copied::new(self.positions.offsets_in(index))))).collect();
         let copy_all = |remembers_keys: bool| {
-            workers::for_each(&self.partitions, |saved| {
+            let result = workers::for_each(&self.partitions, |saved| {
                 let (index, PartitionCopy { start, end, .. }) = (saved.id.partition, &saved.copy);
                 let middle = self.keys.as_ref().map_or(*end, |keys| keys.starts[&index]);
                 let range = if remembers_keys { middle..*end } else { *start..middle };
@@ -203,7 +211,8 @@ impl<'a> TopicRestore<'a> {
                 done.with_context(|| format!("{topic}-{index}"))?;
                 bar.inc(if remembers_keys == self.keys.is_some() { saved.bytes() } else { 0 });
                 Ok(())
-            })
+            });
+            self.copier.check_same_topic().and(result)
         };
         copy_all(false)?;
         if self.keys.is_some() {
