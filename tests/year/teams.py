@@ -3,6 +3,7 @@
 A shop sends orders with a schema. A processor turns each into a ledger entry and its account's last order, in a transaction with its
 offsets. An auditor reads the ledger. All three run for weeks, on librdkafka.
 """
+import ctypes
 import json
 import random
 import secrets
@@ -28,6 +29,8 @@ LEDGER_DAYS = 30
 STANDSTILL_S = 90
 # As the manual advises, against librdkafka's hang in send_offsets_to_transaction.
 WORKAROUNDS = {"metadata.recovery.strategy": "none", "connections.max.idle.ms": 5000}
+# A consumer reports its statistics each second, whatever the brokers do, unless its own threads block each other.
+DEADLOCK_S = 15
 
 
 class Team:
@@ -42,6 +45,8 @@ class Team:
         self.audited: dict[int, tuple[object, object]] = {}
         self.longest_s = 0.0
         self.readers: list[Consumer] = []
+        # By group: when its consumer was last polled, and for how long it has been polled since its last statistics.
+        self.silences: dict[str, tuple[float, float]] = {}
         self.users = [f"{name}-blue", f"{name}-green"]
         create = ["topic", "create", "--partitions=2", "--set=segment.ms=1d"]
         site.semel(*create, self.orders)
@@ -83,11 +88,28 @@ class Team:
                 "reconnect.backoff.max.ms": 500, "topic.metadata.refresh.interval.ms": 3000}
 
     def consumer(self, group: str, topic: str) -> Consumer:
+        def note_life(_statistics: str = "") -> None:
+            self.silences[group] = (time.monotonic(), 0)
+
+        note_life()
         reader = Consumer(self.connection() | {"group.id": f"{self.name}-{group}", "group.protocol": self.protocol,
-                                               "fetch.wait.max.ms": 200, "enable.auto.commit": False, "auto.offset.reset": "earliest"})
+                                               "fetch.wait.max.ms": 200, "enable.auto.commit": False, "auto.offset.reset": "earliest",
+                                               "statistics.interval.ms": 1000, "stats_cb": note_life})
         reader.subscribe([topic])
         self.readers.append(reader)
         return reader
+
+    def abandon_if_deadlocked(self, group: str, reader: Consumer) -> bool:
+        """As a liveness probe would: https://github.com/confluentinc/librdkafka/issues/5476. Call it after each poll."""
+        (polled_at, silent_s), now = self.silences[group], time.monotonic()
+        self.silences[group] = (now, silent_s + min(now - polled_at, 3))
+        if silent_s < DEADLOCK_S:
+            return False
+        print(f"day {self.site.clock.day}: librdkafka has deadlocked in {self.name}'s {group}, which is restarted", flush=True)
+        self.readers.remove(reader)
+        # Closing it would hang, and so would freeing it.
+        ctypes.pythonapi.Py_IncRef(ctypes.py_object(reader))
+        return True
 
     def start_processor(self) -> None:
         # First, so that no open transaction holds the group's offsets back.
@@ -124,6 +146,8 @@ class Team:
 
     def process(self) -> None:
         if not (orders := records(self.processor.consume(500, 0.02))):
+            if self.abandon_if_deadlocked("processor", self.processor):
+                self.start_processor()
             return
         try:
             self.writer.begin_transaction()
@@ -149,6 +173,8 @@ class Team:
         if entries:
             with suppress(KafkaException):
                 self.auditor.commit(offsets=ends(entries), asynchronous=False)
+        elif self.abandon_if_deadlocked("auditor", self.auditor):
+            self.auditor = self.consumer("auditor", self.ledger)
 
     def read(self, topic: str, connection: dict[str, object] | None = None) -> list[Message]:
         """All committed records."""
