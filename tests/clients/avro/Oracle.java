@@ -86,7 +86,52 @@ public class Oracle {
     }
     ArrayNode verdicts = group.putArray("verdicts");
     for (Schema reader : parsed) for (Schema writer : parsed) verdicts.addPOJO(kinds(reader, writer));
+    ArrayNode failures = group.putArray("failures");
+    for (Schema reader : parsed) for (Schema writer : parsed) failures.add(failure(reader, writer));
     OUT.println(group);
+  }
+
+  /** Why Avro's reader fails on one of the writer's records, or null. */
+  String failure(Schema reader, Schema writer) throws IOException {
+    if (!Set.of().equals(kinds(reader, writer))) return null;
+    // In a union it tries each record on the writer's, and fails on a bad default of one that it would not have chosen.
+    boolean triesOthers = hasUnionOfRecords(reader, new HashSet<>());
+    shows = JSON.createArrayNode();
+    for (int i = 0; i < 10; i++) {
+      byte[] payload;
+      try {
+        payload = write(writer, value(writer, 0), out -> EncoderFactory.get().binaryEncoder(out, null));
+      } catch (NoSuchElementException endless) {
+        continue;
+      }
+      // Avro cannot read some schemas at all, whatever has changed.
+      if (read(writer, writer, payload) != null) continue;
+      String failure = read(reader, writer, payload);
+      // Its guard against huge collections takes the size of an item from the reader's schema, and so refuses valid data.
+      if (failure == null || failure.contains("Collection claims")) continue;
+      if (!triesOthers || !failure.matches("(?s).*(default|symbol set|StackOverflow).*")) return failure;
+    }
+    return null;
+  }
+
+  static boolean hasUnionOfRecords(Schema schema, Set<String> seen) {
+    return switch (schema.getType()) {
+      case ARRAY -> hasUnionOfRecords(schema.getElementType(), seen);
+      case MAP -> hasUnionOfRecords(schema.getValueType(), seen);
+      case RECORD -> seen.add(schema.getFullName()) && schema.getFields().stream().anyMatch(field -> hasUnionOfRecords(field.schema(), seen));
+      case UNION -> schema.getTypes().stream().filter(branch -> branch.getType() == Schema.Type.RECORD).count() > 1
+          || schema.getTypes().stream().anyMatch(branch -> hasUnionOfRecords(branch, seen));
+      default -> false;
+    };
+  }
+
+  static String read(Schema reader, Schema writer, byte[] payload) {
+    try {
+      new GenericDatumReader<>(writer, reader).read(null, DecoderFactory.get().binaryDecoder(payload, null));
+      return null;
+    } catch (IOException | RuntimeException | StackOverflowError failure) {
+      return failure.toString();
+    }
   }
 
   /** Null if Avro throws, which it does for a field whose aliases match twice. */
@@ -192,7 +237,10 @@ public class Oracle {
       if (!chance(3)) object.putArray("aliases").add(object.get("name")).add(pick("Old", "x.Old", "a"));
       object.put("name", "renamed" + random.nextInt(100));
     } else if (object.get("fields") instanceof ArrayNode fields) {
-      fields.add(field("added" + fields.size(), type("", 1)));
+      ObjectNode added = (ObjectNode) field("added" + fields.size(), type("", 1));
+      fields.add(chance(2) ? added.set("default", json("null", "0", "1.5", "'A'", "'Z'", "[]", "{}")) : added);
+    } else if (object.has("namespace") && chance(3)) {
+      object.put("namespace", "moved");
     } else if (object.get("symbols") instanceof ArrayNode symbols) {
       symbols.add("S" + symbols.size());
     } else if (object.has("precision")) {

@@ -19,7 +19,7 @@ HERE = Path(__file__).resolve().parent
 # Each test's failure, or None if it passed.
 Results = dict[str, str | None]
 COUNTS = {"python": 45, "go": 1, "javascript": 56}
-# JavaScript tests that need rule sets or associations, which Semel refuses.
+# JavaScript tests that need rules or associations.
 UNSUPPORTED = "cel |encryption|jsonata|non-applicable rule|with associated name|cluster id as namespace|multiple calls with caching"
 # Tests that fail for reasons of their own, and a part of their error.
 KNOWN_FAILURES = {

@@ -62,7 +62,7 @@ impl Counts {
 
     fn group(&mut self, group: &Value) -> Result<()> {
         let references =
-            Vec::from_iter(group["reference"].as_str().map(|text| Source { name: "reference", text }));
+            Vec::from_iter(group["reference"].as_str().map(|text| Source::new("reference", text)));
         let mut schemas = Vec::new();
         for entry in items(&group["schemas"]) {
             schemas.extend(self.schema(entry, &references)?);
@@ -81,7 +81,16 @@ impl Counts {
                 self.add("comparisons where Java throws");
                 continue;
             }
-            if ours != theirs {
+            let failure = &group["failures"][index];
+            ensure!(
+                failure.is_null() || !found.is_empty(),
+                "{} is said to read {}, but Java fails: {failure}",
+                reader.canonical(),
+                writer.canonical()
+            );
+            if found.iter().any(|one| one.message.contains("readers cannot")) {
+                self.add("changes that readers cannot follow");
+            } else if ours != theirs {
                 // Java calls a missing field a type mismatch if its type is an enum with a default.
                 let (missing, mismatch) = ("READER_FIELD_MISSING_DEFAULT_VALUE", "TYPE_MISMATCH");
                 let same = ours.contains(missing)

@@ -6,6 +6,7 @@ mod cli;
 mod clients;
 mod console;
 mod harness;
+mod protobuf;
 mod security;
 mod service;
 

@@ -35,7 +35,7 @@ const SIDES: Sides<'static> = Sides { reader: "the reader", writer: "the writer"
 /// A schema, another version of it, and a schema that both may refer to as `other`.
 fn schema_text(format: SchemaType, data: &[u8]) -> Option<()> {
     let [source, version, other] = texts(data)?;
-    let reference = (!other.is_empty()).then_some(Source { name: "other", text: other });
+    let reference = (!other.is_empty()).then_some(Source::new("other", other));
     let parse = |text: &str| Schema::parse(format, text, reference.as_slice());
     let reread =
         |text: &str| parse(text).unwrap_or_else(|error| panic!("stored text is refused: {error}\n{text}"));
@@ -47,7 +47,12 @@ fn schema_text(format: SchemaType, data: &[u8]) -> Option<()> {
     assert_eq!(stored.canonical(), canonical, "the canonical form is not stable");
     assert_eq!(reread(&normalized).normalized(), normalized, "the normal form is not stable");
     if let Some(descriptor) = schema.serialized() {
-        assert_eq!(reread(&descriptor).normalized(), normalized, "the descriptor is another schema");
+        // The descriptor of an edition or a foreign schema lacks options that have no effect on records.
+        let is_printed = schema.identity(true) == normalized;
+        assert!(
+            reread(&descriptor).normalized() == normalized || !is_printed,
+            "the descriptor is another schema"
+        );
     }
     let found = stored.incompatibilities(&schema, SIDES);
     assert!(

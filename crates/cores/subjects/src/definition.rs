@@ -9,7 +9,7 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
-use crate::{null_as_default, to_json};
+use crate::{is_blank, null_as_default, to_json};
 
 /// The first half of a SHA-256. A GUID cannot serve as identity, because MD5 collisions are easy to make.
 pub(crate) type Fingerprint = [u8; 16];
@@ -24,7 +24,7 @@ pub(crate) struct Definition {
     pub references: Vec<Reference>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub metadata: Option<Box<Metadata>>,
-    /// Only from another registry's records. It is served, or clients would silently stop encrypting fields.
+    /// Stored and served for the clients, which run the rules.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rule_set: Option<Box<Value>>,
     #[serde(rename = "schema")]
@@ -92,7 +92,13 @@ impl Definition {
     }
 
     pub(crate) fn has_same_annotations(&self, other: &Self) -> bool {
-        self.metadata == other.metadata && self.rule_set == other.rule_set
+        self.metadata == other.metadata && self.has_same_rules(other)
+    }
+
+    /// Each client has its own way to say that a part of a rule is not set.
+    pub(crate) fn has_same_rules(&self, other: &Self) -> bool {
+        let [ours, theirs] = [self, other].map(|one| one.rule_set.as_deref().map(without_blanks));
+        ours == theirs
     }
 
     pub(crate) fn has_same_type_and_references(&self, other: &Self) -> bool {
@@ -104,6 +110,17 @@ impl Definition {
 pub(crate) fn fingerprint(parts: &[&str]) -> Fingerprint {
     let hash = parts.iter().fold(Sha256::new(), Digest::chain_update).finalize();
     std::array::from_fn(|index| hash[index])
+}
+
+fn without_blanks(value: &Value) -> Value {
+    match value {
+        Value::Array(items) => items.iter().map(without_blanks).collect(),
+        Value::Object(fields) => {
+            let set = fields.iter().filter(|(_, value)| !is_blank(value));
+            set.map(|(name, value)| (name.clone(), without_blanks(value))).collect()
+        }
+        _ => value.clone(),
+    }
 }
 
 fn is_avro(schema_type: &SchemaType) -> bool {

@@ -1,8 +1,8 @@
 //! Parsing schemas with their references, within one request's limit on work.
 
-use std::{cell::Cell, collections::BTreeSet};
+use std::{borrow::Cow, cell::Cell};
 
-use semel_schema::{Reference, Schema, Source, check_references};
+use semel_schema::{Resolver, Schema};
 
 use crate::{
     State,
@@ -27,25 +27,35 @@ pub(crate) struct ParsedSchema {
     pub bytes: usize,
 }
 
-#[derive(Default)]
-struct Resolution<'a> {
-    seen: BTreeSet<&'a Reference>,
-    sources: Vec<Source<'a>>,
-    bytes: usize,
-}
-
 impl<'a> Parser<'a> {
     pub(crate) const fn new(state: &'a State) -> Self {
         Self { state, spent: Cell::new(0) }
     }
 
     pub(crate) fn parse(&self, definition: &Definition) -> Result<ParsedSchema> {
-        let mut resolution = Resolution { bytes: definition.text.len(), ..Resolution::default() };
-        let resolved = resolution.add_references(self.state, definition);
-        self.charge(resolution.bytes)?;
-        resolved?;
-        let schema = Schema::parse(definition.schema_type, &definition.text, &resolution.sources)?;
-        Ok(ParsedSchema { schema, bytes: resolution.bytes })
+        let resolver = self.resolve(definition)?;
+        Ok(ParsedSchema { schema: resolver.parse()?, bytes: resolver.bytes() })
+    }
+
+    /// Finds all references, within the limits.
+    pub(crate) fn resolve<'d>(&'d self, definition: &'d Definition) -> Result<Resolver<'d>> {
+        let Definition { schema_type, text, references, .. } = definition;
+        let mut resolver = Resolver::new(*schema_type, Cow::Borrowed(text), references.into());
+        let mut walk = || {
+            while let Some(reference) = resolver.next_missing()? {
+                let version = self.state.version(&reference.subject.as_str().into(), reference.version);
+                let version = version.ok_or_else(|| Error::reference(&reference, "does not exist"))?;
+                let target = &self.state.schema_of(version).definition;
+                if target.schema_type != *schema_type {
+                    let problem = format!("is {}, not {schema_type}", target.schema_type);
+                    return Err(Error::reference(&reference, &problem));
+                }
+                resolver.supply(reference, Cow::Borrowed(&target.text), (&target.references).into());
+            }
+            Ok(())
+        };
+        let walked = walk();
+        self.charge(resolver.bytes()).and(walked).map(|()| resolver)
     }
 
     pub(crate) fn charge(&self, bytes: usize) -> Result<()> {
@@ -57,7 +67,7 @@ impl<'a> Parser<'a> {
     pub(crate) fn forms(&self, stored: &StoredSchema) -> Option<Forms> {
         stored.forms.get().copied().or_else(|| {
             let schema = self.parse(&stored.definition).ok()?.schema;
-            let forms = Forms::new(&stored.definition.text, &schema.canonical(), &schema.normalized());
+            let forms = Forms::new(&stored.definition.text, &schema);
             Some(*stored.forms.get_or_init(|| forms))
         })
     }
@@ -75,37 +85,13 @@ impl<'a> Parser<'a> {
 }
 
 impl Forms {
-    pub(crate) fn new(text: &str, canonical: &str, normalized: &str) -> Self {
+    pub(crate) fn new(text: &str, schema: &Schema) -> Self {
+        let canonical = schema.canonical();
         Self {
-            canonical: fingerprint(&[canonical]),
-            normalized: fingerprint(&[normalized]),
+            canonical: fingerprint(&[&canonical]),
+            identity: fingerprint(&[&schema.identity(false)]),
+            normalized: fingerprint(&[&schema.identity(true)]),
             is_canonical: text == canonical,
         }
-    }
-}
-
-impl<'a> Resolution<'a> {
-    /// The limit on references bounds the recursion.
-    fn add_references(&mut self, state: &'a State, definition: &'a Definition) -> Result<()> {
-        for reference in &definition.references {
-            if !self.seen.insert(reference) {
-                continue;
-            }
-            let version = state.version(&reference.subject.as_str().into(), reference.version);
-            let target = &state
-                .schema_of(version.ok_or_else(|| Error::reference(reference, "does not exist"))?)
-                .definition;
-            if target.schema_type != definition.schema_type {
-                return Err(Error::reference(
-                    reference,
-                    &format!("is {}, not {}", target.schema_type, definition.schema_type),
-                ));
-            }
-            self.bytes += target.text.len();
-            check_references(self.seen.len(), self.bytes)?;
-            self.add_references(state, target)?;
-            self.sources.push(Source { name: &reference.name, text: &target.text });
-        }
-        Ok(())
     }
 }

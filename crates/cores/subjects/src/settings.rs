@@ -32,6 +32,9 @@ pub(crate) struct Config {
     pub level: Option<CompatibilityLevel>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub normalize: Option<bool>,
+    /// The name of a metadata property. Only versions with the same value of it must be compatible.
+    #[serde(rename = "compatibilityGroup", skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
     /// Fields from another registry's record, kept so that an export can report them.
     #[serde(flatten)]
     pub unsupported: Map<String, Value>,
@@ -57,6 +60,7 @@ impl Config {
         let mut fields = self.unsupported.clone();
         fields.extend(self.level.map(|level| ("compatibility".into(), name_of(level).into())));
         fields.extend(self.normalize.map(|normalize| ("normalize".into(), normalize.into())));
+        fields.extend(self.group.clone().map(|group| ("compatibilityGroup".into(), group.into())));
         fields.into()
     }
 }

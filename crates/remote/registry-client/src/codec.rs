@@ -131,7 +131,7 @@ impl Encoder {
         // A rule may require that a field is encrypted.
         if definition.has_rules() {
             return Err(Error::invalid(format!(
-                "schema {id} has a rule set, and rule sets are not supported"
+                "schema {id} has a rule set, which only the serializers of applications can run"
             )));
         }
         let schema = registry.resolve(definition).await?.schema;

@@ -1,4 +1,5 @@
-//! Whether one schema can read another's data, with the verdicts and kinds of Java's `SchemaCompatibility`.
+//! Whether one schema can read another's data, with the kinds of Java's `SchemaCompatibility`.
+//! The verdicts are its too, except where it passes a change that Java's reader then fails on.
 //!
 //! Each pair of types is compared once. The findings form a graph, and each path through it is one incompatibility.
 
@@ -12,6 +13,8 @@ use semel_schema_format::{
 use crate::{
     AvroSchema, list,
     model::{Branch, ByName, Field, Kind, Type, TypeId},
+    payload::{Defaults, check_defaults},
+    text::excerpt,
 };
 
 /// A step is about one comparison of names, or a few bytes of memory.
@@ -25,6 +28,7 @@ pub(crate) fn compare(reader: &AvroSchema, writer: &AvroSchema, sides: Sides<'_>
     let mut comparison = Comparison {
         reader: &reader.types,
         writer: &writer.types,
+        defaults: Defaults::new(reader),
         sides,
         findings: BTreeMap::new(),
         steps: 0,
@@ -32,7 +36,8 @@ pub(crate) fn compare(reader: &AvroSchema, writer: &AvroSchema, sides: Sides<'_>
     };
     let root = (reader.root, writer.root);
     match comparison.fails(root) {
-        Ok(_) => comparison.report(root),
+        Ok(false) => Vec::from_iter(first_alias(reader, writer, sides)),
+        Ok(true) => comparison.report(root),
         Err(TooComplex) => vec![Incompatibility {
             kind: "COMPARISON_LIMIT_EXCEEDED",
             path: String::new(),
@@ -42,6 +47,22 @@ pub(crate) fn compare(reader: &AvroSchema, writer: &AvroSchema, sides: Sides<'_>
             ),
         }],
     }
+}
+
+/// Java's reader applies aliases by building the writer's schema again, which checks its defaults.
+fn first_alias(reader: &AvroSchema, writer: &AvroSchema, sides: Sides<'_>) -> Option<Incompatibility> {
+    let has_aliases = |one: &Type| {
+        one.named.as_ref().is_some_and(|named| !named.aliases.is_empty())
+            || matches!(&one.kind, Kind::Record { fields, .. } if fields.iter().any(|(_, field)| !field.aliases.is_empty()))
+    };
+    if !reader.types.iter().any(has_aliases) || writer.types.iter().any(has_aliases) {
+        return None;
+    }
+    let cause = check_defaults(writer, 0).err()?;
+    let Sides { reader, writer } = sides;
+    let message =
+        format!("readers cannot apply the aliases in {reader}, because {writer} has an {}", cause.message);
+    Some(Incompatibility { kind: "ALIAS_OF_INVALID_SCHEMA", path: cause.path, message })
 }
 
 /// The reader's type and the writer's.
@@ -59,6 +80,7 @@ struct TooComplex;
 struct Comparison<'a> {
     reader: &'a [Type],
     writer: &'a [Type],
+    defaults: Defaults<'a>,
     sides: Sides<'a>,
     findings: BTreeMap<Pair, Findings<'a>>,
     steps: usize,
@@ -103,10 +125,10 @@ impl<'a> Comparison<'a> {
             (Kind::Array(read), Kind::Array(written)) | (Kind::Map(read), Kind::Map(written)) => {
                 found.extend(self.within("[]", (*read, *written))?);
             }
-            (Kind::Record { fields, .. }, Kind::Record { fields: written, .. }) => {
+            (Kind::Record { fields, .. }, Kind::Record { fields: other, .. }) => {
                 for (name, field) in fields.iter() {
                     if found.len() < INCOMPATIBILITIES_MAX {
-                        found.extend(self.field(name, field, written)?);
+                        found.extend(self.field(name, field, other, has_full_name(read, written))?);
                     }
                 }
             }
@@ -155,6 +177,7 @@ impl<'a> Comparison<'a> {
         name: &'a str,
         field: &Field,
         written: &ByName<Field>,
+        applies_aliases: bool,
     ) -> Result<Option<(&'a str, Cause)>, TooComplex> {
         self.spend(4 * (1 + field.aliases.len()))?;
         let Sides { reader, writer } = self.sides;
@@ -162,6 +185,12 @@ impl<'a> Comparison<'a> {
         let mut matches =
             [name].into_iter().chain(aliases).filter_map(|name| Some(&written[written.position(name)?]));
         let (kind, message) = match (matches.next(), matches.next()) {
+            (Some((alias, _)), None) if alias != name && !applies_aliases => (
+                "READER_FIELD_MISSING_DEFAULT_VALUE",
+                format!(
+                    "readers cannot apply the alias '{alias}', as the record has another full name in {writer}; list that in the record's aliases in {reader}"
+                ),
+            ),
             (Some((_, other)), None) => return self.within(name, (field.id, other.id)),
             (Some((first, _)), Some((second, _))) => (
                 "AMBIGUOUS_FIELD_ALIAS",
@@ -169,7 +198,16 @@ impl<'a> Comparison<'a> {
                     "the field in {reader} matches both '{first}' and '{second}' in {writer}; remove the alias '{second}'"
                 ),
             ),
-            (None, _) if field.default.is_some() => return Ok(None),
+            (None, _) if let Some(default) = &field.default => {
+                let Err(cause) = self.defaults.check(field.id, default) else { return Ok(None) };
+                (
+                    "READER_FIELD_MISSING_DEFAULT_VALUE",
+                    format!(
+                        "the field is missing from {writer}, and readers cannot use its default {} in {reader}: {cause}",
+                        excerpt(default)
+                    ),
+                )
+            }
             (None, _) => (
                 "READER_FIELD_MISSING_DEFAULT_VALUE",
                 format!(
@@ -187,6 +225,10 @@ impl<'a> Comparison<'a> {
             let read = &self.reader[branch.id];
             if self.names_match(read, written)? && (same_kind(read, written) || promotes(read, written)) {
                 if !self.fails((branch.id, pair.1))? {
+                    if let Some(message) = self.moved_branch(read, written) {
+                        closest.get_or_insert(self.cause(MISSING_UNION_BRANCH, message)?);
+                        continue;
+                    }
                     return Ok(None);
                 }
                 closest.get_or_insert(Cause::Within((branch.id, pair.1)));
@@ -200,6 +242,19 @@ impl<'a> Comparison<'a> {
             "{writer} can write {written}, which the {union} in {reader} lacks; both schemas need this branch"
         );
         self.cause(MISSING_UNION_BRANCH, message).map(Some)
+    }
+
+    /// In a union, Java's reader finds an enum or a fixed type only by its full name.
+    fn moved_branch(&self, read: &Type, written: &Type) -> Option<String> {
+        let other = &written.named.as_ref()?.name;
+        let is_found = matches!(read.kind, Kind::Record { .. }) || has_full_name(read, written);
+        let Sides { reader, writer } = self.sides;
+        (!is_found).then(|| {
+            format!(
+                "readers cannot find {written} of {writer} as {read} in a union; keep the namespace, or list {} in the aliases in {reader}",
+                other.full
+            )
+        })
     }
 
     fn names_match(&mut self, read: &Type, written: &Type) -> Result<bool, TooComplex> {
@@ -251,6 +306,12 @@ impl<'a> Comparison<'a> {
         }
         report
     }
+}
+
+/// As its own name, or as an alias.
+fn has_full_name(read: &Type, written: &Type) -> bool {
+    let names = read.named.as_ref().zip(written.named.as_ref());
+    names.is_some_and(|(own, other)| own.name == other.name || own.aliases.contains(&other.name))
 }
 
 fn same_kind(read: &Type, written: &Type) -> bool {

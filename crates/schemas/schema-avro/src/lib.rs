@@ -16,7 +16,7 @@ mod payload;
 mod tests;
 mod text;
 
-use semel_schema_format::{Error, Format, Incompatibility, Sides, Source};
+use semel_schema_format::{Error, Format, Incompatibility, Sides, Source, json::Json};
 
 use crate::model::{Type, TypeId};
 
@@ -36,7 +36,7 @@ impl AvroSchema {
     ///
     /// [`Format::parse`] accepts these, because existing registries hold such schemas and their records must stay readable.
     pub fn check_strict(&self) -> Result<(), Error> {
-        self.obsolete.clone().map_or_else(|| payload::check_defaults(self), Err)
+        self.obsolete.clone().map_or_else(|| payload::check_defaults(self, self.first_own), Err)
     }
 }
 
@@ -51,6 +51,13 @@ impl Format for AvroSchema {
 
     fn normalized(&self) -> String {
         text::render(self, true)
+    }
+
+    fn identity(&self, _: bool) -> String {
+        // Cut off at the limit of depth, the text would stand for several schemas.
+        Some(text::render_whole(self))
+            .filter(|text| Json::parse(text).is_ok())
+            .unwrap_or_else(|| self.normalized())
     }
 
     fn incompatibilities(&self, writer: &Self, sides: Sides<'_>) -> Vec<Incompatibility> {

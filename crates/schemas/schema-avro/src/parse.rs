@@ -24,7 +24,7 @@ const FIELD_ATTRIBUTES: &[&str] = &["type", "name", "doc", "aliases", "default",
 
 pub(crate) fn parse(text: &str, references: &[Source<'_>]) -> Result<AvroSchema, Error> {
     let mut parser = Parser::default();
-    for Source { name, text } in references {
+    for Source { name, text, .. } in in_use(references) {
         parser
             .document(text)
             .map_err(|cause| Error::new(format!("in the reference '{name:.200}': {cause}")))?;
@@ -39,6 +39,33 @@ pub(crate) fn parse(text: &str, references: &[Source<'_>]) -> Result<AvroSchema,
         bail!("the schema is nested more than {DEPTH_MAX} levels deep; define types before they are used");
     }
     Ok(schema)
+}
+
+/// The references to read, each after those that it needs.
+///
+/// A schema has one definition of each type, so its own reference replaces the versions that its other references use.
+fn in_use<'a>(all: &[Source<'a>]) -> Vec<Source<'a>> {
+    fn visit<'a>(
+        all: &[Source<'a>],
+        own: &[usize],
+        index: usize,
+        seen: &mut [bool],
+        out: &mut Vec<Source<'a>>,
+    ) {
+        let index = own[index];
+        if !std::mem::replace(&mut seen[index], true) {
+            all[index].references.iter().for_each(|needed| visit(all, own, *needed, seen, out));
+            out.push(all[index]);
+        }
+    }
+    let own_version = |index: usize| {
+        let is_own = |other: &Source<'_>| other.is_direct && other.name == all[index].name;
+        all.iter().position(is_own).filter(|_| !all[index].is_direct).unwrap_or(index)
+    };
+    let own: Vec<_> = (0..all.len()).map(own_version).collect();
+    let (mut seen, mut out) = (vec![false; all.len()], Vec::new());
+    (0..all.len()).for_each(|index| visit(all, &own, index, &mut seen, &mut out));
+    out
 }
 
 #[derive(Default)]

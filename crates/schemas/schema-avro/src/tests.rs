@@ -32,7 +32,7 @@ fn chain(length: usize, fields: &[(&str, &str)]) -> AvroSchema {
         let of = format!("'T{previous}','default':{{}}");
         record(&format!("T{n}"), &[("a", &of), ("b", &of)])
     }));
-    AvroSchema::parse(&format!("\"T{length}\""), &[Source { name: "types", text: &quoted(&types) }]).unwrap()
+    AvroSchema::parse(&format!("\"T{length}\""), &[Source::new("types", &quoted(&types))]).unwrap()
 }
 
 fn round_trip(schema: &AvroSchema, json: &str) -> Result<String, Error> {
@@ -103,6 +103,25 @@ fn an_incompatibility_names_the_innermost_field() {
 }
 
 #[test]
+fn a_new_field_needs_a_default_that_readers_can_use() {
+    for (added, is_usable) in [
+        ("'string','default':''", true),
+        ("['null','int'],'default':1", true),
+        ("{'type':'fixed','name':'F','size':4},'default':''", true),
+        ("'string','default':null", false),
+        ("'int','default':1.0", false),
+        ("['null','int'],'default':'null'", false),
+        ("{'type':'enum','name':'E','symbols':['A']},'default':'B'", false),
+        ("'R','default':{}", false),
+        ("['R','null'],'default':null", false),
+    ] {
+        let new = parse(&record("R", &[("added", added)]));
+        assert_eq!(compare(&new, &parse(&record("R", &[]))).is_empty(), is_usable, "{added}");
+        assert_eq!(compare(&new, &new), []);
+    }
+}
+
+#[test]
 fn values_are_readable_and_exact() {
     let uuid = "'123e4567-e89b-12d3-a456-426614174000'";
     let optional_map = "['null',{'type':'map','values':'int'}]";
@@ -111,6 +130,9 @@ fn values_are_readable_and_exact() {
         ("['float','int','long']", "9007199254740993", "{'long':9007199254740993}"),
         ("['double','string']", "{'double':'NaN'}", "{'double':'NaN'}"),
         ("['double','string']", "'NaN'", "'NaN'"),
+        ("['null','long']", "-120.00", "-120"),
+        ("['long','double']", "1.0", "{'double':1.0}"),
+        (&record("R", &[("a", &format!("{MONEY},'default':'d'"))]), "{}", "{'a':1.00}"),
         (optional_map, "{'map':1}", "{'map':{'map':1}}"),
         (optional_map, "{'map':{'a':1}}", "{'a':1}"),
         ("{'type':'array','items':'null'}", "[null,null,null]", "[null,null,null]"),
@@ -151,6 +173,8 @@ fn input_is_never_dropped_or_guessed() {
         (&events, "{'id':1}", "fits both Opened and Closed"),
         (&events, "{'Closed':{'id':1.5}}", "field 'id': expected int, got 1.5"),
         ("['null','int']", "2147483648", "out of range"),
+        ("'long'", "9007199254740992.0", "expected long"),
+        ("'long'", "1.0e10", "expected long"),
         ("'float'", "1e39", "out of range"),
         ("'bytes'", "'€'", "not a byte"),
         (MONEY, "0.001", "more than 2 decimal places"),

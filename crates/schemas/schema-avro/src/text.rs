@@ -13,6 +13,12 @@ pub(crate) fn render(schema: &AvroSchema, normalize: bool) -> String {
     Renderer { types: &schema.types, defined, normalize }.schema(schema.root, "", 0).to_string()
 }
 
+/// The normalised text with the referenced types written out, as generated classes have it.
+pub(crate) fn render_whole(schema: &AvroSchema) -> String {
+    let defined = vec![false; schema.types.len()];
+    Renderer { types: &schema.types, defined, normalize: true }.schema(schema.root, "", 0).to_string()
+}
+
 /// A copy with numbers in Java's spelling, so that a schema file equals what a Java client makes of it.
 pub(crate) fn with_java_numbers(json: &Json) -> Json {
     match json {
@@ -50,7 +56,7 @@ struct Renderer<'a> {
 
 impl Renderer<'_> {
     fn schema(&mut self, id: TypeId, enclosing: &str, depth: usize) -> Json {
-        // Only the parser gets this deep. It then refuses the schema for the depth of this text.
+        // No text that parses has this depth.
         if depth > DEPTH_MAX {
             return Json::Null;
         }

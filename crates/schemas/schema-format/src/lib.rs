@@ -4,8 +4,11 @@
 
 pub mod json;
 pub mod limits;
+mod source;
 
 use std::fmt;
+
+pub use self::source::Source;
 
 /// A parsed schema with everything that it references.
 ///
@@ -19,6 +22,16 @@ pub trait Format: Send + Sync + Sized {
 
     /// Like [`canonical`](Self::canonical), with one spelling and order wherever these have no meaning.
     fn normalized(&self) -> String;
+
+    /// A text that is the same for all spellings that clients take for one schema.
+    fn identity(&self, normalize: bool) -> String {
+        if normalize { self.normalized() } else { self.canonical() }
+    }
+
+    /// What the schema's author should know, although it is valid.
+    fn warnings(&self) -> Vec<String> {
+        Vec::new()
+    }
 
     /// Why this schema cannot read everything that `writer` allows. A comparison that exceeds a limit is also reported here.
     fn incompatibilities(&self, writer: &Self, sides: Sides<'_>) -> Vec<Incompatibility>;
@@ -34,15 +47,6 @@ pub trait Format: Send + Sync + Sized {
 
     /// Appends the payload for a JSON text. It accepts whatever [`decode`](Self::decode) returns, and drops no field.
     fn encode(&self, message: &[u32], json: &str, payload: &mut Vec<u8>) -> Result<(), Error>;
-}
-
-/// A referenced schema.
-#[derive(Clone, Copy, Debug)]
-pub struct Source<'a> {
-    /// The type name, import path or URL under which it is referenced.
-    pub name: &'a str,
-    /// Its definition.
-    pub text: &'a str,
 }
 
 /// What messages call the two schemas of a comparison, such as "the new schema" and "version 3".

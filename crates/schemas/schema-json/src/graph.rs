@@ -126,6 +126,14 @@ impl Rule {
         Some(Properties { names, patterns, schemas: &self.schemas })
     }
 
+    pub(crate) fn patterns(&self) -> &[Arc<Pattern>] {
+        match &self.keyword {
+            Keyword::Pattern(pattern) => std::slice::from_ref(pattern),
+            Keyword::Properties { patterns, .. } => patterns,
+            _ => &[],
+        }
+    }
+
     /// The subschema that an `Items` rule has for a position.
     pub(crate) fn item(&self, index: usize) -> Option<NodeId> {
         let Keyword::Items { tuple } = self.keyword else { return None };

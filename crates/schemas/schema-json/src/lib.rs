@@ -18,9 +18,13 @@ mod tests;
 mod validate;
 mod value;
 
+use std::collections::BTreeSet;
+
 use semel_schema_format::{Error, Format, Incompatibility, Sides, Source, json::Json};
 
-use crate::{graph::Graph, value::Value};
+use crate::{graph::Graph, number::Number, value::Value};
+
+const WARNINGS_MAX: usize = 10;
 
 /// A JSON Schema with everything that it references.
 pub struct JsonSchema {
@@ -32,7 +36,7 @@ impl Format for JsonSchema {
     fn parse(text: &str, references: &[Source<'_>]) -> Result<Self, Error> {
         let source = Json::parse(text)?;
         let mut documents = Vec::new();
-        for &Source { name, text } in references {
+        for &Source { name, text, .. } in references {
             let value = Json::parse(text.trim_start_matches('\u{feff}')).and_then(Value::new);
             documents.push((
                 name,
@@ -40,7 +44,7 @@ impl Format for JsonSchema {
             ));
         }
         documents.push(("", Value::new(source.clone())?));
-        Ok(Self { graph: compile::compile(&documents)?, source })
+        Ok(Self { graph: compile::compile(&documents, references)?, source })
     }
 
     fn canonical(&self) -> String {
@@ -51,6 +55,23 @@ impl Format for JsonSchema {
         let mut sorted = self.source.clone();
         sorted.sort_keys();
         sorted.to_string()
+    }
+
+    fn identity(&self, normalize: bool) -> String {
+        let mut source = self.source.clone();
+        respell_numbers(&mut source);
+        if normalize {
+            source.sort_keys();
+        }
+        source.to_string()
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let rules = self.graph.nodes.iter().flat_map(|node| &node.rules);
+        let problems: BTreeSet<_> =
+            rules.flat_map(|rule| rule.patterns()).filter_map(|one| one.problem()).collect();
+        let warning = |problem| format!("{problem}; values that reach it fail payload validation");
+        problems.into_iter().take(WARNINGS_MAX).map(warning).collect()
     }
 
     fn incompatibilities(&self, writer: &Self, sides: Sides<'_>) -> Vec<Incompatibility> {
@@ -77,5 +98,15 @@ impl Format for JsonSchema {
         validate::validate(&self.graph, &value, compact.len())?;
         payload.extend_from_slice(compact.as_bytes());
         Ok(())
+    }
+}
+
+/// Each client's JSON library has its own spelling of `1e3`.
+fn respell_numbers(json: &mut Json) {
+    match json {
+        Json::Number(text) if let Some(number) = Number::parse(text) => *text = number.exact(),
+        Json::Array(items) => items.iter_mut().for_each(respell_numbers),
+        Json::Object(members) => members.iter_mut().for_each(|(_, value)| respell_numbers(value)),
+        _ => {}
     }
 }

@@ -31,6 +31,11 @@ impl Number {
         Self { sign: 1, point: 1, digits: "1".into() }
     }
 
+    /// One JSON spelling for each number.
+    pub(crate) fn exact(&self) -> String {
+        format!("{}0.{:0<1}e{}", if self.sign < 0 { "-" } else { "" }, self.digits, self.point)
+    }
+
     pub(crate) fn precision(&self) -> usize {
         self.digits.len()
     }

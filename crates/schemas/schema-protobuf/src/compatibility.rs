@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor};
+use prost_reflect::{Cardinality, EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor};
 use semel_schema_format::{Incompatibility, Sides, limits::INCOMPATIBILITIES_MAX};
 
 use crate::{print::type_name, source::LinkedFile};
@@ -55,15 +55,15 @@ pub(crate) fn compare(reader: &LinkedFile, writer: &LinkedFile, sides: Sides<'_>
 struct Comparison<'a> {
     sides: Sides<'a>,
     package: &'a str,
-    /// Each message is compared once, so recursive types end.
-    seen: BTreeSet<String>,
+    /// Each pair of messages is compared once, so recursive types end.
+    seen: BTreeSet<[String; 2]>,
     pending: VecDeque<(MessageDescriptor, MessageDescriptor)>,
     found: Vec<Incompatibility>,
 }
 
 impl Comparison<'_> {
     fn enqueue(&mut self, read: MessageDescriptor, written: MessageDescriptor) {
-        if self.seen.insert(written.full_name().into()) {
+        if self.seen.insert([&read, &written].map(|one| one.full_name().into())) {
             self.pending.push_back((read, written));
         }
     }
@@ -79,7 +79,13 @@ impl Comparison<'_> {
                 self.field(&field, &other);
             }
         }
-        let oneofs: BTreeSet<_> = read.fields().filter_map(|field| oneof_name(&field)).collect();
+        // The writer's oneofs that remain, under whatever name.
+        let mut oneofs = BTreeSet::new();
+        for field in read.fields() {
+            let Some(name) = oneof_name(&field) else { continue };
+            oneofs.extend(written.get_field(field.number()).as_ref().and_then(oneof_name));
+            oneofs.insert(name);
+        }
         for field in written.fields() {
             let other = read.get_field(field.number());
             if other.is_none() && is_required(&field) {
@@ -87,7 +93,7 @@ impl Comparison<'_> {
             }
             if let Some(oneof) = oneof_name(&field)
                 && oneofs.contains(&oneof)
-                && other.as_ref().and_then(oneof_name).as_ref() != Some(&oneof)
+                && other.is_none()
             {
                 self.report("ONEOF_FIELD_REMOVED", field.full_name(), format!("it is in oneof '{oneof}' in {writer} but not in {reader}, which would see the oneof as unset; keep the oneof's fields the same"));
             }
@@ -137,7 +143,7 @@ impl Comparison<'_> {
     fn type_change(&mut self, read: &FieldDescriptor, written: &FieldDescriptor) -> Option<&'static str> {
         match (read.kind(), written.kind()) {
             _ if read.is_group() != written.is_group() => Some("FIELD_KIND_CHANGED"),
-            (Kind::Message(a), Kind::Message(b)) if a.full_name() == b.full_name() => {
+            (Kind::Message(a), Kind::Message(b)) if name_in_package(&a) == name_in_package(&b) => {
                 self.enqueue(a, b);
                 None
             }
@@ -146,7 +152,17 @@ impl Comparison<'_> {
             }
             (Kind::Message(_), _) | (_, Kind::Message(_)) => Some("FIELD_KIND_CHANGED"),
             (a, b) if scalar_group(&a) != scalar_group(&b) => Some("FIELD_SCALAR_KIND_CHANGED"),
+            // A reader fails on a string that is not UTF-8.
+            (Kind::String, Kind::Bytes) => Some("FIELD_SCALAR_KIND_CHANGED"),
             (Kind::String | Kind::Bytes, _) => None,
+            // A required field with a number that its enum lacks counts as missing.
+            (Kind::Enum(known), other) if is_required(read) => {
+                let has_all = |other: &EnumDescriptor| {
+                    other.values().all(|one| known.get_value(one.number()).is_some())
+                };
+                (written.is_list() || !other.as_enum().is_some_and(has_all))
+                    .then_some("REQUIRED_ENUM_NARROWED")
+            }
             _ => (read.is_list() != written.is_list()).then_some("FIELD_NUMERIC_LABEL_CHANGED"),
         }
     }
@@ -170,6 +186,10 @@ fn scalar_group(kind: &Kind) -> Kind {
         Kind::String => Kind::Bytes,
         other => other.clone(),
     }
+}
+
+fn name_in_package(message: &MessageDescriptor) -> &str {
+    message.full_name()[message.package_name().len()..].trim_start_matches('.')
 }
 
 fn is_required(field: &FieldDescriptor) -> bool {

@@ -6,6 +6,7 @@
 mod compatibility;
 mod payload;
 mod print;
+mod shadowed;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -19,7 +20,12 @@ use base64::{
 };
 use semel_schema_format::{Error, Format, Incompatibility, Sides, Source};
 
-use crate::{payload::Layouts, print::Form, source::LinkedFile};
+use crate::{
+    payload::Layouts,
+    print::Form,
+    shadowed::Shadowed,
+    source::{Inputs, LinkedFile},
+};
 
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
@@ -31,6 +37,11 @@ pub struct ProtobufSchema {
     file: LinkedFile,
     canonical: String,
     normalized: String,
+    /// The text as it was given, if `file` does not say all that it says. It is then stored as it is.
+    verbatim: Option<String>,
+    /// Why it could be read only without its custom options or a missing import.
+    flaw: Option<Error>,
+    shadowed: Option<Shadowed>,
     layouts: OnceLock<Layouts>,
 }
 
@@ -38,6 +49,16 @@ impl ProtobufSchema {
     /// The file as a `FileDescriptorProto` in base64.
     pub fn serialized(&self) -> String {
         BASE64.encode(self.file.encode())
+    }
+
+    /// Refuses options and imports that other registries store without resolving them.
+    pub fn check_new(&self) -> Result<(), Error> {
+        self.flaw.clone().map_or(Ok(()), Err)
+    }
+
+    /// The normalised identity with maps before nested messages.
+    pub fn reprinted(&self) -> Option<String> {
+        print::print(&self.file, Form::Reprinted).ok().map(|text| self.with_removed_options(&text))
     }
 
     /// The indexes of a message. `name` is its full name, or an end of it that only one message has.
@@ -70,11 +91,18 @@ impl ProtobufSchema {
         Some(self.layouts().of_payload(message, payload).ok()?.name().to_owned())
     }
 
-    fn build(text: &str, references: &[Source<'_>]) -> Result<Self, Error> {
-        let mut file = source::link(text, references)?;
+    fn build(text: &str, inputs: Inputs<'_>) -> Result<Self, Error> {
+        // The libraries expect a compiler's output. `source` refuses the input that is known to make them panic.
+        panic::catch_unwind(|| Self::link(text, inputs))
+            .unwrap_or_else(|_| Err(Error::new("the schema is not a valid Protobuf file")))
+    }
+
+    fn link(text: &str, inputs: Inputs<'_>) -> Result<Self, Error> {
+        let mut file = source::link(text, inputs)?;
+        let verbatim = (file.is_edition || inputs.is_lenient).then(|| text.to_owned());
         if file.is_from_descriptor {
             // A descriptor can say things that the language cannot, and it is the text that gets stored.
-            let reread = source::link(&storable(&file, Form::Canonical)?, references).map_err(|error| {
+            let reread = source::link(&storable(&file, Form::Canonical)?, inputs).map_err(|error| {
                 Error::new(format!("the descriptor is not that of a valid .proto file: {error}"))
             })?;
             let positions = |file: &LinkedFile| -> Vec<_> {
@@ -85,10 +113,22 @@ impl ProtobufSchema {
                     "no .proto file can declare its groups in the order of this descriptor",
                 ));
             }
-            file = reread;
+            file = LinkedFile { is_edition: file.is_edition, ..reread };
         }
         let (canonical, normalized) = (storable(&file, Form::Canonical)?, storable(&file, Form::Normalized)?);
-        Ok(Self { file, canonical, normalized, layouts: OnceLock::new() })
+        Ok(Self {
+            file,
+            canonical,
+            normalized,
+            verbatim,
+            flaw: None,
+            shadowed: None,
+            layouts: OnceLock::new(),
+        })
+    }
+
+    fn with_removed_options(&self, text: &str) -> String {
+        text.to_owned() + &self.file.removed_options.join("\n")
     }
 
     fn layouts(&self) -> &Layouts {
@@ -98,21 +138,40 @@ impl ProtobufSchema {
 
 impl Format for ProtobufSchema {
     fn parse(text: &str, references: &[Source<'_>]) -> Result<Self, Error> {
-        // The libraries expect a compiler's output. `source` refuses the input that is known to make them panic.
-        panic::catch_unwind(|| Self::build(text, references))
-            .unwrap_or_else(|_| Err(Error::new("the schema is not a valid Protobuf file")))
+        let nearest = Source::nearest_first(references, None);
+        let nearest: Vec<_> = nearest.into_iter().map(|index| references[index]).collect();
+        let inputs = Inputs { references: &nearest, is_lenient: false };
+        let schema = Self::build(text, inputs).or_else(|flaw| {
+            let schema =
+                Self::build(text, Inputs { is_lenient: true, ..inputs }).map_err(|_| flaw.clone())?;
+            Ok(Self { flaw: Some(flaw), ..schema })
+        })?;
+        Ok(Self { shadowed: Shadowed::find(text, references), ..schema })
     }
 
     fn canonical(&self) -> String {
-        self.canonical.clone()
+        self.verbatim.as_ref().unwrap_or(&self.canonical).clone()
     }
 
     fn normalized(&self) -> String {
-        self.normalized.clone()
+        self.verbatim.as_ref().unwrap_or(&self.normalized).clone()
+    }
+
+    fn identity(&self, normalize: bool) -> String {
+        let may_have_options = || self.file.descriptor.parent_pool().all_extensions().len() > 0;
+        match &self.verbatim {
+            // Its custom options are not in `file`.
+            Some(text) if source::is_descriptor(text) && may_have_options() => text.clone(),
+            // An edition can differ from another in features that `file` lacks.
+            Some(text) if !normalize && self.file.is_edition => source::scan(text)
+                .map_or_else(|_| text.clone(), |text| text.split_whitespace().collect::<Vec<_>>().join(" ")),
+            _ => self.with_removed_options(if normalize { &self.normalized } else { &self.canonical }),
+        }
     }
 
     fn incompatibilities(&self, writer: &Self, sides: Sides<'_>) -> Vec<Incompatibility> {
-        compatibility::compare(&self.file, &writer.file, sides)
+        let found = compatibility::compare(&self.file, &writer.file, sides);
+        if found.is_empty() { shadowed::compare(self, writer, sides) } else { found }
     }
 
     fn record_name(&self, message: &[u32]) -> Option<String> {
@@ -121,7 +180,10 @@ impl Format for ProtobufSchema {
 
     fn validate(&self, message: &[u32], payload: &[u8]) -> Result<(), Error> {
         let layouts = self.layouts();
-        layouts.validate(layouts.of_payload(message, payload)?, payload, 0)
+        layouts.validate(layouts.at(message)?, payload, 0).or_else(|error| {
+            let is_valid = |other| layouts.validate(other, payload, 0).is_ok();
+            if layouts.readings(message).into_iter().any(is_valid) { Ok(()) } else { Err(error) }
+        })
     }
 
     fn decode(&self, message: &[u32], payload: &[u8]) -> Result<String, Error> {

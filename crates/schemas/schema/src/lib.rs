@@ -1,6 +1,7 @@
 //! Internal. A schema of any format, and the [framing](frame) by which a record names its schema.
 
 pub mod frame;
+mod resolver;
 
 use std::{fmt, str::FromStr};
 
@@ -11,6 +12,7 @@ use semel_schema_json::JsonSchema;
 use semel_schema_protobuf::ProtobufSchema;
 use serde::{Deserialize, Serialize};
 
+pub use self::resolver::Resolver;
 use crate::limits::{REFERENCES_MAX, RESOLVED_BYTES_MAX, SCHEMA_BYTES_MAX};
 
 /// A schema's format.
@@ -59,12 +61,7 @@ macro_rules! dispatch {
 impl Schema {
     /// See [`Format::parse`]. This also checks the limits on sizes and references.
     pub fn parse(schema_type: SchemaType, text: &str, references: &[Source<'_>]) -> Result<Self, Error> {
-        if text.len() > SCHEMA_BYTES_MAX {
-            return Err(Error::new(format!(
-                "the schema has {} bytes; the limit is {SCHEMA_BYTES_MAX}",
-                text.len()
-            )));
-        }
+        check_size(text)?;
         check_references(
             references.len(),
             text.len() + references.iter().map(|one| one.text.len()).sum::<usize>(),
@@ -78,6 +75,12 @@ impl Schema {
     }
 
     /// Refuses what [`parse`](Self::parse) accepts only so that schemas from more lenient registries can be imported.
+    pub fn check_new(&self) -> Result<(), Error> {
+        let Parsed::Protobuf(schema) = &self.0 else { return Ok(()) };
+        schema.check_new()
+    }
+
+    /// Refuses what only older libraries accept.
     pub fn check_strict(&self) -> Result<(), Error> {
         let Parsed::Avro(schema) = &self.0 else { return Ok(()) };
         schema.check_strict()
@@ -100,6 +103,22 @@ impl Schema {
     /// See [`Format::normalized`].
     pub fn normalized(&self) -> String {
         dispatch!(self.normalized())
+    }
+
+    /// See [`Format::identity`].
+    pub fn identity(&self, normalize: bool) -> String {
+        dispatch!(self.identity(normalize))
+    }
+
+    /// The normalised identity of a Protobuf schema after another registry has printed its fields before its nested messages.
+    pub fn reprinted(&self) -> Option<String> {
+        let Parsed::Protobuf(schema) = &self.0 else { return None };
+        schema.reprinted()
+    }
+
+    /// See [`Format::warnings`].
+    pub fn warnings(&self) -> Vec<String> {
+        dispatch!(self.warnings())
     }
 
     /// A Protobuf schema as a `FileDescriptorProto` in base64.
@@ -166,6 +185,17 @@ impl Schema {
         dispatch!(self.encode(message, json, &mut bytes))?;
         Ok(bytes)
     }
+}
+
+/// Fails if one schema's text exceeds the limit.
+pub fn check_size(text: &str) -> Result<(), Error> {
+    if text.len() > SCHEMA_BYTES_MAX {
+        return Err(Error::new(format!(
+            "the schema has {} bytes; the limit is {SCHEMA_BYTES_MAX}",
+            text.len()
+        )));
+    }
+    Ok(())
 }
 
 /// Fails if a schema's references so far, or their bytes, exceed the limits.

@@ -534,7 +534,8 @@ impl ProduceArgs {
             read.record
         } else {
             // A blank line is not JSON, but it may stand for null.
-            let skips_blank = encode[1] == Encode::Always && !self.whole && self.null.as_deref() != Some("");
+            let is_json = encode[1] == Encode::Always || self.keys.reads_value();
+            let skips_blank = is_json && !self.whole && self.null.as_deref() != Some("");
             if (skips_blank && bytes.trim_ascii().is_empty()) || self.skips(&bytes, oddities) {
                 return Ok(None);
             }

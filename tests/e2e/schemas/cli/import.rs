@@ -69,14 +69,11 @@ fn a_topic_and_a_rest_api_give_the_same_registry() -> Result<()> {
     ]
     .concat();
     let before = first.ok("topic offsets _schemas", "")?;
-    first.fails(
-        "schema import --from-file -",
-        &later,
-        &["4 problems", "(id 91)", "rule sets", "contexts", "'alias'"],
-    )?;
+    first.fails("schema import --from-file -", &later, &["3 problems", "(id 91)", "contexts", "'alias'"])?;
     assert_eq!(first.ok("topic offsets _schemas", "")?, before);
     first.ok("schema import --from-file - --allow-partial", &later)?;
     assert_eq!(first.registry.get("/subjects/a/versions")?, json!([2, 3]));
+    assert_eq!(first.registry.get("/schemas/ids/92")?["ruleSet"], rules);
     assert_eq!(first.registry.get("/mode/a")?["mode"], "READONLY");
     Ok(())
 }

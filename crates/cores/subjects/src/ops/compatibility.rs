@@ -3,9 +3,10 @@
 use semel_schema::{Incompatibility, Sides, limits::INCOMPATIBILITIES_MAX};
 use serde_json::json;
 
-use super::{Decision, Handler};
+use super::{Decision, Handler, lookup::Candidate};
 use crate::{
     Access, Subject,
+    definition::Definition,
     error::{Error, Result},
     parser::ParsedSchema,
     rest::{SchemaBody, VersionSelector},
@@ -31,11 +32,12 @@ impl Handler<'_> {
             Some(number) => Some(self.select(subject, number, false)?),
             None => None,
         };
-        let candidate = self.candidate(self.submitted(body)?, self.normalizes(subject))?;
-        self.admit(&candidate)?;
-        let new = candidate.parsed;
+        let mut new = self.candidate(self.submitted(body)?, self.normalizes(subject))?;
+        self.inherit(subject, body, &mut new.definition);
+        self.admit(&new)?;
         let messages = match version {
-            Some(version) => self.compare(&new, version, self.level(subject))?,
+            Some(version) if !self.is_in_group(subject, &new.definition, version) => Vec::new(),
+            Some(version) => self.compare(&new.parsed, version, self.level(subject))?,
             None => self.compare_with_history(subject, &new)?,
         };
         let mut body = json!({"is_compatible": messages.is_empty()});
@@ -45,7 +47,7 @@ impl Handler<'_> {
         Ok(Decision::json(&body))
     }
 
-    pub(super) fn require_compatible(&self, subject: &Subject, new: &ParsedSchema) -> Result<()> {
+    pub(super) fn require_compatible(&self, subject: &Subject, new: &Candidate) -> Result<()> {
         let messages = self.compare_with_history(subject, new)?;
         if messages.is_empty() {
             return Ok(());
@@ -57,11 +59,20 @@ impl Handler<'_> {
         self.state.effective_config(Some(subject)).level.unwrap_or_default()
     }
 
+    /// A schema without the group's property is compared with every version.
+    fn is_in_group(&self, subject: &Subject, new: &Definition, version: Version) -> bool {
+        let Some(group) = self.state.effective_config(Some(subject)).group else { return true };
+        let [new, old] = [new, &self.state.schema_of(version).definition]
+            .map(|one| one.metadata.as_ref().and_then(|metadata| metadata.properties.get(&group)));
+        new.is_none() || new == old
+    }
+
     /// Reports only the latest incompatible version, because earlier ones mostly repeat its messages.
-    fn compare_with_history(&self, subject: &Subject, new: &ParsedSchema) -> Result<Vec<String>> {
+    fn compare_with_history(&self, subject: &Subject, new: &Candidate) -> Result<Vec<String>> {
         let level = self.level(subject);
-        for version in self.state.versions(subject, false).rev() {
-            let messages = self.compare(new, version, level)?;
+        let versions = self.state.versions(subject, false).rev();
+        for version in versions.filter(|version| self.is_in_group(subject, &new.definition, *version)) {
+            let messages = self.compare(&new.parsed, version, level)?;
             if !messages.is_empty() || !level.is_transitive() {
                 return Ok(messages);
             }

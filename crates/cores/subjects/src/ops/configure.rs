@@ -16,8 +16,8 @@ impl Handler<'_> {
         let mut config = self.state.effective_config(subject);
         if let Some(name) = subject.filter(|_| !self.query.default_to_global) {
             // The level is returned even if it is inherited, because clients fail without one.
-            config.normalize =
-                self.state.config(subject).ok_or_else(|| Error::NoConfig(name.clone()))?.normalize;
+            let own = self.state.config(subject).ok_or_else(|| Error::NoConfig(name.clone()))?;
+            (config.normalize, config.group) = (own.normalize, own.group.clone());
         }
         Ok(Decision::json(&config))
     }
@@ -29,6 +29,7 @@ impl Handler<'_> {
         let new = Config {
             level: update.level.or(old.level),
             normalize: update.normalize.or(old.normalize),
+            group: update.group.clone().or(old.group),
             ..old
         };
         self.write(&update.to_update(), |batch| batch.put_config(subject, &new))

@@ -1,9 +1,11 @@
 //! Finding a submitted schema among the stored ones, which may be spelled differently.
 
+use semel_schema::SchemaType;
+
 use super::{Decision, Handler};
 use crate::{
     Subject,
-    definition::Definition,
+    definition::{Definition, Fingerprint, fingerprint},
     error::{Error, Result},
     parser::{ParsedSchema, WORK_BYTES_MAX},
     rest::{SchemaBody, VersionSelector},
@@ -27,6 +29,8 @@ pub(super) struct Candidate {
     /// Whether to refuse what only older libraries accept.
     pub is_strict: bool,
     forms: Forms,
+    /// Its normalised identity as another registry would have stored it.
+    reprinted: Option<Fingerprint>,
     compares_normalized: bool,
 }
 
@@ -85,7 +89,13 @@ impl Handler<'_> {
             self.best_match(
                 &candidate,
                 options.filter(|(_, stored)| {
-                    body.inherits_metadata || stored.definition.metadata == body.definition.metadata
+                    let (stored, given) = (&stored.definition, &candidate.definition);
+                    // A generated Avro class has its references written out.
+                    let is_whole = given.schema_type == SchemaType::Avro && given.references.is_empty();
+                    (stored.has_same_type_and_references(given)
+                        || is_whole && stored.schema_type == given.schema_type)
+                        && (body.inherits_metadata || stored.metadata == given.metadata)
+                        && (body.inherits_rules || stored.has_same_rules(given))
                 }),
             )
         });
@@ -103,19 +113,23 @@ impl Handler<'_> {
             let options = similar.filter_map(|id| Some((id, self.state.schema(id)?)));
             self.best_match(
                 candidate,
-                options.filter(|(_, stored)| stored.definition.has_same_annotations(&candidate.definition)),
+                options.filter(|(_, stored)| {
+                    stored.definition.has_same_type_and_references(&candidate.definition)
+                        && stored.definition.has_same_annotations(&candidate.definition)
+                }),
             )
         })
     }
 
     pub(super) fn candidate(&self, mut definition: Definition, normalize: bool) -> Result<Candidate> {
         let parsed = self.parser.parse(&definition)?;
-        let (canonical, normalized) = (parsed.schema.canonical(), parsed.schema.normalized());
-        let forms = Forms::new(&definition.text, &canonical, &normalized);
+        let forms = Forms::new(&definition.text, &parsed.schema);
+        let reprinted = parsed.schema.reprinted().map(|text| fingerprint(&[&text]));
         // A descriptor has lost the spelling of its source file.
         let compares_normalized = normalize || definition.is_descriptor();
-        definition.text = if normalize { normalized } else { canonical }.into();
-        Ok(Candidate { definition, parsed, is_strict: normalize, forms, compares_normalized })
+        definition.text =
+            if normalize { parsed.schema.normalized() } else { parsed.schema.canonical() }.into();
+        Ok(Candidate { definition, parsed, is_strict: normalize, forms, reprinted, compares_normalized })
     }
 
     fn best_match<'s, T>(
@@ -124,21 +138,23 @@ impl Handler<'_> {
         options: impl Iterator<Item = (T, &'s StoredSchema)>,
     ) -> Option<T> {
         let (mut equivalent, mut bytes) = (None, 0);
-        for (option, stored) in options
-            .filter(|(_, stored)| stored.definition.has_same_type_and_references(&candidate.definition))
-        {
+        for (option, stored) in options {
             // Cached schemas count too, so that every instance finds the same. The rest is for the compatibility check.
             bytes += stored.definition.text.len() + candidate.parsed.bytes;
             if bytes > WORK_BYTES_MAX / 4 {
                 break;
             }
             let Some(forms) = self.parser.forms(stored) else { continue };
-            if forms.canonical == candidate.forms.canonical {
+            let is_identical = forms.identity == candidate.forms.identity;
+            if is_identical && forms.canonical == candidate.forms.canonical {
                 return Some(option);
             }
             // Another registry may have reordered the text that its clients still send.
             let is_foreign = !stored.has_stored_guid || !forms.is_canonical;
-            if (is_foreign || candidate.compares_normalized) && forms.normalized == candidate.forms.normalized
+            if is_identical
+                || (is_foreign || candidate.compares_normalized)
+                    && forms.normalized == candidate.forms.normalized
+                || is_foreign && Some(forms.normalized) == candidate.reprinted
             {
                 equivalent.get_or_insert(option);
             }

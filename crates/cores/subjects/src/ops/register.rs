@@ -1,5 +1,6 @@
 //! Registering and importing a version.
 
+use semel_schema::check_size;
 use serde_json::{Value, json};
 
 use super::{
@@ -59,10 +60,12 @@ impl Handler<'_> {
         Err(Error::NotPermitted(format!("Subject '{subject}' {problem}")))
     }
 
-    fn inherit(&self, subject: &Subject, body: &SchemaBody, definition: &mut Definition) {
+    pub(super) fn inherit(&self, subject: &Subject, body: &SchemaBody, definition: &mut Definition) {
         let Some(latest) = self.state.latest(subject, false) else { return };
         let previous = &self.state.schema_of(latest).definition;
-        definition.rule_set.clone_from(&previous.rule_set);
+        if body.inherits_rules {
+            definition.rule_set.clone_from(&previous.rule_set);
+        }
         if body.inherits_metadata
             && let Some(mut metadata) = previous.metadata.clone()
         {
@@ -73,10 +76,11 @@ impl Handler<'_> {
 
     fn add_version(&self, subject: &Subject, number: i32, candidate: Candidate) -> Result<Decision> {
         let existing_id = self.admit(&candidate)?;
-        self.require_compatible(subject, &candidate.parsed)?;
+        self.require_compatible(subject, &candidate)?;
+        let warnings = candidate.parsed.schema.warnings();
         if let Some(id) = existing_id {
             let version = Version { number, id, deleted: false };
-            return self.store(subject, version, self.state.schema_of(version));
+            return self.store(subject, version, self.state.schema_of(version), &warnings);
         }
         // The stored text can be longer than the submitted one, and must be within the limits too.
         self.parser.parse(&candidate.definition)?;
@@ -90,7 +94,7 @@ impl Handler<'_> {
             schema = self.with_resolved_guid(schema);
         }
         schema.has_stored_guid = true;
-        self.store(subject, Version { number, id, deleted: false }, &schema)
+        self.store(subject, Version { number, id, deleted: false }, &schema, &warnings)
     }
 
     /// Checks that a new version may have this schema, and returns the id that it already has.
@@ -98,6 +102,9 @@ impl Handler<'_> {
         self.require_live_references(&candidate.definition)?;
         let id = self.existing_id(candidate);
         // What is already stored must stay usable.
+        if id.is_none() {
+            candidate.parsed.schema.check_new()?;
+        }
         if id.is_none() && candidate.is_strict {
             candidate.parsed.schema.check_strict()?;
         }
@@ -118,10 +125,19 @@ impl Handler<'_> {
         self.require(Access::WriteConfig, None)?;
         let refuse = |problem: &str| Err(Error::NotPermitted(format!("Cannot import id {id}: {problem}")));
         let mut definition = self.submitted(body)?;
-        if self.query.normalize || definition.is_descriptor() {
-            definition = self.candidate(definition, self.query.normalize)?.definition;
+        if (self.query.normalize || definition.is_descriptor())
+            && let Ok(candidate) = self.candidate(definition.clone(), self.query.normalize)
+        {
+            definition = candidate.definition;
         }
-        self.parser.parse(&definition)?;
+        check_size(&definition.text)?;
+        // Records name this id, and their consumers can read the text, even if Semel cannot.
+        let warnings = match self.parser.resolve(&definition)?.parse() {
+            Ok(schema) => schema.warnings(),
+            Err(cause) => {
+                vec![format!("it is served, but its records cannot be validated or decoded: {cause}")]
+            }
+        };
         let new = match body.guid.filter(|guid| *guid != definition.default_guid()) {
             Some(guid) => StoredSchema::new(definition, Some(guid)),
             None => self.with_free_guid(definition),
@@ -154,8 +170,8 @@ impl Handler<'_> {
             }
             Some(_) if version.deleted => self
                 .require(Access::Delete, Some(subject))
-                .and_then(|()| self.store(subject, version, schema)),
-            _ => self.store(subject, version, schema),
+                .and_then(|()| self.store(subject, version, schema, &[])),
+            _ => self.store(subject, version, schema, &warnings),
         }
     }
 
@@ -186,8 +202,18 @@ impl Handler<'_> {
         free.ok_or_else(|| Error::NotPermitted(format!("Subject '{subject}' has no version number left")))
     }
 
-    fn store(&self, subject: &Subject, version: Version, schema: &StoredSchema) -> Result<Decision> {
-        self.write(&receipt(version, schema), |batch| batch.put_version(subject, version, schema))
+    fn store(
+        &self,
+        subject: &Subject,
+        version: Version,
+        schema: &StoredSchema,
+        warnings: &[String],
+    ) -> Result<Decision> {
+        let mut receipt = receipt(version, schema);
+        if !warnings.is_empty() {
+            receipt["warnings"] = warnings.into();
+        }
+        self.write(&receipt, |batch| batch.put_version(subject, version, schema))
     }
 
     fn unchanged(&self, version: Version) -> Decision {

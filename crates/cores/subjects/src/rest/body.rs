@@ -1,10 +1,10 @@
 //! Request bodies. A field that is not understood is refused by name, unless it is null, false or empty.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use semel_schema::{Reference, check_references};
 use serde::de::DeserializeOwned;
-use serde_json::value::RawValue;
+use serde_json::{Map, Value, value::RawValue};
 use uuid::Uuid;
 
 use super::{HttpRequest, MEDIA_TYPES, is_media_type, routes::subject};
@@ -18,6 +18,7 @@ use crate::{
 };
 
 const METADATA_BYTES_MAX: usize = 64 << 10;
+const RULE_SET_BYTES_MAX: usize = 256 << 10;
 
 /// The body of a registration, a lookup or a compatibility check.
 #[derive(Clone, Debug)]
@@ -25,6 +26,8 @@ pub(crate) struct SchemaBody {
     pub definition: Definition,
     /// The body has no `metadata`, not even an empty one.
     pub inherits_metadata: bool,
+    /// The same for `ruleSet`.
+    pub inherits_rules: bool,
     pub id: Option<i32>,
     pub version: Option<i32>,
     pub guid: Option<Uuid>,
@@ -54,7 +57,8 @@ pub(super) fn config(http: HttpRequest<'_>) -> Result<Config> {
     let mut name = |field| fields.take_text(field).map_err(|_| Error::InvalidLevel);
     let level = name("compatibility")?.or(name("compatibilityLevel")?);
     let level = level.map(|name| variant(&name).ok_or(Error::InvalidLevel)).transpose()?;
-    let config = Config { level, normalize: fields.take("normalize")?, ..Config::default() };
+    let (normalize, group) = (fields.take("normalize")?, fields.take_text("compatibilityGroup")?);
+    let config = Config { level, normalize, group, ..Config::default() };
     fields.finish()?;
     if config == Config::default() { Err(Error::InvalidLevel) } else { Ok(config) }
 }
@@ -83,16 +87,12 @@ pub(super) fn retired_id(http: HttpRequest<'_>) -> Result<RetiredId> {
 }
 
 fn take_schema(fields: &mut Fields<'_>) -> Result<SchemaBody> {
-    let metadata = fields
-        .0
-        .remove("metadata")
-        .map(RawValue::get)
-        .filter(|json| *json != "null")
-        .map(metadata)
-        .transpose()?;
+    let metadata = fields.take_json("metadata").map(metadata).transpose()?;
+    let rules = fields.take_json("ruleSet").map(rule_set).transpose()?;
     let guid = fields.take_text("guid")?.map(|guid| guid.parse()).transpose();
     Ok(SchemaBody {
         inherits_metadata: metadata.is_none(),
+        inherits_rules: rules.is_none(),
         definition: Definition {
             schema_type: fields
                 .take_text("schemaType")?
@@ -101,7 +101,7 @@ fn take_schema(fields: &mut Fields<'_>) -> Result<SchemaBody> {
                 .unwrap_or_default(),
             references: references(fields.take("references")?.unwrap_or_default())?,
             metadata: metadata.filter(|metadata| !metadata.is_empty()).map(Box::new),
-            rule_set: None,
+            rule_set: rules.filter(|rules| !is_blank(rules)).map(Box::new),
             text: fields.take("schema")?.unwrap_or_default(),
         },
         // Clients send -1 or 0 for "none". The id 0 can be imported, though.
@@ -146,6 +146,24 @@ fn metadata(json: &str) -> Result<Metadata> {
     fields.finish().map(|()| metadata)
 }
 
+/// Lists of rules, such as `domainRules`. What a rule says is the clients' matter.
+fn rule_set(json: &str) -> Result<Value> {
+    let invalid = |problem: &str| Error::InvalidSchema(format!("the rule set {problem}"));
+    if json.len() > RULE_SET_BYTES_MAX {
+        return Err(invalid(&format!("has more than {RULE_SET_BYTES_MAX} bytes")));
+    }
+    let lists: Map<String, Value> =
+        serde_json::from_str(json).map_err(|_| invalid("is not a JSON object"))?;
+    for (list, rules) in lists.iter().filter(|(name, rules)| name.ends_with("Rules") && !rules.is_null()) {
+        let mut names = BTreeSet::new();
+        let rules = rules.as_array().ok_or_else(|| invalid(&format!("needs an array in '{list:.40}'")))?;
+        if !rules.iter().all(|rule| rule["name"].as_str().is_some_and(|name| names.insert(name))) {
+            return Err(invalid(&format!("needs a different name for each rule in '{list:.40}'")));
+        }
+    }
+    Ok(lists.into())
+}
+
 fn variant<T: DeserializeOwned>(name: &str) -> Option<T> {
     serde_json::from_value(name.to_ascii_uppercase().into()).ok()
 }
@@ -175,6 +193,10 @@ impl<'a> Fields<'a> {
         serde_json::from_str(json).map_err(|error| Error::BadRequest(format!("the field '{name}': {error}")))
     }
 
+    fn take_json(&mut self, name: &str) -> Option<&'a str> {
+        self.0.remove(name).map(RawValue::get).filter(|json| *json != "null")
+    }
+
     fn take_text(&mut self, name: &str) -> Result<Option<String>> {
         Ok(self.take::<String>(name)?.filter(|text| !text.is_empty()))
     }
@@ -184,9 +206,6 @@ impl<'a> Fields<'a> {
         let is_set =
             |json: &str| json.len() > 1024 || !serde_json::from_str(json).is_ok_and(|value| is_blank(&value));
         match self.0.into_iter().find(|(_, value)| is_set(value.get())) {
-            Some((name, _)) if name == "ruleSet" || name.ends_with("RuleSet") => {
-                Err(Error::Unsupported(format!("rule sets (the field '{name}')")))
-            }
             Some((name, _)) => Err(Error::Unsupported(format!("the field '{name}'"))),
             None => Ok(()),
         }

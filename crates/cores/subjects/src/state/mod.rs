@@ -79,10 +79,11 @@ pub(crate) struct StoredSchema {
     pub forms: OnceLock<Forms>,
 }
 
-/// The fingerprints of a schema's canonical and normalised text.
+/// The fingerprints of a schema's canonical text, and of its identity without and with normalisation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Forms {
     pub canonical: Fingerprint,
+    pub identity: Fingerprint,
     pub normalized: Fingerprint,
     pub is_canonical: bool,
 }
@@ -192,6 +193,7 @@ impl State {
         Config {
             level: Some(layers().find_map(|config| config.level).unwrap_or_default()),
             normalize: layers().find_map(|config| config.normalize),
+            group: layers().find_map(|config| config.group.clone()),
             ..Config::default()
         }
     }

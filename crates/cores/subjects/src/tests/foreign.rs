@@ -160,3 +160,33 @@ fn long_requests_past_a_limit_are_refused() {
     });
     assert_eq!(refused, Some(257));
 }
+
+#[test]
+fn whatever_another_registry_holds_is_imported_and_found_again() {
+    let proto = |body: &str| ("PROTOBUF", format!("syntax = 'proto3'; {body}"));
+    let dashed = json!({"type": "record", "name": "R", "fields": [{"name": "first-name", "type": "int"}]});
+    let (nested, map) = ("message A {} message B {}", "map<int32, int32> m = 1;");
+    let option = proto("message M { string a = 1 [(acme.private) = true]; }");
+    // What is stored, what its producer sends, and whether Semel can read it.
+    let cases = [
+        (("AVRO", dashed.to_string()), dashed.to_string(), false),
+        (option.clone(), option.1.replace(' ', "\n"), true),
+        (
+            proto(&format!("message M {{ {map} {nested} }}")),
+            proto(&format!("message M {{ {nested} {map} }}")).1,
+            true,
+        ),
+        (("JSON", r#"{"maximum":1E+3}"#.into()), r#"{"maximum":1000.0}"#.into(), true),
+    ];
+    for ((kind, stored), sent, is_readable) in cases {
+        let mut registry = Registry::default();
+        let body = json!({"schemaType": kind, "schema": stored, "id": 70});
+        let receipt = registry.call("POST /subjects/s/versions?semelImport=true", &body);
+        assert_eq!(receipt["warnings"].is_null(), is_readable, "{receipt}");
+        registry.restart();
+        assert_eq!(registry.call("GET /schemas/ids/70", &Value::Null)["schema"], stored);
+        assert_eq!(registry.register("s", &json!({"schemaType": kind, "schema": sent}))["id"], 70, "{sent}");
+    }
+    let new = json!({"schemaType": option.0, "schema": option.1});
+    assert_eq!(Registry::default().register("s", &new)["error_code"], 42201);
+}

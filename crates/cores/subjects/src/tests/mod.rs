@@ -3,6 +3,7 @@
 mod foreign;
 mod ids;
 mod model;
+mod references;
 mod rest;
 mod rights;
 

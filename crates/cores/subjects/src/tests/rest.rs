@@ -55,7 +55,7 @@ fn bad_and_unsupported_requests_are_refused_by_name() {
         GET /dek-registry/v1/keks => !42205 DEK
         GET /subjects/:.other:s/versions => !42205 contexts
         GET /schemas/ids/1?format=resolved => !42205 format=resolved
-        POST /subjects/s/versions {$int,"ruleSet":{"domainRules":[{}]}} => !42205 rule sets
+        POST /subjects/s/versions {$int,"ruleSet":{"domainRules":[{}]}} => !42201 name for each rule
         POST /subjects/s/versions {$int,"schemaTagsToAdd":[{}]} => !42205 schemaTagsToAdd
         POST /subjects/s/versions {$int,"schemaType":"XML"} => !42201 XML
         POST /subjects/s/versions {"schema":{"type":"int"}} => !42201 'schema'
@@ -229,5 +229,39 @@ fn other_forms_of_a_schema_find_its_id() {
         POST /subjects/j {"schemaType":"JSON","schema":"{\"title\":\"t\",\"minimum\":1}"} => !40403
         PUT /config/j {"normalize":true} => {}
         POST /subjects/j {"schemaType":"JSON","schema":"{\"title\":\"t\",\"minimum\":1}"} => {"id":2}"#,
+    );
+}
+
+#[test]
+fn rule_sets_are_stored_found_and_inherited() {
+    let mut registry = Registry::default();
+    registry.check(
+        r#"
+        POST /subjects/s/versions {$int,"ruleSet":{"domainRules":[{"name":"a","disabled":false}]}} => {"id":1}
+        POST /subjects/s {$int,"ruleSet":{"migrationRules":null,"domainRules":[{"name":"a"}]}} => {"id":1}
+        POST /subjects/s/versions {$int} => {"id":1}
+        POST /subjects/s/versions {$int,"ruleSet":{"domainRules":[{"name":"b"}]}} => {"id":2}
+        POST /subjects/s/versions {$long} => {"id":3}
+        POST /subjects/s/versions {$long,"ruleSet":{}} => {"id":4}"#,
+    );
+    registry.restart();
+    registry.check(
+        r#"
+        GET /schemas/ids/3 => {"ruleSet":{"domainRules":[{"name":"b"}]}}
+        GET /schemas/ids/4 => {"ruleSet":null}"#,
+    );
+}
+
+#[test]
+fn only_the_versions_of_one_compatibility_group_are_compared() {
+    Registry::default().check(
+        r#"
+        PUT /config/s {"compatibilityGroup":"major"} => {"compatibilityGroup":"major"}
+        GET /config/s => {"compatibilityGroup":"major","compatibilityLevel":"BACKWARD"}
+        POST /subjects/s/versions {$int,"metadata":{"properties":{"major":"1"}}} => {"id":1}
+        POST /subjects/s/versions {$string} => !409
+        POST /subjects/s/versions {$string,"metadata":{"properties":{"major":"2"}}} => {"id":2}
+        POST /subjects/s/versions {$bytes,"metadata":{"properties":{"major":"1"}}} => !409 version 1
+        POST /subjects/s/versions {$long,"metadata":{"properties":{"major":"1"}}} => {"id":3}"#,
     );
 }

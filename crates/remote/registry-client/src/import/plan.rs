@@ -33,7 +33,7 @@ pub struct Plan<'a> {
     pub problems: Vec<String>,
     /// The problems and warnings that are about a version or an id, and not about a setting.
     pub conflicts: Vec<String>,
-    /// Differences that the import leaves.
+    /// Differences that the import leaves, and schemas that the target cannot use fully.
     pub warnings: Vec<String>,
 }
 
@@ -52,7 +52,11 @@ pub struct ModeChange {
 
 /// The target's versions, in `IMPORT` mode.
 #[derive(Clone)]
-struct TargetCopy(State);
+struct TargetCopy {
+    state: State,
+    /// Of the versions that it has accepted.
+    warnings: Vec<String>,
+}
 
 impl<'a> Plan<'a> {
     /// It parses schemas, so a server must not call it on a network thread.
@@ -66,6 +70,7 @@ impl<'a> Plan<'a> {
         plan.add_versions(source, target, &mut copy);
         plan.add_retired_ids(source, &mut copy);
         plan.conflicts = [&plan.problems[source.problems.len()..], &plan.warnings[..]].concat();
+        plan.warnings.append(&mut copy.warnings);
         for (key @ (scope, name), value) in &source.configs {
             if target.configs.get(key) != Some(value) {
                 match copy.clone().request("PUT", &path("/config", scope.as_deref()), &json!({name: value})) {
@@ -192,7 +197,7 @@ impl TargetCopy {
         for (key, value) in &target.retired_ids {
             let _ = state.apply(key.as_bytes(), Some(value.as_bytes()));
         }
-        Self(state)
+        Self { state, warnings: Vec::new() }
     }
 
     /// Returns whether the request changed anything, or why it was refused.
@@ -201,7 +206,7 @@ impl TargetCopy {
             let body: Value = serde_json::from_str(&response.body).unwrap_or_default();
             body["message"].as_str().map_or(response.body, str::to_owned)
         };
-        let body = body.to_string();
+        let (id, body) = (&body["id"], body.to_string());
         let request = Request::parse(HttpRequest {
             method,
             path,
@@ -211,12 +216,15 @@ impl TargetCopy {
         })
         .map_err(refusal)?;
         let decision =
-            decide(&self.0, &request, &Context { rights: &Unrestricted, now_ms: 0, cluster_id: "" });
+            decide(&self.state, &request, &Context { rights: &Unrestricted, now_ms: 0, cluster_id: "" });
         if decision.response.status != 200 {
             return Err(refusal(decision.response));
         }
+        let receipt: Value = serde_json::from_str(&decision.response.body).unwrap_or_default();
+        let warnings = receipt["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        self.warnings.extend(warnings.map(|warning| format!("id {id}: {warning}")));
         for record in &decision.records {
-            self.0.apply(&record.key, record.value.as_deref()).map_err(|skipped| skipped.to_string())?;
+            self.state.apply(&record.key, record.value.as_deref()).map_err(|skipped| skipped.to_string())?;
         }
         Ok(!decision.records.is_empty())
     }

@@ -10,7 +10,7 @@ use semel_schema_format::json::Json;
 use self::{decimal::Decimal, time::Temporal};
 pub(crate) use self::{
     read::read,
-    write::{check_defaults, write},
+    write::{Defaults, check_defaults, write},
 };
 use crate::model::{Kind, Type};
 

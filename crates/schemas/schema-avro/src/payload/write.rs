@@ -36,9 +36,10 @@ pub(crate) fn write(schema: &AvroSchema, text: &str) -> Result<Vec<u8>, Error> {
     }
 }
 
-pub(crate) fn check_defaults(schema: &AvroSchema) -> Result<(), Error> {
+/// Of the types from `first` on.
+pub(crate) fn check_defaults(schema: &AvroSchema, first: TypeId) -> Result<(), Error> {
     let mut writer = Writer::new(schema, Mode::CheckDefault, 0);
-    for one in &schema.types[schema.first_own..] {
+    for one in &schema.types[first..] {
         let Kind::Record { fields, .. } = &one.kind else { continue };
         for (name, field) in fields.iter() {
             let Some(default) = &field.default else { continue };
@@ -50,6 +51,20 @@ pub(crate) fn check_defaults(schema: &AvroSchema) -> Result<(), Error> {
     Ok(())
 }
 
+/// Tells whether a reader can fill in a field, within one limit on work for all fields.
+pub(crate) struct Defaults<'a>(Writer<'a>);
+
+impl<'a> Defaults<'a> {
+    pub(crate) fn new(schema: &'a AvroSchema) -> Self {
+        Self(Writer::new(schema, Mode::Fill, 0))
+    }
+
+    pub(crate) fn check(&mut self, id: TypeId, default: &Json) -> Result<(), Error> {
+        self.0.payload.clear();
+        self.0.value(id, default, 0)
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mode {
     Input,
@@ -57,6 +72,8 @@ enum Mode {
     Default,
     /// As in Java, any string is also valid for an enum, a fixed type or bytes.
     CheckDefault,
+    /// What Java's reader can use for a missing field: it pads a fixed type, but needs a symbol of the enum.
+    Fill,
 }
 
 struct Writer<'a> {
@@ -112,17 +129,18 @@ impl<'a> Writer<'a> {
             (Kind::Null, Json::Null) => {}
             (Kind::Enum { .. } | Kind::Fixed(_) | Kind::Bytes, Json::String(_))
                 if self.mode == Mode::CheckDefault => {}
+            (Kind::Fixed(_) | Kind::Bytes, Json::String(_)) if self.mode == Mode::Fill => {}
             // A default of "0.00" is a common mistake: its four bytes are 8083333.60.
             (_, Json::String(text))
                 if self.mode == Mode::Default
                     && matches!(of.logical, Some(Logical::Decimal(_) | Logical::Opaque))
-                    && text.bytes().all(|byte| matches!(byte, b' '..=b'~')) =>
+                    && (text.is_empty() || text.parse::<f64>().is_ok_and(f64::is_finite)) =>
             {
                 bail!("{} is text, which Avro would read as the bytes of a number", excerpt(json))
             }
             (Kind::Boolean, Json::Bool(value)) => self.payload.push((*value).into()),
-            (Kind::Int, _) => self.long(integer::<i32>(of, logical, json)?.into()),
-            (Kind::Long, _) => self.long(integer(of, logical, json)?),
+            (Kind::Int, _) => self.long(integer::<i32>(of, logical, json, self.mode)?.into()),
+            (Kind::Long, _) => self.long(integer(of, logical, json, self.mode)?),
             (Kind::Float, _) => self.payload.extend(float::<f32>(of, json, self.mode)?.to_le_bytes()),
             (Kind::Double, _) => self.payload.extend(float::<f64>(of, json, self.mode)?.to_le_bytes()),
             (Kind::String, Json::String(text)) => self.sized(text.as_bytes()),
@@ -223,6 +241,12 @@ impl<'a> Writer<'a> {
             );
             match self.attempt(branches, index, json, depth)? {
                 Some(error) => errors.push((name, error)),
+                // Java's reader tries those first, and fails there.
+                None if self.mode == Mode::Fill
+                    && branches[..index].iter().any(|(_, other)| self.is_enum_or_record(other.id)) =>
+                {
+                    bail!("put the branch {name} first in the union")
+                }
                 None if !is_input || !must_be_unique => return Ok(()),
                 None => {
                     if let Some(first) = chosen.replace(name) {
@@ -246,6 +270,10 @@ impl<'a> Writer<'a> {
         }
     }
 
+    fn is_enum_or_record(&self, id: TypeId) -> bool {
+        matches!(self.types[id].kind, Kind::Enum { .. } | Kind::Record { .. })
+    }
+
     /// The branches to try for a plain value, best first.
     fn candidates(&mut self, branches: &ByName<Branch>, json: &Json) -> Result<Vec<usize>, Error> {
         self.spend(1 + branches.len() / 16)?;
@@ -262,6 +290,7 @@ impl<'a> Writer<'a> {
                 (
                     Shape::of_type(of) != shape,
                     is_binary,
+                    matches!(of.kind, Kind::Int | Kind::Long) && json.number::<i128>().is_none(),
                     matches!(of.kind, Kind::Float),
                     matches!(of.kind, Kind::Double),
                 )
@@ -321,12 +350,26 @@ impl<'a> Writer<'a> {
     }
 }
 
-fn integer<T: TryFrom<i128>>(of: &Type, logical: Option<Logical>, json: &Json) -> Result<T, Error> {
+fn integer<T: TryFrom<i128>>(
+    of: &Type,
+    logical: Option<Logical>,
+    json: &Json,
+    mode: Mode,
+) -> Result<T, Error> {
     let value = match (logical, json) {
         (Some(Logical::Temporal(temporal)), Json::String(text)) => temporal.parse(text)?,
+        (_, Json::Number(text)) if mode == Mode::Input && text.contains('.') => {
+            whole(text).ok_or_else(|| mismatch(of, json))?
+        }
         _ => json.number().ok_or_else(|| mismatch(of, json))?,
     };
     T::try_from(value).map_err(|_| out_of_range(of, json))
+}
+
+/// An integer that was kept in floating point, such as `1.0`. From 2^53 on, it may have been rounded there.
+fn whole(text: &str) -> Option<i128> {
+    let digits = text.trim_end_matches('0').strip_suffix('.')?;
+    digits.parse::<i128>().ok().filter(|value| value.unsigned_abs() < 1 << f64::MANTISSA_DIGITS)
 }
 
 fn float<T: FromStr + Into<f64> + Copy>(of: &Type, json: &Json, mode: Mode) -> Result<T, Error> {

@@ -28,7 +28,7 @@ impl<'a> Comparison<'a> {
                 if ours.named(name).is_none() {
                     more = self.property_removed(schema, more);
                 } else if writer.properties().all(|one| one.named(name).is_none()) {
-                    more = self.property_added(&theirs, more)?;
+                    more = self.property_added(&theirs, writer, more)?;
                 }
                 append(&mut found, more, name);
             }
@@ -37,8 +37,17 @@ impl<'a> Comparison<'a> {
         Ok(found)
     }
 
-    fn property_added(&mut self, theirs: &[NodeId], causes: Findings) -> Compared {
+    fn property_added(&mut self, theirs: &[NodeId], owner: &Shape<'a>, causes: Findings) -> Compared {
         let Sides { reader, writer } = self.sides;
+        if owner.having(&Keyword::Unevaluated(Types::OBJECT)).any(|rule| rule.schemas[0] != ANYTHING) {
+            return Ok(finding(
+                "KEYWORD_NOT_COMPARABLE",
+                format!(
+                    "{reader} declares this property, and whether {writer} allows it depends on unevaluatedProperties and a condition; \
+                 if no record has it, register this change with compatibility NONE"
+                ),
+            ));
+        }
         Ok(if self.writes_anything(theirs)? {
             finding(
                 "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL",

@@ -1,9 +1,9 @@
 //! Finds what a `$ref` names. A URL is only a name: nothing is loaded.
 
-use std::collections::BTreeMap;
+use std::{cell::OnceCell, collections::BTreeMap};
 
 use percent_encoding::percent_decode_str;
-use semel_schema_format::Error;
+use semel_schema_format::{Error, Source};
 use url::Url;
 
 use crate::value::Value;
@@ -109,12 +109,16 @@ pub(super) struct Index<'a> {
     by_address: BTreeMap<usize, usize>,
     /// By URL or reference name, then by document: two versions of one schema can both be referenced.
     by_name: BTreeMap<String, BTreeMap<usize, usize>>,
+    references: &'a [Source<'a>],
+    /// For each document, the order in which it looks through the references.
+    search_orders: Vec<OnceCell<Vec<usize>>>,
 }
 
 impl<'a> Index<'a> {
     /// The last document is the schema itself.
-    pub(super) fn new(documents: &'a [(&str, Value)]) -> Result<Self, Error> {
-        let mut index = Self::default();
+    pub(super) fn new(documents: &'a [(&str, Value)], references: &'a [Source<'a>]) -> Result<Self, Error> {
+        let mut index =
+            Self { references, search_orders: vec![OnceCell::new(); documents.len()], ..Self::default() };
         let origin = Url::parse("schema:///").map_err(Error::new)?;
         for (document, (name, root)) in documents.iter().enumerate().rev() {
             let name = split(name).0;
@@ -173,9 +177,11 @@ impl<'a> Index<'a> {
         if let Some(own) = by_url.and_then(|found| found.get(document)) {
             return Some(*own);
         }
-        // A document comes after those that it references.
         let found = self.by_name.get(name).or(by_url)?;
-        found.range(..document).next_back().or(found.first_key_value()).map(|(_, resource)| *resource)
+        let from = Some(*document).filter(|document| *document < self.references.len());
+        let order =
+            self.search_orders[*document].get_or_init(|| Source::nearest_first(self.references, from));
+        order.iter().find_map(|document| found.get(document)).or(found.values().next()).copied()
     }
 
     fn add(&mut self, root: &'a Value, url: Url, draft: Draft, document: usize) -> usize {

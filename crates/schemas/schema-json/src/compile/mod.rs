@@ -2,12 +2,13 @@
 //!
 //! A subschema is compiled once for each dynamic scope in which it is reached. That makes `$dynamicRef` an ordinary reference.
 
+mod closed;
 mod index;
 mod keywords;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use semel_schema_format::Error;
+use semel_schema_format::{Error, Source};
 
 use self::{
     index::{Index, Place},
@@ -24,11 +25,11 @@ const SUBSCHEMAS_MAX: usize = 200_000;
 const DYNAMIC_STEPS_MAX: usize = 2_000_000;
 
 /// `documents` has the references by name, then the schema itself.
-pub(crate) fn compile(documents: &[(&str, Value)]) -> Result<Graph, Error> {
+pub(crate) fn compile(documents: &[(&str, Value)], references: &[Source<'_>]) -> Result<Graph, Error> {
     let nothing = Node { rules: vec![Rule::new(Keyword::Type(Types::NONE), Vec::new())], has_default: false };
     let mut compiler = Compiler {
         documents,
-        index: Index::new(documents)?,
+        index: Index::new(documents, references)?,
         nodes: vec![Node::default(), nothing],
         ids: BTreeMap::new(),
         queue: Vec::new(),
@@ -53,6 +54,7 @@ pub(crate) fn compile(documents: &[(&str, Value)]) -> Result<Graph, Error> {
     nodes.truncate(used);
     nodes.shrink_to_fit();
     check_cycles(&nodes)?;
+    closed::list_evaluated_properties(&mut nodes);
     Ok(Graph { nodes, root })
 }
 

@@ -56,8 +56,13 @@ impl Pattern {
     pub(crate) fn is_match(&self, text: &str, budget: &mut Budget) -> Result<bool, Abort> {
         match &self.automaton {
             Ok(automaton) => automaton.search(text, None, None, budget),
-            Err(why) => Err(Abort::Pattern(format!("{self} is not supported: {why}").into())),
+            Err(_) => Err(Abort::Pattern(self.problem().unwrap_or_default().into())),
         }
+    }
+
+    /// Why it cannot be evaluated.
+    pub(crate) fn problem(&self) -> Option<String> {
+        self.automaton.as_ref().err().map(|why| format!("{self} is not supported: {why}"))
     }
 
     /// Whether the literal prefixes prove that no text matches both patterns.

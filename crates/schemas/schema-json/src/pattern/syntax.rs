@@ -1,4 +1,6 @@
 //! Translates ECMAScript's regular expressions, which JSON Schema uses, into the syntax of `regex-automata`.
+//!
+//! Other registries and their clients run them on Java, so its common additions are understood too.
 
 use super::{
     PatternError::{self, Invalid, Unsupported},
@@ -32,24 +34,34 @@ pub(super) enum Part {
 
 pub(super) fn translate(source: &str, memory: &mut Budget) -> Result<Translation, PatternError> {
     // Unicode classes and case folding are expensive before the automaton's own limit applies.
-    let folded = source.strip_prefix("(?i)");
+    let ignores_case = source.contains("(?i") || source.contains("(?si");
     let classes = source.matches("\\p").count() + source.matches("\\P").count();
-    let folds = folded.map_or(0, |rest| {
-        classes
-            + rest.matches('[').count()
-            + ["\\D", "\\S", "\\W"].iter().map(|one| rest.matches(one).count()).sum::<usize>()
-    });
+    let others: usize = ["[", "\\D", "\\S", "\\W"].iter().map(|one| source.matches(one).count()).sum();
+    let folds = if ignores_case { classes + others } else { 0 };
     if source.len() > SOURCE_BYTES_MAX
         || memory.spend(source.len() * 64 + (classes << 14) + (folds << 17)).is_err()
     {
         return Err(TOO_LARGE);
     }
-    Translator { rest: folded.unwrap_or(source), flags: folded.map_or("", |_| "(?i)") }.expression(0)
+    Translator { rest: source, flags: Flags::default() }.expression(0)
 }
 
 struct Translator<'a> {
     rest: &'a str,
-    flags: &'static str,
+    flags: Flags,
+}
+
+/// The inline flags `i` and `s`. They last until the end of their group.
+#[derive(Clone, Copy, Default)]
+struct Flags {
+    ignores_case: bool,
+    dot_matches_newline: bool,
+}
+
+impl Flags {
+    const fn text(self) -> &'static str {
+        if self.ignores_case { "(?i)" } else { "(?-i)" }
+    }
 }
 
 enum Atom {
@@ -68,7 +80,7 @@ impl Atom {
 
 impl<'a> Translator<'a> {
     fn expression(&mut self, depth: usize) -> Result<Translation, PatternError> {
-        let mut out = Translation { text: self.flags.to_owned(), ..Translation::default() };
+        let mut out = Translation::default();
         out.repeats = self.sequence(&mut out, depth)?;
         Ok(out)
     }
@@ -78,10 +90,15 @@ impl<'a> Translator<'a> {
         if depth > NESTING_MAX {
             return Err(Unsupported("its groups are nested too deeply"));
         }
-        let mut total = 1usize;
+        let (mut total, outer_flags) = (1usize, self.flags);
+        out.text += self.flags.text();
         while depth > 0 || !self.rest.is_empty() {
+            if self.set_flags(')') {
+                out.text += self.flags.text();
+                continue;
+            }
             let (mut atoms, start) = (1, out.text.len());
-            let is_character = !["(", "^", "$", "|", r"\b", r"\B", r"\A", r"\z"]
+            let is_character = !["(", "^", "$", "|", r"\b", r"\B", r"\A", r"\z", r"\Z"]
                 .iter()
                 .any(|one| self.rest.starts_with(one));
             match self.take()? {
@@ -89,12 +106,14 @@ impl<'a> Translator<'a> {
                 ')' | '*' | '+' | '?' => return Err(Invalid),
                 '(' => atoms = self.group(out, depth + 1)?,
                 '[' => out.text += &self.class()?,
+                '.' if self.flags.dot_matches_newline => out.text += "(?s-i:.)",
                 '.' => out.text += r"(?-i:[^\n\r\u2028\u2029])",
                 one @ ('^' | '$' | '|') => out.text.push(one),
                 '\\' if self.eat("b") => out.text += r"(?-u:\b)",
                 '\\' if self.eat("B") => out.text += r"(?-u:\B)",
                 '\\' if self.eat("A") => out.text.push('^'),
                 '\\' if self.eat("z") => out.text.push('$'),
+                '\\' if self.eat("Z") => out.text += r"(?:(?:\r\n|[\n\r\x85\u2028\u2029])?$)",
                 '\\' => out.text += &self.escape()?.text(),
                 one => out.text += &Atom::Char(one).text(),
             }
@@ -105,7 +124,7 @@ impl<'a> Translator<'a> {
             }
             let is_large = || [r"\p", r"\P"].iter().any(|one| out.text[start..].contains(one));
             if is_character && (times > COPIES_MAX || is_large()) {
-                let text = self.flags.to_owned() + &out.text.split_off(start);
+                let text = self.flags.text().to_owned() + &out.text.split_off(start);
                 out.parts.push((Part::Run(counts), Translation { text, ..Translation::default() }));
                 out.text += if counts.min == 0 { "(0)?" } else { "(0)" };
             } else {
@@ -121,7 +140,27 @@ impl<'a> Translator<'a> {
             }
             total = total.saturating_add(atoms);
         }
+        self.flags = outer_flags;
         Ok(total)
+    }
+
+    /// Reads `(?i)` or, if `end` is a colon, the `?i:` of a group.
+    fn set_flags(&mut self, end: char) -> bool {
+        let Some(inner) = self.rest.strip_prefix(if end == ':' { "?" } else { "(?" }) else { return false };
+        let after = inner.trim_start_matches(['i', 's', '-']);
+        let Some(rest) = after.strip_prefix(end).filter(|_| end == ':' || after.len() < inner.len()) else {
+            return false;
+        };
+        let mut is_on = true;
+        for letter in inner[..inner.len() - after.len()].chars() {
+            match letter {
+                'i' => self.flags.ignores_case = is_on,
+                's' => self.flags.dot_matches_newline = is_on,
+                _ => is_on = false,
+            }
+        }
+        self.rest = rest;
+        true
     }
 
     fn quantifier(&mut self) -> Option<(&'a str, Counts)> {
@@ -142,14 +181,16 @@ impl<'a> Translator<'a> {
             out.text += "()";
             return Ok(1);
         }
+        let outer_flags = self.flags;
         if self.eat("?<") || self.eat("?P<") {
             self.until('>')?;
-        } else if !self.eat("?:") && self.eat("?") {
-            return Err(Unsupported("it has an inline flag or an atomic group"));
+        } else if !self.set_flags(':') && self.eat("?") {
+            return Err(Unsupported("it has an atomic group, or an inline flag other than i and s"));
         }
         out.text += "(?:";
         let atoms = self.sequence(out, depth)?;
         out.text.push(')');
+        self.flags = outer_flags;
         Ok(atoms)
     }
 
@@ -190,7 +231,13 @@ impl<'a> Translator<'a> {
             's' | 'S' => return class(SPACE),
             'p' | 'P' => {
                 let name = if self.eat("{") { self.until('}')?.to_owned() } else { self.take()?.to_string() };
-                return Ok(Atom::Class(format!("\\{letter}{{{name}}}")));
+                return match &*name {
+                    "Alnum" | "Blank" | "Graph" | "Print" | "Punct" | "XDigit" => {
+                        let negation = if letter == 'P' { "^" } else { "" };
+                        Ok(Atom::Class(format!("[{negation}[:{}:]]", name.to_lowercase())))
+                    }
+                    _ => Ok(Atom::Class(format!("\\{letter}{{{name}}}"))),
+                };
             }
             '0' if !self.rest.starts_with(|one: char| one.is_ascii_digit()) => 0,
             'b' => 8,

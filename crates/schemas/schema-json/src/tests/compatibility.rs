@@ -56,7 +56,8 @@ fn combinations() {
         {"allOf":[{"minimum":1}]} | {"allOf":[{"maximum":2},{"minimum":1}]} | MAXIMUM_ADDED
         {"not":{"type":"integer"}} | {"not":{"type":"number"}} | NOT_TYPE_EXTENDED
         {"if":{"minimum":1},"then":{"maximum":5}} | {"if":{"minimum":1},"then":{"maximum":4}} | MAXIMUM_DECREASED
-        {} | {"allOf":[{}],"unevaluatedProperties":false} | KEYWORD_NOT_COMPARABLE
+        {} | {"allOf":[{}],"unevaluatedProperties":false} | ADDITIONAL_PROPERTIES_REMOVED
+        {} | {"anyOf":[{}],"unevaluatedProperties":false} | KEYWORD_NOT_COMPARABLE
         {"properties":{"next":{"$ref":"#"},"v":{}}} | {"properties":{"next":{"$ref":"#"},"v":{"minimum":1}}} | MINIMUM_ADDED v
     "##,
     );
@@ -90,4 +91,20 @@ fn a_wrong_assumption_about_recursion_is_withdrawn() {
         "a":{"maximum":LIMIT,"allOf":[{"$ref":"#/c"}]},"b":{"items":{"$ref":"#/a"}},"c":{"items":{"$ref":"#/b"}}}"##;
     let writer = schema(text.replace("LIMIT", "2").replace("anyOf", "allOf"));
     assert_eq!(compared(&schema(text.replace("LIMIT", "1")), &writer), "MAXIMUM_DECREASED y[][]");
+}
+
+#[test]
+fn an_object_that_extends_another_can_be_closed() {
+    let closed = |base: &str, own: &str| {
+        schema(format!(
+            r#"{{"{base}":[{{"properties":{{"id":{{}}}}}}],"properties":{{{own}}},"unevaluatedProperties":false}}"#
+        ))
+    };
+    let note = r#""note":{"type":"string"}"#;
+    assert_eq!(compared(&closed("allOf", note), &closed("allOf", "")), "ok");
+    assert_eq!(
+        compared(&closed("allOf", ""), &closed("allOf", note)),
+        "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL note"
+    );
+    assert!(!compared(&closed("oneOf", note), &closed("oneOf", "")).contains("OPEN"));
 }

@@ -14,7 +14,7 @@ fn schema(text: impl ToString) -> JsonSchema {
 }
 
 fn linked(text: &str, references: &[(&str, &str)]) -> JsonSchema {
-    let references: Vec<_> = references.iter().map(|&(name, text)| Source { name, text }).collect();
+    let references: Vec<_> = references.iter().map(|&(name, text)| Source::new(name, text)).collect();
     JsonSchema::parse(text, &references).unwrap_or_else(|error| panic!("{text:.300}: {error}"))
 }
 

@@ -65,6 +65,10 @@ fn patterns_follow_ecmascript() {
         (r"(?i)^\p{Greek}b\b", "αB c", "αBc"),
         (r"^((?!ab).)*$", "bba", "bab"),
         (r"^a|b", "cb", "ca"),
+        (r"^\p{Alnum}+[\P{XDigit}]\Z", "a1z\n", "é1z"),
+        (r"^(?i)AB(?-i)c$", "abc", "abC"),
+        (r"^(a(?i)b)c(?i:d{20})e$", "aBcDDDDDDDDDDdddddddddde", "aBCDDDDDDDDDDdddddddddde"),
+        (r"^(?s:.)(?=(?i)a).{2}$", "\nAb", "\nA\n"),
     ] {
         let parsed = schema(json!({"pattern": pattern}));
         assert_eq!(validated(&parsed, json!(good)), "ok");
@@ -89,8 +93,12 @@ fn references_resolve_by_name_url_and_id() {
             assert_eq!(validated(&parsed, "[1,null]"), "field '[1]': expected integer, found null");
         }
     }
-    let versions = [("n", r#"{"const":1}"#), ("old", r#"{"$ref":"n"}"#), ("n", r#"{"const":2}"#)];
-    assert_eq!(validated(&linked(r#"{"items":[{"$ref":"old"},{"$ref":"n"}]}"#, &versions), "[1,2]"), "ok");
+}
+
+#[test]
+fn a_pattern_that_cannot_run_gives_a_warning() {
+    let parsed = schema(json!({"pattern": "a", "patternProperties": {r"(a)\1": {}}}));
+    assert!(matches!(&parsed.warnings()[..], [one] if one.contains("backreference")));
 }
 
 #[test]

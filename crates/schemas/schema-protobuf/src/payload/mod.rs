@@ -23,6 +23,8 @@ use crate::source::LinkedFile;
 const UNKNOWN_KEY: &str = "@unknown";
 /// The JSON key for the content of an `Any` that cannot be decoded.
 const OPAQUE_KEY: &str = "@value";
+/// Each reading of a record's message indexes takes a pass over the payload.
+const READINGS_MAX: usize = 16;
 
 /// Every message of a schema and its imports, indexed for reading payloads.
 pub(crate) struct Layouts {
@@ -78,13 +80,42 @@ impl Layouts {
             .ok_or_else(|| Error::new(format!("the schema has no message at the indexes {indexes:?}")))
     }
 
-    /// Like [`at`](Self::at), but with JavaScript's counting if only that gives a message that the payload fits exactly.
+    /// The message that the payload fits exactly among the [`readings`](Self::readings), or else a valid one.
     pub(crate) fn of_payload(&self, indexes: &[u32], payload: &[u8]) -> Result<&MessageLayout, Error> {
-        let standard = self.at(indexes)?;
-        let fits =
-            |message| self.validate(message, payload, 0).is_ok() && self.declares_all(message, payload);
-        let other = self.find(indexes, false).filter(|other| !std::ptr::eq(*other, standard));
-        Ok(other.filter(|other| !fits(standard) && fits(other)).unwrap_or(standard))
+        let (usual, mut valid) = (self.at(indexes)?, self.readings(indexes));
+        if valid.len() < 2 {
+            return Ok(usual);
+        }
+        valid.retain(|message| self.validate(message, payload, 0).is_ok());
+        let mut exact = valid.iter().filter(|message| self.declares_all(message, payload));
+        match (exact.next(), exact.next()) {
+            (Some(one), Some(other)) => Err(Error::new(format!(
+                "it fits both {} and {}, and its message indexes can name either, as a map field precedes them",
+                one.name(),
+                other.name()
+            ))),
+            (only, _) => Ok(only.or(valid.first()).unwrap_or(&usual)),
+        }
+    }
+
+    /// The messages that a producer can mean by the indexes, the usual one first.
+    ///
+    /// It may not count a map entry that precedes a message. Its file may also have that map further down, if another registry has
+    /// printed the schema.
+    pub(crate) fn readings(&self, indexes: &[u32]) -> Vec<&MessageLayout> {
+        let (first, rest) = indexes.split_first().unwrap_or((&0, &[]));
+        let mut found = Vec::from_iter(self.top_level.get(*first as usize).map(|at| &self.messages[*at]));
+        for index in rest.iter().map(|index| *index as usize) {
+            let parents = std::mem::take(&mut found);
+            for nested in parents.into_iter().map(|parent| &parent.nested) {
+                let all = nested.iter().map(|at| &self.messages[*at]).enumerate();
+                let messages =
+                    all.filter(|(_, one)| !one.descriptor.is_map_entry()).take(index + 1).enumerate();
+                let possible = messages.filter(|(_, (with_entries, _))| index <= *with_entries);
+                found.extend(possible.map(|(_, (_, one))| one).take(READINGS_MAX - found.len()));
+            }
+        }
+        found
     }
 
     fn find(&self, indexes: &[u32], counts_entries: bool) -> Option<&MessageLayout> {

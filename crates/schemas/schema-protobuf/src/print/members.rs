@@ -165,7 +165,11 @@ impl Printer {
         let mut statements: Vec<_> = statements.into_iter().map(Some).collect();
         for at in 0..statements.len() {
             while let Some(waiting) = &statements[at] {
-                let next = if waiting.declares.is_empty() { at } else { order.next().unwrap_or(at) };
+                let next = if waiting.declares.is_empty() || !self.keeps_indexes {
+                    at
+                } else {
+                    order.next().unwrap_or(at)
+                };
                 if let Some(statement) = statements[next].take() {
                     body.push(statement.section, &statement.text)?;
                 }

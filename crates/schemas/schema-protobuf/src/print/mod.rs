@@ -33,12 +33,15 @@ pub(crate) enum Form {
     Canonical,
     /// Type names are full, and whatever has no order is sorted.
     Normalized,
+    /// The same with maps before nested messages, as other registries print them. This changes message indexes.
+    Reprinted,
 }
 
 pub(crate) fn print(linked: &LinkedFile, form: Form) -> Result<String, Error> {
     let (file, written) = (&linked.descriptor, &linked.written);
     let printer = Printer {
-        is_normalized: form == Form::Normalized,
+        is_normalized: form != Form::Canonical,
+        keeps_indexes: form != Form::Reprinted,
         is_proto3: written.syntax() == "proto3",
         keeps_names: form == Form::Canonical && !linked.is_from_descriptor,
         inner_names: inner_names(linked),
@@ -79,6 +82,7 @@ fn too_large() -> Error {
 
 struct Printer {
     is_normalized: bool,
+    keeps_indexes: bool,
     is_proto3: bool,
     keeps_names: bool,
     /// Names that may hide a top-level name.

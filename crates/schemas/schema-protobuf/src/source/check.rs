@@ -33,7 +33,6 @@ macro_rules! uninterpreted {
 }
 
 pub(super) fn file(file: &FileDescriptorProto, is_descriptor: bool) -> Result<(), Error> {
-    ensure!(file.syntax() != "editions", "{}", super::EDITIONS);
     ensure!(matches!(file.syntax(), "" | "proto3"), "unknown syntax '{:.40}'", file.syntax());
     let mut imports = BTreeSet::new();
     for name in &file.dependency {

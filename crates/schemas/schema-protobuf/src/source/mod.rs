@@ -2,6 +2,8 @@
 
 mod builtin;
 mod check;
+mod editions;
+mod rewrite;
 mod scan;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +19,6 @@ use crate::{BASE64, wire};
 
 /// The file name that clients expect of a schema.
 const ROOT: &str = "default";
-const EDITIONS: &str = "Protobuf editions are not supported: use syntax \"proto2\" or \"proto3\"";
 /// The library searches all source locations for each error and option, so only small files get line numbers.
 const LOCATIONS_MAX: usize = 5_000;
 
@@ -29,6 +30,18 @@ pub(crate) struct LinkedFile {
     pub is_from_descriptor: bool,
     /// The names of the proto3 files. The pool has some of them as proto2: see [`has_similar_fields`].
     pub proto3_files: BTreeSet<String>,
+    pub is_edition: bool,
+    /// The options that the file's text has, and its descriptor lacks.
+    pub removed_options: Vec<String>,
+}
+
+/// How to read a schema's files.
+#[derive(Clone, Copy)]
+pub(crate) struct Inputs<'a> {
+    /// A program has one version of each file. Of several with one name, the first is used.
+    pub references: &'a [Source<'a>],
+    /// Without custom options, and with an empty file for each missing import.
+    pub is_lenient: bool,
 }
 
 impl LinkedFile {
@@ -53,9 +66,9 @@ impl LinkedFile {
     }
 }
 
-pub(crate) fn link(text: &str, references: &[Source<'_>]) -> Result<LinkedFile, Error> {
+pub(crate) fn link(text: &str, inputs: Inputs<'_>) -> Result<LinkedFile, Error> {
     let mut linker = Linker::default();
-    let mut current = ParsedFile::read(ROOT, text)?;
+    let mut current = ParsedFile::read(ROOT, text, inputs.is_lenient)?;
     let mut importers: Vec<ParsedFile> = Vec::new();
     loop {
         if let Some(name) =
@@ -65,7 +78,7 @@ pub(crate) fn link(text: &str, references: &[Source<'_>]) -> Result<LinkedFile, 
             if importers.iter().any(|file| file.name == name) {
                 return Err(Error::new(format!("'{name}' imports itself, directly or through other files")));
             }
-            current = ParsedFile::import(&name, references).map_err(|error| in_import(&name, &error))?;
+            current = ParsedFile::import(&name, inputs).map_err(|error| in_import(&name, &error))?;
         } else if let Some(importer) = importers.pop() {
             linker.add(&mut current).map_err(|error| in_import(&current.name, &error))?;
             current = importer;
@@ -77,28 +90,35 @@ pub(crate) fn link(text: &str, references: &[Source<'_>]) -> Result<LinkedFile, 
                 descriptor,
                 written: current.proto,
                 proto3_files: linker.proto3_files,
-                is_from_descriptor: current.encoded.is_some(),
+                is_from_descriptor: current.is_from_descriptor,
+                is_edition: current.is_edition,
+                removed_options: current.removed_options,
             });
         }
     }
 }
 
+#[derive(Default)]
 struct ParsedFile {
     name: String,
     proto: FileDescriptorProto,
     /// A descriptor as it was sent, because `proto` lacks its custom options.
     encoded: Option<Vec<u8>>,
+    is_from_descriptor: bool,
+    is_edition: bool,
+    removed_options: Vec<String>,
 }
 
 impl ParsedFile {
-    fn import(name: &str, references: &[Source<'_>]) -> Result<Self, Error> {
-        // Direct references come last, and take precedence.
-        if let Some(reference) = references.iter().rfind(|one| one.name == name) {
-            Self::read(name, reference.text)
+    fn import(name: &str, inputs: Inputs<'_>) -> Result<Self, Error> {
+        if let Some(reference) = inputs.references.iter().find(|one| one.name == name) {
+            Self::read(name, reference.text, inputs.is_lenient)
         } else if let Some(text) = builtin::text(name) {
-            Self::read(name, &text)
+            Self::read(name, &text, false)
         } else if let Some(file) = DescriptorPool::global().get_file_by_name(name) {
-            Ok(Self { name: name.into(), proto: file.file_descriptor_proto().clone(), encoded: None })
+            Ok(Self { name: name.into(), proto: file.file_descriptor_proto().clone(), ..Self::default() })
+        } else if inputs.is_lenient {
+            Ok(Self { name: name.into(), ..Self::default() })
         } else {
             Err(Error::new(
                 "the schema has no reference with this name; register the file and add a reference to it",
@@ -106,28 +126,47 @@ impl ParsedFile {
         }
     }
 
-    fn read(name: &str, text: &str) -> Result<Self, Error> {
+    fn read(name: &str, text: &str, is_lenient: bool) -> Result<Self, Error> {
         let text = text.trim_start_matches('\u{feff}');
         if text.trim().is_empty() {
             return Err(Error::new("the schema is empty"));
         }
-        // Every statement of the language has a character that base64 lacks.
-        let (mut proto, encoded) =
-            if text.trim().bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+/=\r\n".contains(&byte)) {
-                let invalid =
-                    || Error::new("the schema is neither .proto text nor a FileDescriptorProto in base64");
-                let bytes = BASE64.decode(text.trim().replace(['\r', '\n'], "")).map_err(|_| invalid())?;
-                let proto = FileDescriptorProto::decode(&bytes[..])
-                    .ok()
-                    .filter(|proto| proto.encoded_len() > 0)
-                    .ok_or_else(invalid)?;
-                (FileDescriptorProto { source_code_info: None, ..proto }, Some(bytes))
-            } else {
-                (parse(&scan(text)?)?, None)
-            };
-        proto.syntax.take_if(|syntax| matches!(syntax.as_str(), "" | "proto2"));
-        check::file(&proto, encoded.is_some())?;
-        Ok(Self { name: name.into(), proto, encoded })
+        let mut file = Self { name: name.into(), ..Self::default() };
+        if is_descriptor(text) {
+            file.read_descriptor(text, is_lenient)?;
+        } else {
+            file.read_text(scan(text)?, is_lenient)?;
+        }
+        file.proto.syntax.take_if(|syntax| matches!(syntax.as_str(), "" | "proto2"));
+        check::file(&file.proto, file.is_from_descriptor)?;
+        Ok(file)
+    }
+
+    fn read_descriptor(&mut self, text: &str, is_lenient: bool) -> Result<(), Error> {
+        let invalid = || Error::new("the schema is neither .proto text nor a FileDescriptorProto in base64");
+        let bytes = BASE64.decode(text.trim().replace(['\r', '\n'], "")).map_err(|_| invalid())?;
+        let proto = FileDescriptorProto::decode(&bytes[..]).ok().filter(|proto| proto.encoded_len() > 0);
+        self.proto = FileDescriptorProto { source_code_info: None, ..proto.ok_or_else(invalid)? };
+        (self.is_from_descriptor, self.is_edition) = (true, self.proto.syntax() == "editions");
+        if self.is_edition {
+            editions::lower_descriptor(&mut self.proto, &bytes)?;
+        } else if !is_lenient {
+            self.encoded = Some(bytes);
+        }
+        Ok(())
+    }
+
+    fn read_text(&mut self, mut text: String, is_lenient: bool) -> Result<(), Error> {
+        let edition = rewrite::edition(&text).map(str::to_owned);
+        let rewrites: [(_, fn(&str) -> _); 2] =
+            [(is_lenient, rewrite::without_custom_options), (edition.is_some(), rewrite::edition_as_proto3)];
+        for (_, rewrite) in rewrites.into_iter().filter(|(applies, _)| *applies) {
+            let rewritten = rewrite(&text);
+            text = rewritten.text;
+            self.removed_options.extend(rewritten.removed);
+        }
+        (self.proto, self.is_edition) = (parse(&text)?, edition.is_some());
+        edition.map_or(Ok(()), |edition| editions::lower_text(&mut self.proto, &edition))
     }
 }
 
@@ -187,10 +226,12 @@ impl Linker {
     }
 }
 
+/// Every statement of the language has a character that base64 lacks.
+pub(crate) fn is_descriptor(text: &str) -> bool {
+    text.trim().bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+/=\r\n".contains(&byte))
+}
+
 fn parse(text: &str) -> Result<FileDescriptorProto, Error> {
-    if text.trim_start().starts_with("edition") {
-        return Err(Error::new(EDITIONS));
-    }
     let mut proto: FileDescriptorProto = protox::file::File::from_source(ROOT, text)
         .map_err(|error| {
             // Only the debug form has the position.

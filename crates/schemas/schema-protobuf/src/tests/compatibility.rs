@@ -27,7 +27,7 @@ fn types_change_within_their_encoding() {
     for (old, new, kind) in [
         ("int32", "uint64", ""),
         ("E", "int32", ""),
-        ("string", "repeated bytes", ""),
+        ("string", "repeated string", ""),
         ("M", "repeated M", ""),
         ("int32", "optional int32", ""),
         ("map<int32, M>", "map<int64, M>", ""),
@@ -42,6 +42,7 @@ fn types_change_within_their_encoding() {
     ] {
         check(&fields(&format!("{old} a = 1;")), &fields(&format!("{new} renamed = 1;")), kind, kind);
     }
+    check(&fields("string a = 1;"), &fields("bytes a = 1;"), "", "FIELD_SCALAR_KIND_CHANGED");
 }
 
 #[test]
@@ -51,8 +52,9 @@ fn oneofs_lose_no_value() {
     let one = &fields("oneof o { bool a = 1; } bool b = 2;");
     check(plain, one, "", "");
     check(plain, both, "MULTIPLE_FIELDS_MOVED_TO_ONEOF", "");
-    check(one, both, "FIELD_MOVED_TO_EXISTING_ONEOF", "ONEOF_FIELD_REMOVED");
+    check(one, both, "FIELD_MOVED_TO_EXISTING_ONEOF", "");
     check(&fields("oneof o { bool a = 1; }"), both, "", "ONEOF_FIELD_REMOVED");
+    check(&fields("oneof renamed { bool a = 1; }"), both, "", "ONEOF_FIELD_REMOVED");
     check(both, &both.replace("oneof o", "oneof renamed"), "", "");
 }
 
@@ -82,4 +84,15 @@ fn a_change_in_a_reference_is_explained_once() {
         ["field 'Address.zip': number 1 is string in the new schema but int32 in version 1; \
           keep the type, or use a new field number (FIELD_SCALAR_KIND_CHANGED)"]
     );
+}
+
+#[test]
+fn an_imported_type_can_move_to_another_package() {
+    let with = |package, cents| {
+        let money = proto3(&format!("package {package}; message Money {{ {cents} cents = 1; }}"));
+        parse(&proto3(&format!("import 'm'; message M {{ {package}.Money total = 1; }}")), &[("m", &money)])
+            .unwrap()
+    };
+    assert_eq!(with("common", "int64").incompatibilities(&with("billing", "int64"), SIDES), []);
+    assert_eq!(with("common", "string").incompatibilities(&with("billing", "int64"), SIDES).len(), 1);
 }

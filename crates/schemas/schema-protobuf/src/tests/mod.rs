@@ -1,4 +1,5 @@
 mod compatibility;
+mod foreign;
 mod payloads;
 mod sources;
 
@@ -12,8 +13,8 @@ const PROTO2: &str = include_str!("proto2.proto");
 const PROTO3: &str = include_str!("proto3.proto");
 
 fn parse(text: &str, references: &[(&str, &str)]) -> Result<ProtobufSchema, Error> {
-    let references: Vec<_> = references.iter().map(|(name, text)| Source { name, text }).collect();
-    ProtobufSchema::parse(text, &references)
+    let references: Vec<_> = references.iter().map(|(name, text)| Source::new(name, text)).collect();
+    ProtobufSchema::parse(text, &references).and_then(|schema| schema.check_new().map(|()| schema))
 }
 
 #[track_caller]

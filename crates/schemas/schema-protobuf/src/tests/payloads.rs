@@ -141,12 +141,14 @@ fn the_payload_decides_whether_map_entries_were_counted() {
         (&[8, 1][..], "M.A", r#"{"a":1"#),
         (&[10, 1, b'x'], "M.B", r#"{"b":"x""#),
         (&[24, 1], "M.B", r#"{"b""#),
-        // These fit both, and neither.
-        (&[16, 1], "M.A", r#"{"a""#),
+        // This fits neither.
         (&[32, 1], "M.A", r#"{"a""#),
     ] {
         assert_eq!(schema.validate(&[0, 1], payload), Ok(()));
         assert_eq!(schema.message_name(&[0, 1], payload).unwrap(), name);
         assert!(schema.decode(&[0, 1], payload).unwrap().starts_with(start));
     }
+    assert_eq!(schema.validate(&[0, 1], &[16, 1]), Ok(()));
+    assert_refused(schema.decode(&[0, 1], &[16, 1]), "fits both M.A and M.B");
+    assert_eq!(schema.message_name(&[0, 2], &[16, 1]).unwrap(), "M.B");
 }

@@ -104,7 +104,9 @@ fn invalid_text_is_refused() {
     for (text, cause) in [
         (" ", "empty"),
         ("nonsense", "neither .proto text nor"),
-        ("// new\nedition = '2023';", "editions are not supported"),
+        ("// new\nedition = '2030';", "edition '2030' is not supported"),
+        ("edition = '2023'; message M { optional int32 a = 1; }", "editions do not have"),
+        ("edition = '2023'; message M { M a = 1 [features.message_encoding = DELIMITED]; }", "DELIMITED"),
         ("/*\n*/ message M {\n optional int32 = 1; }", "line 3: expected"),
         ("message M {\n optional X x = 1; }", "line 2: name 'X' is not defined"),
         ("message M { reserved 'x'; optional int32 x = 1; }", "reserved name"),
@@ -127,7 +129,7 @@ fn invalid_text_is_refused() {
 fn invalid_descriptors_are_refused() {
     let check =
         |cause, edit| assert_refused(parse(&edited("message M { optional bytes b = 1; }", edit), &[]), cause);
-    check("editions", |file| file.syntax = Some("editions".into()));
+    check("edition is not supported", |file| file.syntax = Some("editions".into()));
     check("unknown syntax", |file| file.syntax = Some("proto4".into()));
     check("import index", |file| file.public_dependency.push(-1));
     check("not a valid name", |file| file.message_type[0].name = Some("A {} message B".into()));

@@ -39,6 +39,11 @@ impl KeyArgs {
         self.idempotency_key.is_some()
     }
 
+    /// Whether the values must be JSON.
+    pub(super) const fn reads_value(&self) -> bool {
+        self.idempotency_key_field.is_some()
+    }
+
     /// The key of the record on `line`. `own` is the one that a line of JSON names itself, and wins.
     pub(super) fn key(
         &self,

@@ -84,7 +84,10 @@ impl FileArgs {
 
 /// Gives a file that is incomplete by itself the references of the subject's latest version. The caller reports an invalid schema.
 async fn inherit_references(definition: &mut Definition, subject: &str, registry: &Registry, io: &mut Io) {
-    let Err(error) = registry.resolve(definition.clone()).await else { return };
+    let resolved = registry.resolve(definition.clone()).await.map_err(|error| error.message);
+    let Err(error) = resolved.and_then(|one| one.schema.check_new().map_err(|error| error.message)) else {
+        return;
+    };
     let latest = registry.version(subject, Version::Latest, Deleted::Exclude).await;
     let mut references = latest.map(|latest| latest.definition.references).unwrap_or_default();
     // Only Protobuf always spells out a reference's name.
@@ -96,7 +99,7 @@ async fn inherit_references(definition: &mut Definition, subject: &str, registry
             "note: using --reference {name}={subject}:{version}, as in the latest version"
         ));
     }
-    if references.is_empty() && error.message.contains("reference") {
+    if references.is_empty() && error.contains("reference") {
         io.tell_line("note: if the file uses another schema, add --reference NAME=SUBJECT[:VERSION]");
     }
     definition.references = references;

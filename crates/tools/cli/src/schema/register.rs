@@ -40,7 +40,7 @@ pub(super) async fn run(args: &RegisterArgs, registry: &Registry, io: &mut Io) -
     let definition = args.format.read(&args.file, subject, registry, io).await?;
     let existing = args.lookup(&definition, registry).await;
     if existing.is_none() {
-        args.warn_of_units(&definition, Version::Latest, registry, io).await;
+        args.warn(&definition, Version::Latest, registry, io).await;
         if let Some(meant) = args.likely_subject(registry).await {
             io.tell_line(&format!("warning: {subject} is a new subject; the topic {subject} uses {meant}"));
         }
@@ -74,11 +74,13 @@ pub(super) async fn check(args: &CheckArgs, registry: &Registry, io: &mut Io) ->
         if let Some(meant) = args.schema.likely_subject(registry).await {
             return Err(Failure::other(format!("subject {subject} does not exist; did you mean {meant}?")));
         }
-        registry.resolve(definition).await?;
+        let parsed = registry.resolve(definition).await?.schema;
+        parsed.check_new().map_err(|cause| Failure::other(format!("invalid schema: {cause}")))?;
+        parsed.warnings().iter().for_each(|warning| io.tell_line(&format!("warning: {warning}")));
         io.tell_line(&format!("note: subject {subject} does not exist, so any valid schema is compatible"));
         Verdict { is_compatible: true, messages: Vec::new() }
     } else {
-        args.schema.warn_of_units(&definition, args.version.unwrap_or(Version::Latest), registry, io).await;
+        args.schema.warn(&definition, args.version.unwrap_or(Version::Latest), registry, io).await;
         match registry.check(subject, args.version, &definition, *normalize).await {
             // Some registries can only check against a version.
             Err(error) if error.is_unknown_call() && args.version.is_none() => {
@@ -111,10 +113,12 @@ impl RegisterArgs {
         None
     }
 
-    async fn warn_of_units(&self, new: &Definition, version: Version, registry: &Registry, io: &mut Io) {
-        if new.schema_type == SchemaType::Avro
+    /// Tells what is wrong with a schema that the registry may accept.
+    async fn warn(&self, new: &Definition, version: Version, registry: &Registry, io: &mut Io) {
+        let Ok(new) = registry.resolve(new.clone()).await else { return };
+        new.schema.warnings().iter().for_each(|warning| io.tell_line(&format!("warning: {warning}")));
+        if new.schema.schema_type() == SchemaType::Avro
             && let Ok(old) = registry.version(&self.subject, version, Deleted::Exclude).await
-            && let Ok(new) = registry.resolve(new.clone()).await
         {
             for change in units::changes(&old.definition.schema, &new.schema.canonical()) {
                 io.tell_line(&format!(
