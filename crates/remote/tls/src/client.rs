@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use rustls::{
-    ClientConfig, SupportedProtocolVersion,
+    ClientConfig, InconsistentKeys, SupportedProtocolVersion,
     pki_types::{CertificateDer, PrivateKeyDer},
+    sign::{CertifiedKey, SingleCertAndKey},
 };
 
 use crate::{
     provider,
     verifier::{Roots, ServerVerifier, Verify},
+    x509::Certificate,
 };
 
 /// Whom a TLS client trusts, and how it identifies itself.
@@ -38,9 +40,15 @@ impl ClientOptions {
             .with_protocol_versions(&self.versions)?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(ServerVerifier::new(self.roots, self.verify)));
-        match self.identity {
-            Some((chain, key)) => builder.with_client_auth_cert(chain, key),
-            None => Ok(builder.with_no_client_auth()),
+        let Some((chain, key)) = self.identity else { return Ok(builder.with_no_client_auth()) };
+        // Whether version 1 will do is for the server to say. rustls cannot parse it to compare the keys.
+        let Some(old) = chain.first().and_then(|own| Certificate::of_version_1(own)) else {
+            return builder.with_client_auth_cert(chain, key);
+        };
+        let key = provider().key_provider.load_private_key(key)?;
+        if !key.public_key().is_some_and(|public| public.ends_with(old.key)) {
+            return Err(InconsistentKeys::KeyMismatch.into());
         }
+        Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key)))))
     }
 }

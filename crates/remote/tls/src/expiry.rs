@@ -2,12 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use der::{
-    Decode as _, Reader as _, SliceReader, Tag, Tagged as _,
-    asn1::{AnyRef, GeneralizedTime, UtcTime},
-};
-
-use crate::{Error, Settings, Tls, certificates::is_absent};
+use crate::{Error, Settings, Tls, certificates::is_absent, x509::Certificate};
 
 /// When handshakes begin to fail because of one file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,29 +45,16 @@ impl Tls {
     }
 }
 
-pub(crate) struct Validity {
+struct Validity {
     issuer: Vec<u8>,
-    pub(crate) subject: Vec<u8>,
+    subject: Vec<u8>,
     not_after: Duration,
 }
 
 impl Validity {
-    /// RFC 5280, 4.1: `[0] version` (optional), serial number, signature algorithm, issuer, validity, subject.
-    pub(crate) fn parse(certificate: &[u8]) -> der::Result<Self> {
-        let signed = SliceReader::new(AnyRef::from_der(certificate)?.value())?.decode::<AnyRef<'_>>()?;
-        let mut fields = SliceReader::new(signed.value())?;
-        let mut next = || fields.decode::<AnyRef<'_>>();
-        if next()?.tag().is_context_specific() {
-            next()?;
-        }
-        let (_algorithm, issuer, validity, subject) = (next()?, next()?, next()?, next()?);
-        let mut times = SliceReader::new(validity.value())?;
-        let (_not_before, not_after) = (times.decode::<AnyRef<'_>>()?, times.decode::<AnyRef<'_>>()?);
-        let not_after = match not_after.tag() {
-            Tag::UtcTime => not_after.decode_as::<UtcTime>()?.to_unix_duration(),
-            _ => not_after.decode_as::<GeneralizedTime>()?.to_unix_duration(),
-        };
-        Ok(Self { issuer: issuer.value().to_vec(), subject: subject.value().to_vec(), not_after })
+    fn parse(certificate: &[u8]) -> der::Result<Self> {
+        let Certificate { issuer, subject, not_after, .. } = Certificate::parse(certificate)?;
+        Ok(Self { issuer: issuer.to_vec(), subject: subject.to_vec(), not_after })
     }
 }
 

@@ -14,9 +14,11 @@ mod client;
 mod expiry;
 mod files;
 mod inspect;
+mod legacy;
 mod socket;
 mod subject;
 mod verifier;
+mod x509;
 
 pub use certificates::{Error, Settings, Speaks, Tls, provider};
 #[doc(hidden)]

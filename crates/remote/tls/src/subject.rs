@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use der::{Decode as _, Reader as _, SliceReader, asn1::AnyRef};
 
-use crate::expiry::Validity;
+use crate::x509::Certificate;
 
 /// The attribute types that have a keyword; any other is written as its number, with the value in hexadecimal.
 const KEYWORDS: [(&str, &str); 9] = [
@@ -29,11 +29,17 @@ const BMP_STRING: u8 = 0x1e;
 #[must_use]
 pub fn of(certificate: &[u8]) -> Option<String> {
     let mut names = Vec::new();
-    for name in elements(&Validity::parse(certificate).ok()?.subject)?.iter().rev() {
+    for name in elements(Certificate::parse(certificate).ok()?.subject)?.iter().rev() {
         let attributes: Option<Vec<_>> = elements(name)?.into_iter().map(attribute).collect();
         names.push(attributes?.join("+"));
     }
     Some(names.join(","))
+}
+
+/// The most specific common name.
+pub(crate) fn common_name(subject: &[u8]) -> Option<String> {
+    let attributes = elements(subject)?.into_iter().filter_map(elements).flatten().filter_map(attribute);
+    attributes.rev().find_map(|one| one.strip_prefix("CN=").map(str::to_owned))
 }
 
 /// The contents of each element of a sequence or set.

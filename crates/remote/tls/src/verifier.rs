@@ -13,6 +13,8 @@ use rustls::{
     server::ParsedCertificate,
 };
 
+use crate::x509::Certificate;
+
 /// A trust store. The default one is empty, and trusts no server.
 #[derive(Clone, Debug)]
 pub struct Roots {
@@ -40,6 +42,11 @@ pub enum Verify {
     },
     /// It chains to a root, or is itself in the trust store, whoever issued it. These are the rules of Kafka's Java client.
     ChainOrPinned {
+        /// Whether it must also be valid for the host name.
+        checks_name: bool,
+    },
+    /// As `ChainOrPinned`. It may also be of version 1 if a root has issued it, and without alternative names its common name counts.
+    Legacy {
         /// Whether it must also be valid for the host name.
         checks_name: bool,
     },
@@ -85,12 +92,17 @@ impl ServerVerifier {
         Self { roots, verify, algorithms: crate::provider().signature_verification_algorithms }
     }
 
+    /// The certificate, if rustls cannot parse it and the rules allow that.
+    fn legacy<'a>(&self, certificate: &'a [u8]) -> Option<Certificate<'a>> {
+        matches!(self.verify, Verify::Legacy { .. }).then(|| Certificate::of_version_1(certificate)).flatten()
+    }
+
     /// Whether a certificate is trusted although its chain has `error`. Its dates are checked before either of these errors.
     fn trusts_directly(&self, certificate: &CertificateDer<'_>, error: &CertificateError) -> bool {
         // rustls accepts a CA's certificate from no server, and reports that as `Other`.
         let is_waived = match self.verify {
             Verify::ChainOrRootCa { .. } => matches!(error, CertificateError::Other(_)),
-            Verify::ChainOrPinned { .. } => {
+            Verify::ChainOrPinned { .. } | Verify::Legacy { .. } => {
                 matches!(error, CertificateError::Other(_) | CertificateError::UnknownIssuer)
             }
             Verify::Full | Verify::FullOrSharedName { .. } | Verify::Nothing => false,
@@ -130,6 +142,22 @@ impl ServerCertVerifier for ServerVerifier {
             Verify::ChainOrRootCa { checks_name } | Verify::ChainOrPinned { checks_name } => {
                 check(&self.roots, checks_name.then_some(host))?;
             }
+            Verify::Legacy { checks_name } => {
+                let (name, parsed) = (checks_name.then_some(host), Certificate::parse(certificate));
+                let parsed = parsed.map_err(|_| CertificateError::BadEncoding)?;
+                if parsed.is_version_1 {
+                    parsed.verify_issuer(&self.roots.anchors.roots, now, &self.algorithms)?;
+                    name.map_or(Ok(()), |name| parsed.verify_common_name(name))?;
+                } else {
+                    match check(&self.roots, name) {
+                        Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext {
+                            presented,
+                            ..
+                        })) if presented.is_empty() => parsed.verify_common_name(host)?,
+                        result => result?,
+                    }
+                }
+            }
             Verify::Nothing => {}
         }
         Ok(ServerCertVerified::assertion())
@@ -141,6 +169,9 @@ impl ServerCertVerifier for ServerVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
+        if let Some(old) = self.legacy(certificate) {
+            return old.verify_handshake(message, signature, &self.algorithms);
+        }
         crypto::verify_tls12_signature(message, certificate, signature, &self.algorithms)
     }
 
@@ -150,6 +181,9 @@ impl ServerCertVerifier for ServerVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
+        if let Some(old) = self.legacy(certificate) {
+            return old.verify_handshake(message, signature, &self.algorithms);
+        }
         crypto::verify_tls13_signature(message, certificate, signature, &self.algorithms)
     }
 
