@@ -114,7 +114,10 @@ impl SchemaSource {
             Err(error) if error.kind == ErrorKind::NotFound => Vec::new(),
             versions => versions?,
         };
-        let subjects: BTreeSet<_> = versions.into_iter().map(|version| version.subject).collect();
+        let subjects: BTreeSet<_> = versions
+            .into_iter()
+            .map(|version| semel_registry_client::split_context(&version.subject).1.to_owned())
+            .collect();
         if subjects.is_empty() || !needs_schema && known.is_none() {
             return Ok(Registration { as_of, subjects, schema: None });
         }
@@ -122,7 +125,7 @@ impl SchemaSource {
         let definition = registry.definition(id).await?;
         let mut schema = known.filter(|known| known.resolved.is_ok() && known.definition == definition);
         if schema.is_none() {
-            let resolved = match registry.resolve(definition.clone()).await {
+            let resolved = match registry.resolve("", definition.clone()).await {
                 Err(error) if error.kind == ErrorKind::Invalid => Err(error.message),
                 resolved => Ok(resolved?),
             };

@@ -5,11 +5,13 @@
 //!
 //! - An id never stands for two schemas. The highest id has its own record, and an id that loses a version or is claimed
 //!   by a conflicting record is *pinned* to its schema's fingerprint by another.
+//! - Contexts have their own ids. New ones come from one counter, so only imported ids can occur twice.
 //! - Compaction does not change the state. Where another writer's record would break that, the next write repairs it.
 //! - Loading parses no schema, unless two records have different texts for one id.
 //!
 //! Start at `rest/routes.rs`, `ops/register.rs` and `state/apply.rs`.
 
+mod contexts;
 mod definition;
 mod error;
 mod ops;
@@ -25,6 +27,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
 pub use crate::{
+    contexts::{qualify, split_context},
     ops::{Context, Decision, decide},
     rest::{HttpRequest, Request, Response, content_type},
     rights::{Access, Denial, Resource, Rights, Unrestricted},

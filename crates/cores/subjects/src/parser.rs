@@ -8,6 +8,7 @@ use crate::{
     State,
     definition::{Definition, fingerprint},
     error::{Error, Result},
+    names_context,
     state::{Forms, StoredSchema},
 };
 
@@ -43,7 +44,11 @@ impl<'a> Parser<'a> {
         let mut resolver = Resolver::new(*schema_type, Cow::Borrowed(text), references.into());
         let mut walk = || {
             while let Some(reference) = resolver.next_missing()? {
-                let version = self.state.version(&reference.subject.as_str().into(), reference.version);
+                let subject = self.state.target(&reference);
+                if names_context(&subject) {
+                    return Err(Error::Unsupported("references between contexts".into()));
+                }
+                let version = self.state.version(&subject, reference.version);
                 let version = version.ok_or_else(|| Error::reference(&reference, "does not exist"))?;
                 let target = &self.state.schema_of(version).definition;
                 if target.schema_type != *schema_type {

@@ -115,17 +115,18 @@ impl Encoder {
         choice: &SchemaChoice,
         message: Option<&str>,
     ) -> Result<Self, Error> {
-        let (id, definition) = match choice {
+        let (id, definition, subject) = match choice {
             SchemaChoice::Id(id) => {
                 let number = registry.ids_of(*id).await?.first().copied();
                 (
                     number.ok_or_else(|| Error::invalid(format!("schema {id} has no id")))?,
                     registry.definition(*id).await?,
+                    String::new(),
                 )
             }
             SchemaChoice::Subject(subject, version) => {
                 let found = registry.version(subject, *version, Deleted::Exclude).await?;
-                (found.id, found.definition)
+                (found.id, found.definition, found.subject)
             }
         };
         // A rule may require that a field is encrypted.
@@ -134,7 +135,7 @@ impl Encoder {
                 "schema {id} has a rule set, which only the serializers of applications can run"
             )));
         }
-        let schema = registry.resolve(definition).await?.schema;
+        let schema = registry.resolve(&subject, definition).await?.schema;
         let message = message.map_or_else(|| Ok(FIRST_MESSAGE.to_vec()), |name| schema.message_indexes(name));
         Ok(Self { id, schema, message: message.map_err(Error::invalid)? })
     }

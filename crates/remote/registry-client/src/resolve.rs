@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use semel_schema::{Resolver, Schema, frame::SchemaId};
+use serde::Deserialize;
 use tokio::task::spawn_blocking;
 
 use crate::{Definition, Deleted, Error, Registry, SubjectVersion, Version, optional};
@@ -17,14 +18,43 @@ pub struct Resolved {
     pub bytes: usize,
 }
 
+/// A response to a request by id.
+#[derive(Deserialize)]
+struct Found {
+    #[serde(flatten)]
+    definition: Definition,
+    #[serde(default, rename = "otherContexts")]
+    other_contexts: Vec<String>,
+}
+
+impl Definition {
+    fn qualify_references(&mut self, parent: &str) {
+        self.references
+            .iter_mut()
+            .for_each(|one| one.subject = semel_subjects::qualify(&one.subject, parent));
+    }
+}
+
 impl Registry {
     /// Fetches and parses the schema with this id or GUID.
     pub async fn schema(&self, id: SchemaId) -> Result<Resolved, Error> {
-        self.resolve(self.definition(id).await?).await
+        let SchemaId::Id(number) = id else { return self.resolve("", self.definition(id).await?).await };
+        let Found { definition, other_contexts } = self.get(&format!("/schemas/ids/{number}")).await?;
+        if let Some(other) = other_contexts.first() {
+            return Err(Error::invalid(format!(
+                "schema {id} differs between contexts; add /contexts/{other} to the registry's URL, or /contexts/:.: for the default context"
+            )));
+        }
+        self.resolve("", definition).await
     }
 
-    /// Fetches a schema's direct and indirect references, and parses it on a blocking thread.
-    pub fn resolve(&self, definition: Definition) -> BoxFuture<'_, Result<Resolved, Error>> {
+    /// Fetches a schema's direct and indirect references, and parses it on a blocking thread. `subject` gives their context.
+    pub fn resolve(
+        &self,
+        subject: &str,
+        mut definition: Definition,
+    ) -> BoxFuture<'_, Result<Resolved, Error>> {
+        definition.qualify_references(subject);
         Box::pin(async move {
             let Definition { schema_type, schema, references, .. } = definition;
             let mut resolver = Resolver::new(schema_type, schema.into(), references.into());
@@ -34,12 +64,14 @@ impl Registry {
                     -1 => (Version::Latest, Deleted::Exclude),
                     number => (Version::Number(number), Deleted::Include),
                 };
-                let Some(found) = optional(self.version(&reference.subject, version, deleted).await)? else {
+                let Some(mut found) = optional(self.version(&reference.subject, version, deleted).await)?
+                else {
                     let name = SubjectVersion::from(&reference);
                     return Err(Error::invalid(format!(
                         "the schema references {name}, which does not exist"
                     )));
                 };
+                found.definition.qualify_references(&found.subject);
                 resolver.supply(
                     reference,
                     found.definition.schema.into(),

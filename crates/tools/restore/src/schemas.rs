@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use bytes::Bytes;
 use semel_record::Batches;
-use semel_subjects::{Export, State};
+use semel_subjects::{Export, State, split_context};
 use serde_json::Value;
 
 use crate::{
@@ -35,9 +35,12 @@ impl DeletedSchemas {
             return Ok(found);
         }
         let ((before, mut records), (after, _)) = (load(source, data, topic)?, load(source, users, topic)?);
-        let ids: BTreeSet<_> = after.versions.iter().map(|one| one.id).collect();
+        let ids: BTreeSet<_> =
+            after.versions.iter().map(|one| (split_context(&one.subject).0, one.id)).collect();
         let taken: BTreeSet<_> = after.versions.iter().map(|one| (&one.subject, one.version)).collect();
-        for version in before.versions.iter().filter(|one| !ids.contains(&one.id)) {
+        for version in
+            before.versions.iter().filter(|one| !ids.contains(&(split_context(&one.subject).0, one.id)))
+        {
             let subject = version.subject.clone();
             match records.remove(&(subject.clone(), version.version.into())) {
                 Some(record) if !taken.contains(&(&subject, version.version)) => {

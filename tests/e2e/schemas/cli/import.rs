@@ -69,11 +69,17 @@ fn a_topic_and_a_rest_api_give_the_same_registry() -> Result<()> {
     ]
     .concat();
     let before = first.ok("topic offsets _schemas", "")?;
-    first.fails("schema import --from-file -", &later, &["3 problems", "(id 91)", "contexts", "'alias'"])?;
+    first.fails("schema import --from-file -", &later, &["2 problems", "(id 91)", "'alias'"])?;
     assert_eq!(first.ok("topic offsets _schemas", "")?, before);
     first.ok("schema import --from-file - --allow-partial", &later)?;
     assert_eq!(first.registry.get("/subjects/a/versions")?, json!([2, 3]));
     assert_eq!(first.registry.get("/schemas/ids/92")?["ruleSet"], rules);
+    assert_eq!(first.registry.get("/schemas/ids/1?subject=:.eu:a")?["schema"], "\"float\"");
+    first.registry.ok("PUT", "/config/:.eu:", &json!({"compatibility": "NONE"}))?;
+    let third = Cli::start()?;
+    third.ok(&format!("schema import --from {}", first.registry.url()), "")?;
+    assert_eq!(third.registry.get("/subjects/:.eu:a/versions/1")?["id"], 1);
+    assert_eq!(third.registry.get("/config/:.eu:")?["compatibilityLevel"], "NONE");
     assert_eq!(first.registry.get("/mode/a")?["mode"], "READONLY");
     Ok(())
 }

@@ -56,8 +56,8 @@ impl Changes {
 
     /// The source may have stayed in use, so its own deletions and settings are kept.
     pub(super) fn back(mut here: Snapshot, mut source: Snapshot, is_source_semel: bool) -> Self {
-        let subjects = subjects(&source);
-        here.configs.retain(|(scope, _), _| scope.as_ref().is_some_and(|name| !subjects.contains(name)));
+        let scopes = source.scopes();
+        here.configs.retain(|(scope, _), _| !scopes.contains(scope));
         for (name, stored) in &mut here.versions {
             stored.deleted |= source.versions.get(name).is_some_and(|theirs| theirs.deleted);
         }
@@ -95,16 +95,12 @@ impl Changes {
 
 /// The source's scopes that have a setting here that they lack there.
 fn stale_configs(source: &Snapshot, here: &Snapshot) -> BTreeSet<Scope> {
-    let subjects = subjects(source);
+    let scopes = source.scopes();
     let is_set = |scope: &Scope, name: &str| source.configs.contains_key(&(scope.clone(), name.to_owned()));
     let stale = here.configs.keys().filter(|(scope, name)| {
         // Semel reports a level for the registry, and for any subject with settings, even if none is set.
         let is_implied = name == "compatibility" && (scope.is_none() || is_set(scope, "normalize"));
-        scope.as_ref().is_none_or(|subject| subjects.contains(subject)) && !is_set(scope, name) && !is_implied
+        scopes.contains(scope) && !is_set(scope, name) && !is_implied
     });
     stale.map(|(scope, _)| scope.clone()).collect()
-}
-
-fn subjects(snapshot: &Snapshot) -> BTreeSet<&String> {
-    snapshot.versions.keys().map(|name| &name.subject).collect()
 }

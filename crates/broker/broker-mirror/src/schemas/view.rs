@@ -7,8 +7,8 @@ use std::{
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use semel_registry_client::{
-    Error, Registry, StoredVersion, SubjectVersion,
-    import::{Scope, Snapshot, list_subjects, list_versions, supported},
+    Deleted, Error, Registry, StoredVersion, SubjectVersion,
+    import::{Scope, Snapshot, list_versions, supported},
     optional, retry,
 };
 use tokio::time::Instant;
@@ -61,7 +61,7 @@ impl RegistryView {
     pub(super) async fn refresh_versions(&mut self) -> Result<(), Error> {
         let registry = &self.registry.clone();
         self.is_semel = registry.is_semel().await?;
-        let (names, contexts) = retry(RETRY_LIMIT, || list_subjects(registry)).await?;
+        let names = retry(RETRY_LIMIT, || registry.subjects(Deleted::Include)).await?;
         // Before the versions, so that a schema that is registered in between still counts as new.
         let known_id = self.known_id();
         let mut highest_id = retry(RETRY_LIMIT, || registry.highest_id(known_id)).await?;
@@ -106,7 +106,7 @@ impl RegistryView {
         if highest_id.is_none() && self.known_id() != known_id {
             highest_id = retry(RETRY_LIMIT, || registry.highest_id(self.known_id())).await?;
         }
-        (self.snapshot.highest_id, self.snapshot.problems) = (highest_id, contexts);
+        self.snapshot.highest_id = highest_id;
         if self.is_semel {
             self.snapshot.retired_ids = retry(RETRY_LIMIT, || registry.retired_ids()).await?;
         }
@@ -114,7 +114,7 @@ impl RegistryView {
     }
 
     pub(super) async fn refresh_configs(&mut self, is_final: bool) -> Result<(), Error> {
-        let scopes: BTreeSet<Scope> = self.subjects().into_iter().map(Some).chain([None]).collect();
+        let scopes = self.snapshot.scopes();
         self.snapshot.configs.retain(|(scope, _), _| scopes.contains(scope));
         self.configs_read.retain(|scope, _| scope.is_some() && scopes.contains(scope));
         let unread = scopes.len() - self.configs_read.len();
@@ -146,7 +146,7 @@ impl RegistryView {
     }
 
     fn known_id(&self) -> Option<i32> {
-        self.snapshot.highest_id_in_use()
+        self.snapshot.known_id()
     }
 }
 
@@ -163,7 +163,6 @@ async fn list(registry: &Registry, deleted: bool) -> Result<Versions, Error> {
             versions.insert(stored.name(), stored);
         }
         if versions.len() == before {
-            versions.retain(|name, _| !name.subject.starts_with(":."));
             return Ok(versions);
         }
     }

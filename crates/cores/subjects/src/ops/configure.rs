@@ -1,4 +1,4 @@
-//! Configurations, modes and the highest id. A subject of `None` stands for the whole registry.
+//! Configurations, modes and the highest id. A subject of `None` stands for the whole context.
 
 use serde_json::json;
 
@@ -14,12 +14,18 @@ impl Handler<'_> {
     pub(super) fn get_config(&self, subject: Option<&Subject>) -> Result<Decision> {
         self.require(Access::ReadConfig, subject)?;
         let mut config = self.state.effective_config(subject);
-        if let Some(name) = subject.filter(|_| !self.query.default_to_global) {
+        if let Some(name) = self.own_scope(subject) {
             // The level is returned even if it is inherited, because clients fail without one.
-            let own = self.state.config(subject).ok_or_else(|| Error::NoConfig(name.clone()))?;
+            let own = self.state.config(subject).ok_or_else(|| Error::NoConfig(name))?;
             (config.normalize, config.group) = (own.normalize, own.group.clone());
         }
         Ok(Decision::json(&config))
+    }
+
+    /// The name of a subject or context, if the request is for its own settings only.
+    fn own_scope(&self, subject: Option<&Subject>) -> Option<Subject> {
+        let name = self.state.qualified(subject.map_or("", |subject| subject));
+        (!name.is_empty() && !self.query.default_to_global).then(|| name.into())
     }
 
     pub(super) fn set_config(&self, subject: Option<&Subject>, update: &Config) -> Result<Decision> {
@@ -48,8 +54,8 @@ impl Handler<'_> {
 
     pub(super) fn get_mode(&self, subject: Option<&Subject>) -> Result<Decision> {
         self.require(Access::ReadConfig, subject)?;
-        let mode = match subject.filter(|_| !self.query.default_to_global) {
-            Some(name) => self.state.mode(subject).ok_or_else(|| Error::NoMode(name.clone()))?,
+        let mode = match self.own_scope(subject) {
+            Some(name) => self.state.mode(subject).ok_or_else(|| Error::NoMode(name))?,
             None => self.state.effective_mode(subject),
         };
         Ok(Decision::json(&json!({"mode": mode})))
@@ -89,7 +95,7 @@ impl Handler<'_> {
 
     pub(super) fn list_retired_ids(&self) -> Result<Decision> {
         self.require(Access::ReadConfig, None)?;
-        self.page(self.state.retired_ids())
+        self.page(self.registry.retired_ids())
     }
 
     pub(super) fn retire_id(&self, retired: &RetiredId) -> Result<Decision> {

@@ -73,7 +73,7 @@ impl Handler<'_> {
             .find(|(name, referrer)| Some(*name) != except && (self.query.permanent || !referrer.deleted));
         let Some((name, referrer)) = found else { return Ok(()) };
         let referrer = if self.may_read(name) {
-            format!("version {} of subject '{name}'", referrer.number)
+            format!("version {} of subject '{}'", referrer.number, self.state.qualified(name))
         } else {
             "a schema that you may not read".to_owned()
         };

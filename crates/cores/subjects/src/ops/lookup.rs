@@ -7,6 +7,7 @@ use crate::{
     Subject,
     definition::{Definition, Fingerprint, fingerprint},
     error::{Error, Result},
+    names_context,
     parser::{ParsedSchema, WORK_BYTES_MAX},
     rest::{SchemaBody, VersionSelector},
     state::{Forms, StoredSchema, Version},
@@ -58,7 +59,11 @@ impl Handler<'_> {
     pub(super) fn submitted(&self, body: &SchemaBody) -> Result<Definition> {
         let mut definition = body.definition.clone();
         for reference in &mut definition.references {
-            let subject = Subject::from(&*reference.subject);
+            let subject = self.state.target(reference);
+            // Only an import can store such a reference, and only its clients follow it.
+            if names_context(&subject) {
+                continue;
+            }
             let found = match reference.version {
                 -1 => self.latest(&subject, false),
                 number => self.select(&subject, VersionSelector::Number(number), true),

@@ -8,11 +8,12 @@ mod lookup;
 mod read;
 mod register;
 
+use semel_schema::frame::SchemaId;
 use serde::Serialize;
 use serde_json::json;
 
 use crate::{
-    Access, BATCH_BYTES_MAX, RESPONSE_BYTES_MAX, Record, Request, Response, Rights, State, Subject,
+    Access, BATCH_BYTES_MAX, RESPONSE_BYTES_MAX, Record, Request, Response, Rights, State, Subject, contexts,
     error::{Error, Result},
     parser::Parser,
     rest::{Operation, Query, VersionSelector},
@@ -42,14 +43,52 @@ pub struct Decision {
 
 /// Decides on a request. This may parse and compare schemas, so it must not run on a network thread.
 pub fn decide(state: &State, request: &Request, context: &Context<'_>) -> Decision {
-    let handler = Handler { state, query: &request.query, context, parser: Parser::new(state) };
-    handler
-        .handle(&request.operation)
-        .unwrap_or_else(|error| Decision { records: Vec::new(), response: error.into() })
+    let run = |selected: &State| {
+        let (query, parser) = (&request.query, Parser::new(selected));
+        Handler { state: selected, registry: state, query, context, parser }.handle(&request.operation)
+    };
+    let mut result = run(&state.context(first_context(state, request)));
+    if matches!(
+        result,
+        Err(Error::SubjectNotFound(_)
+            | Error::VersionNotFound(_)
+            | Error::SchemaNotFound
+            | Error::IdNotFound(_))
+    ) {
+        let mut others = state.contexts().skip(1).filter(|other| may_be_meant(other, request));
+        result = others.find_map(|other| run(&state.context(other.prefix())).ok()).map_or(result, Ok);
+    }
+    result.unwrap_or_else(|error| Decision { records: Vec::new(), response: error.into() })
+}
+
+/// A consumer sends a record's id with its topic's subject, and need not know the producer's context.
+fn first_context<'a>(state: &'a State, request: &'a Request) -> &'a str {
+    match (&request.query.context, &request.operation, &request.query.subject) {
+        (Some(prefix), ..) => prefix,
+        (None, Operation::GetSchema(SchemaId::Id(id), _), Some(subject)) => {
+            state.contexts().find(|one| one.uses_in(*id, subject).next().is_some()).map_or("", State::prefix)
+        }
+        _ => "",
+    }
+}
+
+/// Whether to try another context after the default one has found nothing.
+fn may_be_meant(other: &State, request: &Request) -> bool {
+    match &request.operation {
+        Operation::GetSchema(SchemaId::Guid(guid), _) => other.ids_with_guid(*guid).next().is_some(),
+        Operation::GetVersion(subject, ..)
+        | Operation::Lookup(subject, _)
+        | Operation::FindByMetadata(subject) => {
+            request.query.context.is_none() && other.latest(subject, true).is_some()
+        }
+        _ => false,
+    }
 }
 
 struct Handler<'a> {
+    /// Of the request's context.
     state: &'a State,
+    registry: &'a State,
     query: &'a Query,
     context: &'a Context<'a>,
     parser: Parser<'a>,
@@ -66,7 +105,10 @@ impl Handler<'_> {
                 Ok(Decision::json(&json!({"id": id, "scope": {"path": [], "clusters": clusters}})))
             }
             ListContexts => {
-                self.page(["."].iter().filter(|name| name.starts_with(&self.query.context_prefix)))
+                let used =
+                    self.registry.contexts().filter(|one| one.prefix().is_empty() || one.subject_count() > 0);
+                let names = used.map(|one| contexts::name_of(one.prefix()));
+                self.page(names.filter(|name| name.starts_with(&self.query.context_prefix)))
             }
             ListSchemas => self.list_schemas(),
             ListSubjects => self.list_subjects(),
@@ -102,7 +144,9 @@ impl Handler<'_> {
     }
 
     fn latest(&self, subject: &Subject, deleted: bool) -> Result<Version> {
-        self.state.latest(subject, deleted).ok_or_else(|| Error::SubjectNotFound(subject.clone()))
+        self.state
+            .latest(subject, deleted)
+            .ok_or_else(|| Error::SubjectNotFound(self.state.qualified(subject).into()))
     }
 
     /// Overriding the mode needs the same rights as changing it.

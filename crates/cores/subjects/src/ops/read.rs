@@ -8,8 +8,10 @@ use serde_json::json;
 use super::{Decision, Handler};
 use crate::{
     Access, Denial, Subject,
+    contexts::{name_of, qualify},
     definition::Definition,
     error::{Error, Result},
+    parser::Parser,
     rest::{SchemaPart, VersionPart, VersionSelector},
     state::{StoredSchema, Version, record::VersionJson},
     to_json,
@@ -17,21 +19,50 @@ use crate::{
 
 impl Handler<'_> {
     pub(super) fn list_subjects(&self) -> Result<Decision> {
-        let is_listed = |subject: &&Subject| match self.state.latest(subject, false) {
-            Some(_) => !self.query.deleted_only,
-            None => self.query.deleted,
-        };
-        self.page(self.readable_subjects().filter(is_listed).map(|subject| &**subject))
+        let is_everywhere = self.query.context.is_none() && self.query.subject_prefix.is_empty();
+        let handlers = self.for_listing(is_everywhere || self.query.all_contexts);
+        self.page(handlers.iter().flat_map(|one| {
+            let is_listed = |subject: &&Subject| match one.state.latest(subject, false) {
+                Some(_) => !one.query.deleted_only,
+                None => one.query.deleted,
+            };
+            one.readable_subjects().filter(is_listed).map(|subject| one.state.qualified(subject))
+        }))
     }
 
     pub(super) fn list_schemas(&self) -> Result<Decision> {
-        let versions = self.readable_subjects().flat_map(|subject| {
-            let only = self.query.latest_only.then(|| self.listed_versions(subject).next_back()).flatten();
+        let handlers = self.for_listing(self.query.all_contexts);
+        let subjects =
+            handlers.iter().flat_map(|one| one.readable_subjects().map(move |subject| (one, subject)));
+        let versions = subjects.flat_map(|(one, subject)| {
+            let only = one.query.latest_only.then(|| one.listed_versions(subject).next_back()).flatten();
             let versions =
-                self.listed_versions(subject).filter(move |version| only.is_none_or(|only| only == *version));
-            versions.map(move |version| (subject, version))
+                one.listed_versions(subject).filter(move |version| only.is_none_or(|only| only == *version));
+            versions.map(move |version| (one, subject, version))
         });
-        self.page_with(versions, |(subject, version)| self.render_version(subject, version))
+        self.page_with(versions, |(one, subject, version)| one.render_version(subject, version))
+    }
+
+    /// A handler for the request's context, or for each.
+    fn for_listing(&self, is_everywhere: bool) -> Vec<Handler<'_>> {
+        let states =
+            self.registry.contexts().filter(|one| is_everywhere || one.prefix() == self.state.prefix());
+        states.map(|state| Handler { state, parser: Parser::new(state), ..*self }).collect()
+    }
+
+    /// The other contexts in which the id stands for a different schema, unless the request shows which one it means.
+    fn rivals(&self, id: i32, schema: &StoredSchema) -> Vec<&str> {
+        let has_subject =
+            self.query.subject.iter().any(|subject| self.state.uses_in(id, subject).next().is_some());
+        let differs = |other: &StoredSchema| {
+            other.fingerprint != schema.fingerprint || !schema.definition.references.is_empty()
+        };
+        let others =
+            self.registry.contexts().skip(1).filter(|_| self.query.context.is_none() && !has_subject);
+        others
+            .filter(|other| other.schema(id).is_some_and(differs))
+            .map(|other| name_of(other.prefix()))
+            .collect()
     }
 
     pub(super) fn list_versions(&self, subject: &Subject) -> Result<Decision> {
@@ -58,6 +89,12 @@ impl Handler<'_> {
                 if let SchemaId::Guid(guid) = wanted {
                     body["id"] = id.into();
                     body["guid"] = guid.to_string().into();
+                    // The caller does not know the context that they are in.
+                    for (index, one) in schema.definition.references.iter().enumerate() {
+                        body["references"][index]["subject"] = qualify(&one.subject, self.state.prefix()).into();
+                    }
+                } else if let rivals @ [_, ..] = &self.rivals(id, schema)[..] {
+                    body["otherContexts"] = rivals.into();
                 }
                 if self.query.fetch_max_id {
                     body["maxId"] = self.state.highest_id().into();
@@ -70,14 +107,15 @@ impl Handler<'_> {
                 self.page(
                     self.listed_uses(id)
                         .map(|(subject, _)| &**subject)
-                        .filter(|subject| previous.replace(*subject) != Some(*subject)),
+                        .filter(|subject| previous.replace(*subject) != Some(*subject))
+                        .map(|subject| self.state.qualified(subject)),
                 )
             }
             SchemaPart::Versions => self.page(
                 self.listed_uses(id)
-                    .map(|(subject, version)| json!({"subject": **subject, "version": version.number})),
+                    .map(|(subject, version)| json!({"subject": self.state.qualified(subject), "version": version.number})),
             ),
-            SchemaPart::Ids => self.page(readable().map(|id| json!({"context": ".", "id": id}))),
+            SchemaPart::Ids => self.page(readable().map(|id| json!({"context": name_of(self.state.prefix()), "id": id}))),
         }
     }
 
@@ -115,7 +153,7 @@ impl Handler<'_> {
     pub(super) fn render_version(&self, subject: &str, version: Version) -> Result<String> {
         let schema = self.state.schema_of(version);
         Ok(to_json(&VersionJson {
-            subject,
+            subject: &self.state.qualified(subject),
             version: version.number,
             id: version.id,
             guid: Some(schema.guid.to_string()),

@@ -114,7 +114,7 @@ impl Handler<'_> {
     fn require_live_references(&self, definition: &Definition) -> Result<()> {
         let deleted = definition.references.iter().find(|reference| {
             self.state
-                .version(&reference.subject.as_str().into(), reference.version)
+                .version(&self.state.target(reference), reference.version)
                 .is_some_and(|version| version.deleted)
         });
         deleted.map_or(Ok(()), |reference| Err(Error::reference(reference, "is deleted")))
@@ -132,12 +132,14 @@ impl Handler<'_> {
         }
         check_size(&definition.text)?;
         // Records name this id, and their consumers can read the text, even if Semel cannot.
-        let warnings = match self.parser.resolve(&definition)?.parse() {
-            Ok(schema) => schema.warnings(),
-            Err(cause) => {
-                vec![format!("it is served, but its records cannot be validated or decoded: {cause}")]
-            }
+        let parsed = match self.parser.resolve(&definition) {
+            Err(cause @ Error::Unsupported(_)) => Err(cause.to_string()),
+            resolved => resolved?.parse().map_err(|cause| cause.to_string()),
         };
+        let warnings = parsed.map_or_else(
+            |cause| vec![format!("it is served, but its records cannot be validated or decoded: {cause}")],
+            |schema| schema.warnings(),
+        );
         let new = match body.guid.filter(|guid| *guid != definition.default_guid()) {
             Some(guid) => StoredSchema::new(definition, Some(guid)),
             None => self.with_free_guid(definition),

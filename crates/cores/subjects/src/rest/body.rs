@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{HttpRequest, MEDIA_TYPES, is_media_type, routes::subject};
 use crate::{
-    BODY_BYTES_MAX, NAME_BYTES_MAX,
+    BODY_BYTES_MAX, NAME_BYTES_MAX, contexts,
     definition::{Definition, Metadata},
     error::{Error, Result},
     is_blank,
@@ -119,7 +119,8 @@ fn references(mut references: Vec<Reference>) -> Result<Vec<Reference>> {
     check_references(references.len(), 0)?;
     let mut targets = BTreeMap::new();
     for Reference { name, subject: target, version } in &mut references {
-        *target = subject(target)?.to_string();
+        let (context, unqualified) = contexts::take(target)?;
+        *target = context.unwrap_or_default() + &subject(unqualified)?;
         if name.is_empty() || name.len() > NAME_BYTES_MAX {
             return Err(Error::InvalidSchema(format!(
                 "a reference's name must have 1 to {NAME_BYTES_MAX} bytes"

@@ -105,7 +105,15 @@ pub(crate) enum VersionPart {
 impl Request {
     /// Finds the route, and reads the query and the body. The schema in a body is parsed later.
     pub fn parse(http: HttpRequest<'_>) -> Result<Self, Response> {
-        Ok(Self { operation: routes::route(http)?, query: Query::parse(http.query)? })
+        let ((operation, context), mut query) = (routes::route(http)?, Query::parse(http.query)?);
+        query.context = match &operation {
+            Operation::RetireId(retired) => Some(retired.prefix.clone()),
+            Operation::GetSchema(..) | Operation::ListSchemas | Operation::ListSubjects => {
+                query.context.or(context)
+            }
+            _ => context,
+        };
+        Ok(Self { operation, query })
     }
 
     /// The operation's name in metrics and logs.

@@ -1,7 +1,10 @@
 //! Query parameters.
 
-use super::routes::{decode, without_context};
-use crate::error::{Error, Result};
+use super::routes::decode;
+use crate::{
+    Subject, contexts,
+    error::{Error, Result},
+};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Query {
@@ -17,6 +20,11 @@ pub(crate) struct Query {
     pub import: bool,
     pub fetch_max_id: bool,
     pub serialized: bool,
+    /// The prefix of the context that the request names, here or in its path.
+    pub context: Option<String>,
+    pub all_contexts: bool,
+    /// It only selects the context of an id.
+    pub subject: Option<Subject>,
     pub subject_prefix: String,
     pub context_prefix: String,
     pub offset: usize,
@@ -47,11 +55,17 @@ impl Query {
         Ok(query)
     }
 
+    fn take_context<'a>(&mut self, value: &'a str) -> Result<&'a str> {
+        self.all_contexts |= value.starts_with(":*:");
+        let (context, name) = contexts::take(value.strip_prefix(":*:").unwrap_or(value))?;
+        self.context = context.or(self.context.take());
+        Ok(name)
+    }
+
     fn set(&mut self, name: &str, value: &str) -> Result<()> {
         let invalid = |expected| Error::BadRequest(format!("parameter '{name}' must be {expected}"));
         let unsupported = || Err(Error::Unsupported(format!("the parameter {name}={value}")));
         let flag = || value.to_ascii_lowercase().parse::<bool>().map_err(|_| invalid("true or false"));
-        let unqualified = || without_context(value.strip_prefix(":*:").unwrap_or(value));
         match name {
             "deleted" => self.deleted = flag()?,
             // The second spelling is the Python client's.
@@ -64,10 +78,9 @@ impl Query {
             "force" => self.force = flag()?,
             "semelImport" => self.import = flag()?,
             "fetchMaxId" => self.fetch_max_id = flag()?,
-            "subjectPrefix" => self.subject_prefix = unqualified()?.into(),
+            "subjectPrefix" => self.subject_prefix = self.take_context(value)?.into(),
             "contextPrefix" => self.context_prefix = value.into(),
-            // It only selects the context of an id.
-            "subject" => _ = unqualified()?,
+            "subject" => self.subject = Some(self.take_context(value)?.into()),
             "offset" => self.offset = value.parse().map_err(|_| invalid("0 or more"))?,
             "limit" => self.limit = value.parse::<i64>().map_err(|_| invalid("an integer"))?.try_into().ok(),
             "format" if value.eq_ignore_ascii_case("serialized") => self.serialized = true,

@@ -5,19 +5,31 @@ use semel_schema::frame::SchemaId;
 
 use super::{HttpRequest, Operation, SchemaPart, VersionPart, VersionSelector, body};
 use crate::{
-    NAME_BYTES_MAX, Subject,
+    NAME_BYTES_MAX, Subject, contexts,
     error::{Error, Result},
     names_context,
 };
 
 const SERVER_VERSION: &str = concat!(r#"{"version":""#, env!("CARGO_PKG_VERSION"), r#"","commitId":""}"#);
 
-pub(super) fn route(http: HttpRequest<'_>) -> Result<Operation> {
+/// Also returns the prefix of the context that the path names.
+pub(super) fn route(http: HttpRequest<'_>) -> Result<(Operation, Option<String>)> {
     // Decoding comes after splitting, because a subject may contain an encoded slash.
     let segments = http.path.trim_matches('/').splitn(10, '/').map(decode).collect::<Result<Vec<_>>>()?;
-    let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
+    let mut segments: Vec<&str> = segments.iter().map(String::as_str).collect();
+    let mut context = None;
+    if let ["contexts", name, _, ..] = segments[..] {
+        context = Some(contexts::prefix_of(name)?);
+        segments.drain(..2);
+    }
+    if let ["subjects" | "config" | "mode", name, ..] | ["compatibility", "subjects", name, ..] =
+        &mut segments[..]
+    {
+        let (own, rest) = contexts::take(name)?;
+        (*name, context) = (rest, own.or(context));
+    }
     let path = match &segments[..] {
-        ["contexts", "." | ":.:", rest @ ..] if !rest.is_empty() => rest,
+        ["config" | "mode", ""] => &segments[..1],
         all => all,
     };
     let is_route = |method| {
@@ -25,13 +37,13 @@ pub(super) fn route(http: HttpRequest<'_>) -> Result<Operation> {
     };
     match operation(http, path) {
         Err(Error::UnknownPath) if is_route("GET") || is_route("POST") => Err(Error::WrongMethod),
-        result => result,
+        result => Ok((result?, context)),
     }
 }
 
 fn operation(http: HttpRequest<'_>, path: &[&str]) -> Result<Operation> {
     use Operation::*;
-    let scope = || path.get(1).filter(|name| **name != ":.:").map(|name| subject(name)).transpose();
+    let scope = || path.get(1).map(|name| subject(name)).transpose();
     let get_version = |name, number, part| Ok::<_, Error>(GetVersion(subject(name)?, version(number)?, part));
     Ok(match (if http.method == "HEAD" { "GET" } else { http.method }, path) {
         ("GET" | "POST", [""]) => Constant("{}"),
@@ -88,7 +100,7 @@ fn operation(http: HttpRequest<'_>, path: &[&str]) -> Result<Operation> {
 
 fn unknown(path: &[&str]) -> Error {
     let feature = match path {
-        ["contexts", ..] => "contexts",
+        ["contexts", _] => "reading or deleting a whole context",
         ["exporters", ..] => "exporters",
         ["dek-registry", ..] => "the DEK registry (dek-registry)",
         ["catalog", ..] => "the catalog and its tags",
@@ -106,14 +118,9 @@ pub(super) fn decode(text: &str) -> Result<String> {
         .map_err(|_| Error::BadRequest("the URL is not valid UTF-8".into()))
 }
 
-/// Removes the name of the default context, and refuses any other.
-pub(super) fn without_context(name: &str) -> Result<&str> {
-    let name = name.strip_prefix(":.:").unwrap_or(name);
-    if names_context(name) { Err(Error::Unsupported(format!("contexts, as in '{name}'"))) } else { Ok(name) }
-}
-
 pub(super) fn subject(name: &str) -> Result<Subject> {
-    let problem = match without_context(name)? {
+    let problem = match name {
+        name if names_context(name) => "a name can have one context, as in ':.eu:orders-value'".into(),
         name if name.is_empty() || name.len() > NAME_BYTES_MAX => {
             format!("a name must have 1 to {NAME_BYTES_MAX} bytes")
         }

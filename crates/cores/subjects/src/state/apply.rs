@@ -21,9 +21,6 @@ pub enum Skipped {
     /// The key has an unknown type, or lacks a field.
     #[error("the key of type '{0:.40}' is not supported")]
     UnknownType(String),
-    /// The subject is in a context, which has its own ids.
-    #[error("subject '{0:.200}' is in a context, and contexts are not supported")]
-    Context(String),
     /// The id belongs to another schema.
     #[error("id {0} already belongs to a different schema")]
     Conflict(i32),
@@ -35,28 +32,37 @@ pub enum Skipped {
 impl State {
     /// Applies the next record. The id in a skipped record is still never assigned.
     pub fn apply(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), Skipped> {
-        let result = self.apply_record(key, value.filter(|value| !matches!(*value, b"" | b"null")));
-        if let Err(skipped) = &result
-            && let Some(id) = value.and_then(salvage_id)
-        {
-            self.reserve_ids(id);
-            if matches!(skipped, Skipped::Unreadable(_)) {
-                self.unreadable_ids.insert(id);
+        let mut fields = read::<KeyFields>(key);
+        let prefix = fields.as_mut().map(KeyFields::take_context).unwrap_or_default();
+        self.change_context(&prefix, |context| {
+            let value = value.filter(|value| !matches!(*value, b"" | b"null"));
+            let result = fields.and_then(|fields| context.apply_record(&fields, key, value));
+            if let Err(skipped) = &result
+                && let Some(id) = value.and_then(salvage_id)
+            {
+                context.reserve_ids(id);
+                if matches!(skipped, Skipped::Unreadable(_)) {
+                    context.unreadable_ids.insert(id);
+                }
             }
-        }
-        result
+            result
+        })
     }
 
-    fn apply_record(&mut self, bytes: &[u8], value: Option<&[u8]>) -> Result<(), Skipped> {
-        let fields: KeyFields = read(bytes)?;
+    fn apply_record(
+        &mut self,
+        fields: &KeyFields,
+        bytes: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<(), Skipped> {
         let key = fields.meaning().ok_or_else(|| Skipped::UnknownType(fields.keytype.clone()))?;
         if key == RecordKey::Noop {
             return Ok(());
         }
         if let Some(subject) = fields.subject.as_deref().filter(|subject| names_context(subject)) {
-            return Err(Skipped::Context(subject.to_owned()));
+            return Err(Skipped::Unreadable(format!("subject '{subject}' has an invalid context")));
         }
-        if key.encode() != bytes {
+        if key.encode(&self.prefix) != bytes {
             let spelling = (key.clone(), bytes.to_vec());
             match value {
                 Some(_) => self.spellings.insert(spelling),
@@ -68,7 +74,7 @@ impl State {
             self.apply_tombstone(key);
             return Ok(());
         };
-        let result = self.check_sequence(&fields).and_then(|()| self.apply_value(&key, value));
+        let result = self.check_sequence(fields).and_then(|()| self.apply_value(&key, value));
         // Compaction would keep the skipped record in place of the good one, or a race's loser without the winner.
         if let Err(skipped) = &result
             && (was_stale || matches!(skipped, Skipped::LostRace) || self.current_record(&key).is_some())
@@ -222,7 +228,7 @@ impl State {
 
     fn insert_schema(&mut self, id: i32, schema: StoredSchema) {
         for reference in &schema.definition.references {
-            self.referrers.insert((reference.subject.as_str().into(), reference.version, id));
+            self.referrers.insert((self.target(reference), reference.version, id));
         }
         self.by_guid.insert((schema.guid, id));
         self.by_content.insert((schema.definition.vocabulary(), schema.fingerprint, id));
@@ -240,7 +246,7 @@ impl State {
             && let Some(schema) = self.schemas.remove(&id)
         {
             for reference in &schema.definition.references {
-                self.referrers.remove(&(reference.subject.as_str().into(), reference.version, id));
+                self.referrers.remove(&(self.target(reference), reference.version, id));
             }
             self.by_guid.remove(&(schema.guid, id));
             self.by_content.remove(&(schema.definition.vocabulary(), schema.fingerprint, id));

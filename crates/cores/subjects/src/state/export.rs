@@ -10,7 +10,7 @@ use crate::{Subject, settings::name_of};
 /// Everything that a registry holds.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Export {
-    /// Ordered by id, subject and version.
+    /// Ordered by context, id, subject and version.
     pub versions: Vec<ExportedVersion>,
     /// The highest id that was ever used.
     pub highest_id: i32,
@@ -40,7 +40,7 @@ pub struct ExportedVersion {
     pub references: Vec<Reference>,
     /// Properties and tags.
     pub metadata: Option<Value>,
-    /// Rules, which an import refuses.
+    /// Rules, for the clients to run.
     pub rule_set: Option<Value>,
     /// Whether the version is soft-deleted.
     pub deleted: bool,
@@ -48,16 +48,33 @@ pub struct ExportedVersion {
 
 impl State {
     /// The id, subject and version of each schema that was never deleted, but lost its last version to another id.
-    pub fn overwritten(&self) -> impl Iterator<Item = (i32, &str, i32)> {
-        self.overwritten.iter().map(|(id, (subject, version))| (*id, &**subject, *version))
+    pub fn overwritten(&self) -> impl Iterator<Item = (i32, String, i32)> {
+        self.contexts().flat_map(|context| {
+            context
+                .overwritten
+                .iter()
+                .map(|(id, (subject, version))| (*id, context.qualified(subject), *version))
+        })
     }
 
     /// Copies out the whole state.
     pub fn export(&self) -> Export {
-        let name = |subject: &Option<Subject>| subject.as_deref().map(str::to_owned);
+        let mut all = self.export_context();
+        for Export { versions, configs, modes, .. } in self.contexts.values().map(Self::export_context) {
+            all.versions.extend(versions);
+            all.configs.extend(configs);
+            all.modes.extend(modes);
+        }
+        all
+    }
+
+    fn export_context(&self) -> Export {
+        let name = |subject: &Option<Subject>| {
+            Some(self.qualified(subject.as_deref().unwrap_or_default())).filter(|name| !name.is_empty())
+        };
         let versions = self.schemas.iter().flat_map(|(id, schema)| {
             self.uses(*id).map(|(subject, version)| ExportedVersion {
-                subject: subject.to_string(),
+                subject: self.qualified(subject),
                 version: version.number,
                 id: version.id,
                 guid: schema.guid.to_string(),

@@ -1,6 +1,7 @@
 //! The registry's contents, and the queries on them.
 
 mod apply;
+mod contexts;
 mod export;
 mod pins;
 pub(crate) mod record;
@@ -38,6 +39,13 @@ pub struct State {
     is_own: bool,
     /// Ids whose last version was overwritten by a record with another id.
     overwritten: OrdMap<i32, (Subject, i32)>,
+
+    /// By prefix. Only the default context has any.
+    contexts: OrdMap<Subject, State>,
+    prefix: Subject,
+    /// What another context inherits from the default one.
+    global_config: Option<Config>,
+    global_mode: Option<Mode>,
 
     // Indexes.
     subjects: OrdSet<Subject>,
@@ -103,12 +111,12 @@ impl StoredSchema {
 impl State {
     /// The number of ids that have a schema.
     pub fn schema_count(&self) -> usize {
-        self.schemas.len()
+        self.contexts().map(|context| context.schemas.len()).sum()
     }
 
     /// The number of subjects, including the soft-deleted ones.
     pub fn subject_count(&self) -> usize {
-        self.subjects.len()
+        self.contexts().map(|context| context.subjects.len()).sum()
     }
 
     /// The highest id that was ever used or reserved, or 0.
@@ -189,7 +197,7 @@ impl State {
     }
 
     pub(crate) fn effective_config(&self, subject: Option<&Subject>) -> Config {
-        let layers = || self.config(subject).into_iter().chain(self.config(None));
+        let layers = || self.config(subject).into_iter().chain(self.config(None)).chain(&self.global_config);
         Config {
             level: Some(layers().find_map(|config| config.level).unwrap_or_default()),
             normalize: layers().find_map(|config| config.normalize),
@@ -203,9 +211,10 @@ impl State {
     }
 
     pub(crate) fn effective_mode(&self, subject: Option<&Subject>) -> Mode {
-        match self.mode(None).unwrap_or_default() {
-            Mode::ReadonlyOverride => Mode::ReadonlyOverride,
-            global => self.mode(subject).unwrap_or(global),
+        let wider = [self.mode(None), self.global_mode];
+        if wider.contains(&Some(Mode::ReadonlyOverride)) {
+            return Mode::ReadonlyOverride;
         }
+        self.mode(subject).or(wider[0]).or(wider[1]).unwrap_or_default()
     }
 }

@@ -29,6 +29,8 @@ pub(super) struct PinValue {
 #[derive(Clone, Debug)]
 pub(crate) struct RetiredId {
     pub id: i32,
+    /// Of its context.
+    pub prefix: String,
     fingerprint: Fingerprint,
     value: PinValue,
 }
@@ -36,15 +38,16 @@ pub(crate) struct RetiredId {
 impl RetiredId {
     /// Reads an entry of [`State::retired_ids`].
     pub(crate) fn parse(key: &str, value: &str) -> Option<Self> {
-        let key = serde_json::from_str::<KeyFields>(key).ok()?.meaning()?;
+        let mut fields = serde_json::from_str::<KeyFields>(key).ok()?;
+        let (prefix, key) = (fields.take_context(), fields.meaning()?);
         let RecordKey::Pin(id, fingerprint) = key else { return None };
         let value: PinValue = serde_json::from_str(value).ok()?;
         let has_uuids = value.guid.iter().chain(&value.resolved).all(|text| Uuid::try_parse(text).is_ok());
-        (id >= 0 && id == value.id && has_uuids).then_some(Self { id, fingerprint, value })
+        (id >= 0 && id == value.id && has_uuids).then_some(Self { id, prefix, fingerprint, value })
     }
 
     pub(super) fn record(&self) -> Record {
-        Record::new(&RecordKey::Pin(self.id, self.fingerprint), &self.value)
+        Record::new(&self.prefix, &RecordKey::Pin(self.id, self.fingerprint), &self.value)
     }
 }
 
@@ -55,6 +58,12 @@ impl State {
             return;
         }
         self.is_own = true;
+        for earlier in earlier.contexts() {
+            self.change_context(&earlier.prefix, |context| context.pin_lost_ids(earlier));
+        }
+    }
+
+    fn pin_lost_ids(&mut self, earlier: &Self) {
         let live = earlier.schemas.iter().map(|(id, schema)| (id, &schema.fingerprint));
         for (&id, fingerprint) in live.chain(&earlier.pins).chain(&earlier.pending_pins) {
             if self.schema(id).is_none() && self.pinned(id).is_none() {
@@ -76,8 +85,7 @@ impl State {
         let (mut targets, mut pending) = (BTreeMap::new(), Vec::<&Definition>::from([&schema.definition]));
         while let Some(definition) = pending.pop() {
             for reference in &definition.references {
-                let target =
-                    self.schema_of(self.version(&reference.subject.as_str().into(), reference.version)?);
+                let target = self.schema_of(self.version(&self.target(reference), reference.version)?);
                 if targets.insert((&reference.subject, reference.version), target.fingerprint).is_none() {
                     check_references(targets.len(), 0).ok()?;
                     pending.push(&target.definition);
@@ -117,16 +125,20 @@ impl State {
 
     /// The keys and values of the pins of the ids that have no schema now.
     pub fn retired_ids(&self) -> impl Iterator<Item = (String, String)> {
+        self.contexts().flat_map(Self::own_retired_ids)
+    }
+
+    fn own_retired_ids(&self) -> impl Iterator<Item = (String, String)> {
         let retired =
             self.pins.iter().chain(&self.pending_pins).filter(|(id, _)| self.schema(**id).is_none());
         retired.map(|(id, fingerprint)| {
-            let key = RecordKey::Pin(*id, *fingerprint).encode();
+            let key = RecordKey::Pin(*id, *fingerprint).encode(&self.prefix);
             (String::from_utf8_lossy(&key).into_owned(), to_json(&self.pin_value(*id)))
         })
     }
 
     pub(super) fn pin_record(&self, id: i32, fingerprint: Fingerprint) -> Record {
-        Record::new(&RecordKey::Pin(id, fingerprint), &self.pin_value(id))
+        Record::new(&self.prefix, &RecordKey::Pin(id, fingerprint), &self.pin_value(id))
     }
 
     pub(super) fn request_pin(&mut self, id: i32, schema: &StoredSchema) {

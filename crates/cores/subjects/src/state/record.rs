@@ -10,7 +10,7 @@ use uuid::Uuid;
 use crate::{
     Subject,
     definition::{Definition, Fingerprint, Metadata},
-    is_blank, null_as_default, to_json,
+    is_blank, null_as_default, split_context, to_json,
 };
 
 const HIGHEST_ID: &str = "semel.highest-id";
@@ -82,11 +82,11 @@ pub(crate) struct VersionJson<'a> {
 impl Record {
     /// The new highest id, if this is the record that stores it. Every batch that raises it ends with that record.
     pub fn highest_id(&self) -> Option<i32> {
-        self.value.as_deref().filter(|_| self.key == RecordKey::HighestId.encode()).and_then(salvage_id)
+        self.value.as_deref().filter(|_| self.key == RecordKey::HighestId.encode("")).and_then(salvage_id)
     }
 
-    pub(crate) fn new(key: &RecordKey, value: &impl Serialize) -> Self {
-        Self { key: key.encode(), value: Some(to_json(value).into_bytes()) }
+    pub(crate) fn new(prefix: &str, key: &RecordKey, value: &impl Serialize) -> Self {
+        Self { key: key.encode(prefix), value: Some(to_json(value).into_bytes()) }
     }
 
     pub(crate) fn size(&self) -> usize {
@@ -96,13 +96,17 @@ impl Record {
 }
 
 impl RecordKey {
-    pub(super) fn encode(&self) -> Vec<u8> {
+    /// In the context with this prefix.
+    pub(super) fn encode(&self, prefix: &str) -> Vec<u8> {
+        let prefix = if *self == Self::HighestId { "" } else { prefix };
         let plain = |keytype: &str, subject: Option<&str>| {
+            let subject =
+                Some([prefix, subject.unwrap_or_default()].concat()).filter(|name| !name.is_empty());
             format!(r#"{{"keytype":"{keytype}","subject":{},"magic":0}}"#, to_json(&subject))
         };
         let text = match self {
             Self::Version(subject, version) => {
-                let subject = to_json(&&**subject);
+                let subject = to_json(&[prefix, subject].concat());
                 format!(r#"{{"keytype":"SCHEMA","subject":{subject},"version":{version},"magic":1}}"#)
             }
             Self::Config(subject) => plain("CONFIG", subject.as_deref()),
@@ -120,6 +124,14 @@ impl RecordKey {
 }
 
 impl KeyFields {
+    /// Removes the context from the subject, and returns its prefix.
+    pub(super) fn take_context(&mut self) -> String {
+        let Some(subject) = self.subject.take() else { return String::new() };
+        let (prefix, name) = split_context(&subject);
+        self.subject = Some(name.to_owned());
+        prefix.to_owned()
+    }
+
     pub(super) fn meaning(&self) -> Option<RecordKey> {
         let name = self.subject.as_deref().filter(|name| !name.is_empty());
         let subject = name.map(Subject::from);
@@ -131,6 +143,8 @@ impl KeyFields {
             "CLEAR_SUBJECT" => RecordKey::ClearSubject(subject),
             "NOOP" if name == Some(HIGHEST_ID) => RecordKey::HighestId,
             "NOOP" => name.and_then(parse_pin).unwrap_or(RecordKey::Noop),
+            // A context exists as long as it has anything.
+            "CONTEXT" => RecordKey::Noop,
             _ => return None,
         })
     }

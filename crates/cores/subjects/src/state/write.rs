@@ -29,7 +29,14 @@ pub(crate) struct Batch<'a> {
 impl State {
     /// Records that keep this state through compaction, after records that Semel did not write. Every write includes them.
     pub fn repairs(&self) -> Vec<Record> {
-        Batch::new(self, None).finish()
+        let mut records = Vec::new();
+        for context in self.contexts.values() {
+            if records.iter().map(Record::size).sum::<usize>() < REPAIR_BYTES_MAX {
+                records.extend(Batch::new(context, None).records);
+            }
+        }
+        records.extend(Batch::new(self, None).finish());
+        records
     }
 
     pub(super) fn spellings_of(&self, key: &RecordKey) -> impl Iterator<Item = &Vec<u8>> {
@@ -43,12 +50,12 @@ impl State {
         match key {
             RecordKey::Version(subject, number) => self
                 .version(subject, *number)
-                .map(|version| version_record(subject, version, self.schema_of(version), None)),
+                .map(|version| self.version_record(subject, version, self.schema_of(version), None)),
             RecordKey::Config(subject) => {
-                self.configs.get(subject).map(|config| config_record(subject.as_ref(), config))
+                self.configs.get(subject).map(|config| self.config_record(subject.as_ref(), config))
             }
             RecordKey::Mode(subject) => {
-                self.modes.get(subject).map(|mode| mode_record(subject.as_ref(), *mode))
+                self.modes.get(subject).map(|mode| self.mode_record(subject.as_ref(), *mode))
             }
             _ => None,
         }
@@ -89,7 +96,7 @@ impl<'a> Batch<'a> {
             self.pin(version.id, schema.fingerprint);
         }
         self.reserve_ids(version.id);
-        self.records.push(version_record(subject, version, schema, self.now_ms));
+        self.records.push(self.state.version_record(subject, version, schema, self.now_ms));
     }
 
     pub(crate) fn remove_version(&mut self, subject: &Subject, version: Version) {
@@ -100,20 +107,24 @@ impl<'a> Batch<'a> {
     pub(crate) fn soft_delete_subject(&mut self, subject: &Subject) {
         // This record replaces the subject's previous one, so it must also cover the versions that are already deleted.
         let last = self.state.latest(subject, true).map(|version| version.number);
-        let value = json!({"subject": **subject, "version": last});
-        self.records.push(Record::new(&RecordKey::DeleteSubject(subject.clone()), &value));
+        let value = json!({"subject": self.state.qualified(subject), "version": last});
+        self.records.push(Record::new(
+            &self.state.prefix,
+            &RecordKey::DeleteSubject(subject.clone()),
+            &value,
+        ));
     }
 
     pub(crate) fn put_config(&mut self, subject: Option<&Subject>, config: &Config) {
-        self.records.push(config_record(subject, config));
+        self.records.push(self.state.config_record(subject, config));
     }
 
     pub(crate) fn put_mode(&mut self, subject: Option<&Subject>, mode: Mode) {
-        self.records.push(mode_record(subject, mode));
+        self.records.push(self.state.mode_record(subject, mode));
     }
 
     pub(crate) fn remove(&mut self, key: &RecordKey) {
-        let keys = self.state.spellings_of(key).cloned().chain([key.encode()]);
+        let keys = self.state.spellings_of(key).cloned().chain([key.encode(&self.state.prefix)]);
         self.records.extend(keys.map(|key| Record { key, value: None }));
     }
 
@@ -128,7 +139,7 @@ impl<'a> Batch<'a> {
 
     pub(crate) fn finish(mut self) -> Vec<Record> {
         if self.highest_id > self.state.stored_highest_id {
-            self.records.push(Record::new(&RecordKey::HighestId, &json!({"id": self.highest_id})));
+            self.records.push(Record::new("", &RecordKey::HighestId, &json!({"id": self.highest_id})));
         }
         self.records
     }
@@ -140,23 +151,31 @@ impl<'a> Batch<'a> {
     }
 }
 
-fn version_record(subject: &Subject, version: Version, schema: &StoredSchema, ts: Option<i64>) -> Record {
-    let value = VersionJson {
-        subject,
-        version: version.number,
-        id: version.id,
-        guid: schema.has_stored_guid.then(|| schema.guid.to_string()),
-        definition: &schema.definition,
-        ts,
-        deleted: Some(version.deleted),
-    };
-    Record::new(&RecordKey::Version(subject.clone(), version.number), &value)
-}
+impl State {
+    fn version_record(
+        &self,
+        subject: &Subject,
+        version: Version,
+        schema: &StoredSchema,
+        ts: Option<i64>,
+    ) -> Record {
+        let value = VersionJson {
+            subject: &self.qualified(subject),
+            version: version.number,
+            id: version.id,
+            guid: schema.has_stored_guid.then(|| schema.guid.to_string()),
+            definition: &schema.definition,
+            ts,
+            deleted: Some(version.deleted),
+        };
+        Record::new(&self.prefix, &RecordKey::Version(subject.clone(), version.number), &value)
+    }
 
-fn config_record(subject: Option<&Subject>, config: &Config) -> Record {
-    Record::new(&RecordKey::Config(subject.cloned()), config)
-}
+    fn config_record(&self, subject: Option<&Subject>, config: &Config) -> Record {
+        Record::new(&self.prefix, &RecordKey::Config(subject.cloned()), config)
+    }
 
-fn mode_record(subject: Option<&Subject>, mode: Mode) -> Record {
-    Record::new(&RecordKey::Mode(subject.cloned()), &json!({"mode": mode}))
+    fn mode_record(&self, subject: Option<&Subject>, mode: Mode) -> Record {
+        Record::new(&self.prefix, &RecordKey::Mode(subject.cloned()), &json!({"mode": mode}))
+    }
 }

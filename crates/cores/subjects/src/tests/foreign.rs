@@ -70,7 +70,7 @@ fn ids_in_skipped_records_are_not_assigned() {
             r#"{"id":50,"schemaType":"XML","schema":""}"#,
         ),
         record(r#"{"keytype":"FUTURE"}"#, r#"{"id":50}"#),
-        foreign_version(":.other:s", 1, 50, "\"long\""),
+        foreign_version(":*:s", 1, 50, "\"long\""),
     ] {
         let mut registry = Registry::default();
         registry.append(record).unwrap_err();

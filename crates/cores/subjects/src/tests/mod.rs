@@ -1,5 +1,6 @@
 //! Tests through the REST interface, on a log in memory.
 
+mod contexts;
 mod foreign;
 mod ids;
 mod model;

@@ -135,6 +135,7 @@ impl Instance {
                 let mut record = foreign_version(subject, *version, *id, schema);
                 if has_our_key {
                     record.key = Record::new(
+                        "",
                         &state::record::RecordKey::Version(subject.as_str().into(), *version),
                         &(),
                     )

@@ -53,7 +53,7 @@ fn bad_and_unsupported_requests_are_refused_by_name() {
         POST /associations {} => !42205 associations
         GET /exporters => !42205 exporters
         GET /dek-registry/v1/keks => !42205 DEK
-        GET /subjects/:.other:s/versions => !42205 contexts
+        DELETE /contexts/.other => !42205 context
         GET /schemas/ids/1?format=resolved => !42205 format=resolved
         POST /subjects/s/versions {$int,"ruleSet":{"domainRules":[{}]}} => !42201 name for each rule
         POST /subjects/s/versions {$int,"schemaTagsToAdd":[{}]} => !42205 schemaTagsToAdd

@@ -4,4 +4,4 @@ mod plan;
 mod snapshot;
 
 pub use plan::{IMPORT, ModeChange, Plan, describe};
-pub use snapshot::{Scope, Snapshot, TopicReplay, list_subjects, list_versions, supported};
+pub use snapshot::{Scope, Snapshot, TopicReplay, list_versions, supported};

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use semel_subjects::{Context, HttpRequest, Request, Response, State, Unrestricted, decide};
+use semel_subjects::{
+    Context, HttpRequest, Request, Response, State, Unrestricted, decide, qualify, split_context,
+};
 use serde_json::{Value, json};
 
 use super::snapshot::{Scope, Snapshot};
@@ -155,6 +157,8 @@ impl<'a> Plan<'a> {
         let subjects = self.versions.iter().map(|stored| Some(stored.version.subject.clone()));
         let mut written: BTreeSet<Scope> =
             subjects.chain(self.configs.iter().map(|config| config.0.clone())).collect();
+        let contexts = written.iter().flatten().map(|subject| Some(split_context(subject).0.to_owned()));
+        written.extend(Vec::from_iter(contexts));
         written.extend(self.has_writes().then_some(None));
         let is_source_writable = source.modes.get(&None).is_none_or(|mode| mode == READWRITE);
         for scope in source.modes.keys().chain(target.modes.keys()).collect::<BTreeSet<_>>() {
@@ -253,7 +257,10 @@ fn references_first(source: &Snapshot) -> Vec<(&SubjectVersion, &StoredVersion)>
 }
 
 fn references(stored: &StoredVersion) -> impl Iterator<Item = SubjectVersion> {
-    stored.version.definition.references.iter().map(SubjectVersion::from)
+    stored.version.definition.references.iter().map(|reference| SubjectVersion {
+        subject: qualify(&reference.subject, &stored.version.subject),
+        version: reference.version,
+    })
 }
 
 fn is_same(source: &StoredVersion, target: &StoredVersion) -> bool {

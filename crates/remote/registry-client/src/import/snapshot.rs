@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use semel_subjects::{ExportedVersion, Skipped, State};
+use semel_subjects::{ExportedVersion, Skipped, State, split_context};
 use serde_json::{Map, Value};
 
 use super::plan::is_valid_subject;
@@ -18,7 +18,7 @@ const CONCURRENT_REQUESTS: usize = 4;
 /// More unreadable records than this, and no readable one, mean that the topic is not a registry's.
 const UNREADABLE_MAX: usize = 1000;
 
-/// A subject, or `None` for the whole registry.
+/// A subject, a context such as `:.eu:`, or `None` for the whole registry.
 pub type Scope = Option<String>;
 
 /// The contents of a registry.
@@ -52,9 +52,8 @@ impl Snapshot {
     ///
     /// The API does not list subjects that have only settings, so those of `other` are requested by name.
     pub async fn fetch(registry: &Registry, other: &Self, timeout: Duration) -> Result<Self, Error> {
-        let (subjects, problems) = list_subjects(registry).await?;
-        let mut snapshot = Self { problems, ..Self::default() };
-        let mut scopes: BTreeSet<_> = subjects.into_iter().map(Some).chain([None]).collect();
+        let (subjects, mut snapshot) = (registry.subjects(Deleted::Include).await?, Self::default());
+        let mut scopes = scopes_of(&subjects);
         scopes.extend(other.configs.keys().map(|(scope, _)| scope).chain(other.modes.keys()).cloned());
         // The plan reports the names that the registry would refuse.
         let names = other.versions.keys().map(|name| &name.subject).filter(|name| is_valid_subject(name));
@@ -67,7 +66,7 @@ impl Snapshot {
             snapshot.configs.extend(part.configs);
             snapshot.modes.extend(part.modes);
         }
-        snapshot.highest_id = retry(timeout, || registry.highest_id(snapshot.highest_id_in_use())).await?;
+        snapshot.highest_id = retry(timeout, || registry.highest_id(snapshot.known_id())).await?;
         snapshot.retired_ids = retry(timeout, || registry.retired_ids()).await?;
         Ok(snapshot)
     }
@@ -80,7 +79,7 @@ impl Snapshot {
         );
         let mode = supported(retry(timeout, || registry.own_mode(subject)).await)?;
         part.modes.extend(mode.map(|mode| (scope.clone(), mode)));
-        let Some(subject) = subject else { return Ok(part) };
+        let Some(subject) = subject.filter(|name| !split_context(name).1.is_empty()) else { return Ok(part) };
         for (number, deleted) in list_versions(registry, subject, timeout).await? {
             let version = retry(timeout, || registry.export(subject, number)).await?;
             part.add_version(StoredVersion { deleted, ..version });
@@ -91,6 +90,18 @@ impl Snapshot {
     /// The highest id of any version.
     pub fn highest_id_in_use(&self) -> Option<i32> {
         self.versions.values().map(|stored| stored.version.id).max()
+    }
+
+    /// An id of the default context.
+    pub fn known_id(&self) -> Option<i32> {
+        let plain =
+            self.versions.values().filter(|stored| split_context(&stored.version.subject).0.is_empty());
+        plain.map(|stored| stored.version.id).max()
+    }
+
+    /// The whole registry, and the contexts and subjects that have versions.
+    pub fn scopes(&self) -> BTreeSet<Scope> {
+        scopes_of(self.versions.keys().map(|name| &name.subject))
     }
 
     /// Adds or replaces a version.
@@ -165,19 +176,9 @@ impl TopicReplay {
     }
 }
 
-/// The subjects of the default context, and a problem for each other context.
-pub async fn list_subjects(registry: &Registry) -> Result<(Vec<String>, Vec<String>), Error> {
-    let mut subjects = registry.subjects(Deleted::Include).await?;
-    let mut contexts: Vec<String> = supported(optional(registry.get("/contexts").await))?.unwrap_or_default();
-    let qualified = subjects.extract_if(.., |subject| subject.starts_with(":."));
-    contexts.extend(qualified.filter_map(|subject| subject.split(':').nth(1).map(str::to_owned)));
-    contexts.sort_unstable();
-    contexts.dedup();
-    contexts.retain(|context| context != ".");
-    Ok((
-        subjects,
-        contexts.iter().map(|name| format!("context '{name}': contexts are not supported")).collect(),
-    ))
+fn scopes_of<'a>(subjects: impl IntoIterator<Item = &'a String>) -> BTreeSet<Scope> {
+    let names = subjects.into_iter().flat_map(|subject| [split_context(subject).0, subject]);
+    names.filter(|name| !name.is_empty()).map(|name| Some(name.to_owned())).chain([None]).collect()
 }
 
 /// A subject's version numbers, and whether each is soft-deleted.

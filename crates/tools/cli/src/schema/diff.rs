@@ -72,7 +72,7 @@ impl DiffArgs {
             ),
         };
         let Definition { schema, schema_type, references, metadata, .. } = definition.clone();
-        let canonical = match registry.resolve(definition).await {
+        let canonical = match registry.resolve(&self.subject, definition).await {
             Ok(resolved) => resolved.schema.canonical(),
             Err(error) if error.is_permanent() => {
                 io.tell_line(&format!("warning: {name} is compared as text: {error}"));

@@ -84,7 +84,7 @@ impl FileArgs {
 
 /// Gives a file that is incomplete by itself the references of the subject's latest version. The caller reports an invalid schema.
 async fn inherit_references(definition: &mut Definition, subject: &str, registry: &Registry, io: &mut Io) {
-    let resolved = registry.resolve(definition.clone()).await.map_err(|error| error.message);
+    let resolved = registry.resolve(subject, definition.clone()).await.map_err(|error| error.message);
     let Err(error) = resolved.and_then(|one| one.schema.check_new().map_err(|error| error.message)) else {
         return;
     };

@@ -74,7 +74,7 @@ pub(super) async fn check(args: &CheckArgs, registry: &Registry, io: &mut Io) ->
         if let Some(meant) = args.schema.likely_subject(registry).await {
             return Err(Failure::other(format!("subject {subject} does not exist; did you mean {meant}?")));
         }
-        let parsed = registry.resolve(definition).await?.schema;
+        let parsed = registry.resolve(subject, definition).await?.schema;
         parsed.check_new().map_err(|cause| Failure::other(format!("invalid schema: {cause}")))?;
         parsed.warnings().iter().for_each(|warning| io.tell_line(&format!("warning: {warning}")));
         io.tell_line(&format!("note: subject {subject} does not exist, so any valid schema is compatible"));
@@ -115,7 +115,7 @@ impl RegisterArgs {
 
     /// Tells what is wrong with a schema that the registry may accept.
     async fn warn(&self, new: &Definition, version: Version, registry: &Registry, io: &mut Io) {
-        let Ok(new) = registry.resolve(new.clone()).await else { return };
+        let Ok(new) = registry.resolve(&self.subject, new.clone()).await else { return };
         new.schema.warnings().iter().for_each(|warning| io.tell_line(&format!("warning: {warning}")));
         if new.schema.schema_type() == SchemaType::Avro
             && let Ok(old) = registry.version(&self.subject, version, Deleted::Exclude).await

@@ -32,7 +32,7 @@ pub(crate) async fn check(
     let (registry, (subject, definition)) = (registry.with_timeout(CALL_TIMEOUT), given.split()?);
     if optional(registry.versions(&subject, Deleted::Exclude).await)?.is_none() {
         // Some registries do not parse a schema that has nothing to be compared with.
-        registry.resolve(definition).await?;
+        registry.resolve(&subject, definition).await?;
         return Ok(Json(json!({"compatible": true, "causes": [], "first": true})));
     }
     let verdict = match registry.check(&subject, None, &definition, false).await {
@@ -106,7 +106,8 @@ async fn against_latest(
 ) -> Result<Vec<Value>> {
     let latest = registry.version(subject, Version::Latest, Deleted::Exclude).await?;
     let name = format!("version {}", latest.version);
-    let (old, new) = (registry.resolve(latest.definition).await?, registry.resolve(definition).await?);
+    let (old, new) =
+        (registry.resolve(subject, latest.definition).await?, registry.resolve(subject, definition).await?);
     let (old, new) = ((&*old.schema, &*name), (&*new.schema, "the new schema"));
     let directions = [("BACKWARD", new, old), ("FORWARD", old, new)].into_iter();
     let required =

@@ -93,7 +93,7 @@ pub(crate) async fn version(
         registry.version(&name, version.map_or(Version::Latest, Version::Number), Deleted::Exclude).await?;
     // A schema that the console cannot parse is still shown.
     let parsed = match found.definition.schema_type {
-        SchemaType::Protobuf => registry.resolve(found.definition.clone()).await.ok(),
+        SchemaType::Protobuf => registry.resolve(&found.subject, found.definition.clone()).await.ok(),
         SchemaType::Avro | SchemaType::Json => None,
     };
     respond(&session, || {
@@ -134,7 +134,7 @@ pub(crate) async fn compare(
 ) -> Result<Response> {
     let old = registry.version(&name, Version::Number(from), Deleted::Exclude).await?.definition;
     let new = registry.version(&name, Version::Number(to), Deleted::Exclude).await?.definition;
-    let parsed = try_join(registry.resolve(old.clone()), registry.resolve(new.clone())).await;
+    let parsed = try_join(registry.resolve(&name, old.clone()), registry.resolve(&name, new.clone())).await;
     respond(&session, || {
         let (before, after) = (compared_text(&old), compared_text(&new));
         if before.lines().chain(after.lines()).count() > COMPARED_LINES_MAX {
