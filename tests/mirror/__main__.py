@@ -16,15 +16,16 @@ from pathlib import Path
 from tests.rig import ROOT
 from tests.rig.cluster import Cluster
 
-from .clusters import DEV, SEPARATE, Kafka
+from .clusters import DEV, SEPARATE, WITH_REGISTRY, FarKafka, Kafka
 from .command import Mirror
 from .copying import changes, codecs, gaps, throttle
 from .failures import disaster, recreated
 from .moving import producer_ids, round_trip, writers
 from .streams import streams
+from .waves import waves
 
 # The scenarios of a stage run at the same time, from one source. The later ones kill it.
-STAGES = [[round_trip, writers, producer_ids, codecs, gaps, changes, throttle, recreated], [disaster], [streams]]
+STAGES = [[round_trip, writers, producer_ids, codecs, gaps, changes, throttle, recreated, waves], [disaster], [streams]]
 SCENARIOS = {scenario.__name__: scenario for stage in STAGES for scenario in stage}
 
 
@@ -32,7 +33,7 @@ def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter,
                                      epilog="\n".join(f"{name:13} {scenario.__doc__}" for name, scenario in SCENARIOS.items()))
     parser.add_argument("names", nargs="*", metavar="SCENARIO", default=[name for name in SCENARIOS if name != "streams"])
-    parser.add_argument("--source", choices=("kafka", "kafka3", "kafka2", "semel"), default="kafka")
+    parser.add_argument("--source", choices=("kafka", "kafka3", "kafka2", "semel", "far"), default="kafka")
     parser.add_argument("--separate", action="store_true", help="copy to three brokers, instead of `semel dev`")
     parser.add_argument("--programs", type=Path, default=os.environ.get("SEMEL_BIN_DIR", ROOT / "target/debug"))
     parser.add_argument("--work", type=Path, help="a new directory that keeps the data and the logs")
@@ -63,16 +64,20 @@ def main() -> int:
         work = Path(options.work or stack.enter_context(tempfile.TemporaryDirectory(prefix="semel-mirror-"))).resolve()
         if options.source == "semel":
             source = Cluster(work / "source", *DEV, programs)
+        elif options.source == "far":
+            source = FarKafka(stack, work / "source", programs)
         else:
             source = Kafka(stack, work / "source", options.source.removeprefix("kafka"))
         stack.enter_context(source)
         targets: dict[str, Cluster] = {}
 
         def mirror_of(name: str) -> Mirror:
-            # These two kill their target.
-            owner = name if name in ("producer_ids", "streams") else "target"
+            # These kill their target.
+            owner = name if name in ("producer_ids", "streams", "waves") else "target"
             if owner not in targets:
                 shape, settings = SEPARATE if options.separate or name == "streams" else DEV
+                if options.source == "far":
+                    shape, settings = WITH_REGISTRY
                 targets[owner] = stack.enter_context(Cluster(work / owner, shape, settings, programs))
             return Mirror(name, source, targets[owner])
 

@@ -1,5 +1,6 @@
 """The sources and targets of mirrors."""
-from contextlib import ExitStack
+import subprocess
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 from tests.rig import ROOT
@@ -7,6 +8,7 @@ from tests.rig.cluster import Cluster
 from tests.rig.net import free_address, port_of
 from tests.rig.presets import QUICK_SETTINGS
 from tests.rig.process import Process
+from tests.rig.relay import Relay
 from tests.rig.shapes import ApacheKafka, Dev, Separate
 from tests.rig.wait import TIMEOUT_S, until
 
@@ -20,6 +22,30 @@ KAFKA_SETTINGS = {
 # Each is a shape and its settings.
 DEV = Dev(flags=["--no-console", "--no-registry", "--no-rest"]), QUICK_SETTINGS
 SEPARATE = Separate(controller_keys={"default-replication-factor": 3}), QUICK_SETTINGS | {"min.insync.replicas": 2}
+AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
+WITH_REGISTRY = Dev(flags=["--no-console", "--no-rest"], listeners=["registry"]), QUICK_SETTINGS | AUTHORIZER
+
+
+class FarKafka(Cluster):
+    """Three brokers that are 20 ms away, with ACLs, a quota for the mirror, and a schema registry."""
+
+    def __init__(self, stack: ExitStack, work: Path, programs: Path) -> None:
+        super().__init__(work, ApacheKafka(brokers=(0, 1, 2), heap="512m", is_brief=True), QUICK_SETTINGS | KAFKA_SETTINGS | AUTHORIZER)
+        relays = [stack.enter_context(closing(Relay(broker.kafka, 0.02))) for broker in self.brokers]
+        for broker, relay in zip(self.brokers, relays, strict=True):
+            broker.settings |= {"advertised.listeners": f"EXTERNAL://{relay.address}", "broker.session.timeout.ms": 20_000}
+        self.bootstrap = ",".join(relay.address for relay in relays)
+        self.registry = registry_url(stack.enter_context(Cluster(work / "registry", *WITH_REGISTRY, programs)))
+
+    def start(self) -> None:
+        super().start()
+        quota = ["--entity-type=clients", "--entity-name=semel-mirror", "--alter", "--add-config=consumer_byte_rate=20000"]
+        tool = [ROOT / "scripts/kafka", "tool", "org.apache.kafka.tools.ConfigCommand", f"--bootstrap-server={self.bootstrap}"]
+        subprocess.run([str(word) for word in tool + quota], check=True, timeout=TIMEOUT_S)
+
+
+def registry_url(cluster: Cluster) -> str:
+    return f"http://{cluster.brokers[0].listeners['registry']}"
 
 
 class Kafka(Cluster):

@@ -74,6 +74,12 @@ impl Admin {
         self.call_any(&format!("delete mirror {name}"), Safety::Once, call).await.map(drop).map_err(explained)
     }
 
+    /// What has moved from a source, and the applications that tie its topics together. It may take longer than the operation timeout.
+    pub async fn plan_move(&self, request: &pb::PlanMoveRequest) -> Result<pb::PlanMoveResponse, Error> {
+        let call = |channel| async move { client(channel).plan_move(request.clone()).await };
+        self.call_slow("read the source", Safety::Read, self.source_limits(), call).await
+    }
+
     fn source_limits(&self) -> Limits {
         Limits { attempt: SOURCE_TIMEOUT, retry_for: self.cluster.config().operation_timeout }
     }

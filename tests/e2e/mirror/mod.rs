@@ -4,6 +4,7 @@ mod logins;
 mod scenarios;
 mod schemas;
 mod surfaces;
+mod waves;
 
 use std::time::Duration;
 

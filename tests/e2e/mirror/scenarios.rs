@@ -39,6 +39,11 @@ fn long_every_scenario_from_kafka_2() -> Result<()> {
 }
 
 #[test]
+fn long_teams_move_in_waves_from_three_distant_brokers() -> Result<()> {
+    run("far", &["waves"])
+}
+
+#[test]
 fn long_java_streams_move_from_kafka_4_and_back() -> Result<()> {
     run("kafka", &["streams"])
 }

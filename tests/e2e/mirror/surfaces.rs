@@ -45,9 +45,11 @@ fn every_tool_shows_a_mirror_from_its_creation_to_an_alarm() -> Result<()> {
     ensure!(json(target, &["mirror", "list"])?[0]["state"] == "paused");
     json(target, &["mirror", "resume", "old"])?;
 
+    says(target, &format!("mirror plan --from {}", source.kafka()), "0 of 1 topic moved")?;
     let cut = json(target, &["mirror", "cutover", "old", "--quiet-for", "100ms"])?;
     ensure!(cut["evidence"]["topics"][0]["compared_offsets"][0] == 1, "{cut}");
     ensure!(console.get("mirror?id=old")?["evidence"]["topicPage"]["rows"][0]["compared"] == 1);
+    ensure!(console.get("mirror/plan?id=old")?["topicPage"]["rows"][0]["moved"] == true);
 
     ensure!(produce(source)?);
     ensure!(says(target, "cluster health", "mirror_source_written")? == Some(1));

@@ -276,7 +276,9 @@ fn semel_accepts_nothing_unvalidated_without_a_registry() -> Result<()> {
         ensure!(error.to_string().contains(advice), "{error}");
         ensure!(writer.client.set_configs(TOPIC_RESOURCE, "t", &[setting]).is_err());
     }
-    writer.client.set_configs(TOPIC_RESOURCE, "t", &[(BY_ID.0, "none")])?;
+    let off = ("confluent.value.schema.validation", "false");
+    conn.create_topic("new", 1, &[off])?;
+    writer.client.set_configs(TOPIC_RESOURCE, "t", &[off])?;
     assert_eq!(writer.send("plain")?, "0");
     node.stop()
 }

@@ -9,7 +9,7 @@ use semel_broker_ops::{Failure, RequestContext};
 use semel_budget::Budget;
 use semel_kafka_client::Cluster;
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::mirror::{ChangeMirror, MirrorChange, MirrorSpec, Phase};
+use semel_metadata::mirror::{ChangeMirror, Mirror, MirrorChange, MirrorSpec, Phase};
 use semel_model::MetadataIndex;
 use semel_proto::{
     internal::v1::{
@@ -28,13 +28,14 @@ use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
 use crate::{
-    catalog,
+    catalog::{self, Coordinators, Side},
     mirrors::Mirrors,
     node::{Node, invalid},
     reports, schemas, status,
 };
 
 const CHECK_WITHIN: Duration = Duration::from_secs(50);
+const POSITIONS_WITHIN: Duration = Duration::from_secs(20);
 /// How long a creation waits for the topics, so that its caller finds them.
 const TOPICS_WITHIN: Duration = Duration::from_secs(8);
 
@@ -45,11 +46,17 @@ pub struct MirrorApi {
     pub gate: Arc<Gate<Mirrors>>,
     /// Each asks every broker.
     descriptions: Budget,
+    /// Each reads the whole catalog of a source.
+    plans: Budget,
 }
 
 impl Default for MirrorApi {
     fn default() -> Self {
-        Self { gate: Arc::default(), descriptions: Budget::new("mirror_descriptions", 4) }
+        Self {
+            gate: Arc::default(),
+            descriptions: Budget::new("mirror_descriptions", 4),
+            plans: Budget::new("mirror_plans", 2),
+        }
     }
 }
 
@@ -93,6 +100,17 @@ impl Operator {
         };
         let checked = timeout(CHECK_WITHIN, Box::pin(check)).await;
         checked.map_err(|_| invalid("the source did not answer in time"))?.map_err(invalid)
+    }
+
+    async fn keep_positions(&self, name: &str, mirror: &Mirror) -> Result<(), Failure> {
+        let cluster = &Cluster::new(self.node.endpoint(&mirror.spec, Some(&mirror.source_cluster_id)));
+        let source = Coordinators { node: &self.node, cluster, side: Side::Source };
+        let kept = timeout(POSITIONS_WITHIN, Box::pin(source.keep_positions(name, mirror))).await;
+        kept.unwrap_or_else(|_| Err("it did not answer in time".to_owned())).map_err(|why| {
+            invalid(format!(
+                "cannot tell the source how far groups have read these topics here: {why}; to delete them anyway, pause the mirror first"
+            ))
+        })
     }
 
     async fn alter(&self, request: pb::AlterMirrorRequest) -> Result<(), Failure> {
@@ -242,9 +260,29 @@ service!(
             Ok(Response::new(response))
         }
 
+        async fn plan_move(&self, request: Request<pb::PlanMoveRequest>) -> Result<Response<pb::PlanMoveResponse>, Status> {
+            let (node, context, name) = (self.gate.get()?.node.clone(), context(&request), request.get_ref().name.clone());
+            let endpoint = if name.is_empty() {
+                let spec = self.operator(request).await?.1.spec.unwrap_or_default();
+                let spec = MirrorSpec { topics: ".*".to_owned(), ..spec.into() };
+                catalog::validate(&spec).map_err(invalid)?;
+                node.endpoint(&spec, None)
+            } else {
+                node.ops.access.require_on_cluster(&context, Operation::Describe)?;
+                let mirror = node.mirror(&name)?;
+                node.endpoint(&mirror.spec, Some(&mirror.source_cluster_id))
+            };
+            let _permit = self.plans.of(&context).acquire(1).await;
+            let plan = timeout(CHECK_WITHIN, Box::pin(catalog::plan(&node, &Cluster::new(endpoint)))).await;
+            Ok(Response::new(plan.map_err(|_| invalid("the source did not answer in time"))?.map_err(invalid)?))
+        }
+
         async fn delete_mirror(&self, request: Request<pb::DeleteMirrorRequest>) -> Result<Response<pb::DeleteMirrorResponse>, Status> {
             let (operator, request) = self.operator(request).await?;
-            operator.node.mirror(&request.name)?;
+            let mirror = operator.node.mirror(&request.name)?;
+            if request.delete_topics && !mirror.spec.paused && matches!(mirror.phase, Phase::Copying | Phase::RolledBack) {
+                operator.keep_positions(&request.name, &mirror).await?;
+            }
             let window = request.delete_topics.then(|| operator.node.ops.admin.restore_window()).transpose()?;
             operator.change(&request.name, None, MirrorChange::Delete(window)).await?;
             Ok(Response::new(pb::DeleteMirrorResponse {}))

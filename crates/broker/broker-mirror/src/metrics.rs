@@ -7,6 +7,7 @@ use semel_metrics::{IntCounter, IntGaugeVec, Registry};
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Totals {
     pub(crate) lag: i64,
+    pub(crate) unknown_lag: i64,
     pub(crate) uncompared: i64,
     pub(crate) failing: i64,
 }
@@ -16,7 +17,7 @@ pub(crate) struct Metrics {
     pub(crate) skipped_offsets: IntCounter,
     phase: IntGaugeVec,
     /// In the order of [`update`](Self::update).
-    gauges: [IntGaugeVec; 6],
+    gauges: [IntGaugeVec; 7],
 }
 
 impl Metrics {
@@ -25,6 +26,10 @@ impl Metrics {
             (
                 "broker_mirror_lag_offsets",
                 "Offsets that have yet to be copied, in the partitions that this broker leads",
+            ),
+            (
+                "broker_mirror_unknown_lag_partitions",
+                "Partitions that this broker leads and whose end in the source is unknown, so that the lag leaves them out",
             ),
             (
                 "broker_mirror_uncompared_offsets",
@@ -59,11 +64,12 @@ impl Metrics {
     pub(crate) fn update(&self, image: &ClusterImage, totals: impl Fn(&str) -> Totals) {
         self.gauges.iter().chain([&self.phase]).for_each(IntGaugeVec::reset);
         for (name, mirror) in image.mirrors() {
-            let Totals { lag, uncompared, failing } = totals(name);
+            let Totals { lag, unknown_lag, uncompared, failing } = totals(name);
             let stopped =
                 image.topics_of_mirror(name).filter(|(_, topic)| topic.stopped.is_some()).count() as i64;
             let values = [
                 lag,
+                unknown_lag,
                 uncompared,
                 failing,
                 stopped,

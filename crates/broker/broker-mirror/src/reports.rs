@@ -70,9 +70,14 @@ impl Reports {
 }
 
 /// The offsets that have yet to be copied, if that is known, and those that have yet to be compared.
-pub(crate) fn backlog(Report { local, progress, .. }: &Report, is_back: bool) -> (Option<i64>, i64) {
+pub(crate) fn backlog(
+    Report { local, progress, confirmed_ago, .. }: &Report,
+    is_back: bool,
+) -> (Option<i64>, i64) {
     let (own, source) = (local.bounds.end, progress.source_end.map(|(end, _)| end));
     let lag = source.map(|source| if is_back { own.since(source) } else { source.since(own) }.max(0));
+    // An end that is no longer read would show a lag of zero.
+    let lag = lag.filter(|lag| *lag > 0 || confirmed_ago.is_some());
     (lag, source.unwrap_or(own).min(own).since(progress.compared.max(local.bounds.start)).max(0))
 }
 

@@ -56,8 +56,7 @@ fn topic_status(
     for (id, _) in topic.iter() {
         let report = reports.partitions.get(&id);
         let (lag, uncompared) = report.map_or((None, 0), |report| backlog(report, is_back));
-        let is_known = |lag: &i64| *lag > 0 || report.is_some_and(|report| report.confirmed_ago.is_some());
-        status.lag = status.lag.zip(lag.filter(is_known)).map(|(sum, lag)| sum + lag);
+        status.lag = status.lag.zip(lag).map(|(sum, lag)| sum + lag);
         status.uncompared += uncompared;
         let progress = report.map_or(mirrored.progress_of(id.partition), |report| report.progress);
         status.partitions.extend(with_partitions.then(|| pb::PartitionStatus {

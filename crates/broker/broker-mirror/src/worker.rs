@@ -122,6 +122,7 @@ impl Worker {
         {
             let (lag, uncompared) = backlog(&report, lane.is_back);
             totals.lag += lag.unwrap_or(0);
+            totals.unknown_lag += i64::from(lag.is_none());
             totals.uncompared += uncompared;
             totals.failing += i64::from(report.error.is_some());
             if mirror.phase == Phase::Forcing

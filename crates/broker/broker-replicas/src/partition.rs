@@ -398,6 +398,13 @@ impl Partition {
                 let end_offset = replica.log_end_offset();
                 return Ok(Some(EpochEnd { leader_epoch: wanted, end_offset }));
             }
+            // A consumer that comes from a mirror's source has that cluster's epochs. All copied records count as one epoch.
+            let native_from = replica.mirror_role().native_from;
+            if (LeaderEpoch::FIRST..native_from).contains(&wanted) {
+                let copied = log.end_offset_for_epoch(LeaderEpoch(native_from.0 - 1));
+                let end_offset = copied.map_or(replica.log_end_offset(), |copied| copied.end_offset);
+                return Ok(Some(EpochEnd { leader_epoch: wanted, end_offset }));
+            }
             // The log may have no batch left to tell by, while readers are still among the tiered ones.
             let is_tiered =
                 replica.tier.has_records() && (LeaderEpoch::FIRST..replica.leader_epoch()).contains(&wanted);

@@ -2,6 +2,8 @@
 //!
 //! The two sides compact at different times. Their tables are equal if every record that only one side has is followed by another
 //! record with its key. So only those records are remembered, and only until that other record comes.
+//!
+//! A tombstone that only the source has is harmless if the copy has no value for its key. Telling that takes a pass from the start.
 
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
@@ -9,7 +11,11 @@ use semel_model::{LeaderEpoch, Offset};
 use semel_record::{Batch, Record, TimestampType};
 use sha2::{Digest as _, Sha256};
 
-use crate::{Fault, Read, batches::Walk, fault::Suspicion};
+use crate::{
+    Fault, Read,
+    batches::Walk,
+    fault::{SOURCE_WRITTEN, Suspicion},
+};
 
 /// What is compared again after a change of either leader. Producers' retries can rebuild a lost tail in another order, with the same last
 /// batch, and a source that lost power may keep its leader epoch.
@@ -38,6 +44,8 @@ pub(crate) struct Rules {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Difference {
     OnlyInSource,
+    /// The source's replicas drop tombstones at different times, so a new leader can show one again.
+    TombstoneOnlyInSource,
     OnlyHere,
     Content,
 }
@@ -53,6 +61,10 @@ pub(crate) struct Comparer {
     furthest: (Offset, LeaderEpoch),
     /// By the hash of their keys.
     unmatched: BTreeMap<[u8; 16], (Offset, Difference)>,
+    /// The offsets of such tombstones by the hash of their keys, each with whether the copy has a value before it.
+    watched: BTreeMap<[u8; 16], (Offset, bool)>,
+    /// The end of those offsets.
+    watched_to: Offset,
     /// From the first unmatched record to the offset by which each must have been replaced.
     unsettled: Option<Range<Offset>>,
     /// The first record for which `unmatched` had no room.
@@ -71,6 +83,8 @@ impl Comparer {
             furthest: (inherited.start, source_epoch),
             inherited: if inherited.start > floor { inherited } else { floor..floor },
             unmatched: BTreeMap::new(),
+            watched: BTreeMap::new(),
+            watched_to: floor,
             unsettled: None,
             overflow: None,
             is_from_start: false,
@@ -157,6 +171,10 @@ impl Comparer {
             .is_some()
         {
             let start = source.bounds.start.max(here.bounds.start);
+            if self.watch_tombstones(start, rules) {
+                self.restart();
+                return Ok(());
+            }
             let first = self.unmatched.values().copied().filter(|(offset, _)| *offset >= start).min();
             self.go_to(first.map(|(offset, _)| offset).or(self.overflow).unwrap_or(range.end));
             if let Some((offset, difference)) = first {
@@ -170,6 +188,20 @@ impl Comparer {
         }
         self.suspicion.clear_below(self.compared());
         Ok(())
+    }
+
+    /// Whether an unmatched tombstone is new to `watched`.
+    fn watch_tombstones(&mut self, start: Offset, rules: Rules) -> bool {
+        self.watched.retain(|_, (offset, _)| *offset >= rules.tombstones_from);
+        let mut has_new = false;
+        for (key, &(offset, difference)) in &self.unmatched {
+            let is_known = self.watched.get(key).is_some_and(|(known, _)| *known >= offset);
+            if difference == Difference::TombstoneOnlyInSource && offset >= start && !is_known {
+                self.watched.insert(*key, (offset, false));
+                (self.watched_to, has_new) = (self.watched_to.max(offset), true);
+            }
+        }
+        has_new
     }
 
     /// The first difference that compaction cannot explain.
@@ -191,6 +223,7 @@ impl Comparer {
             && offset < range.end
         {
             if self.unmatched.is_empty()
+                && offset >= self.watched_to
                 && theirs.batch().zip(ours.batch()).is_some_and(|(one, other)| are_identical(one, other))
             {
                 theirs.skip_batch();
@@ -200,7 +233,15 @@ impl Comparer {
             if theirs.position() == offset && theirs.enter()? || ours.position() == offset && ours.enter()? {
                 continue;
             }
-            let (record, difference) = match (theirs.take(offset)?, ours.take(offset)?) {
+            let (their_record, our_record) = (theirs.take(offset)?, ours.take(offset)?);
+            if let Some(Record { key: Some(key), value, .. }) =
+                our_record.as_ref().filter(|_| offset < self.watched_to)
+                && let Some((tombstone, has_value)) = self.watched.get_mut(&hash(key))
+                && offset < *tombstone
+            {
+                *has_value = value.is_some();
+            }
+            let (record, difference) = match (their_record, our_record) {
                 (Some(theirs), Some(ours)) => {
                     let timestamp = if ignores_time { ours.timestamp } else { theirs.timestamp };
                     if (Record { timestamp, ..theirs }) != ours {
@@ -232,12 +273,18 @@ impl Comparer {
     ) {
         // Compaction drops a record without a key.
         let Some(key) = record.key.as_deref().map(hash) else { return };
-        let follows_own_value = self.unmatched.remove(&key).is_some_and(|(_, earlier)| earlier == difference);
-        let may_have_expired =
-            difference == Difference::OnlyHere || offset < rules.tombstones_from || follows_own_value;
+        let earlier = self.unmatched.remove(&key).map(|(_, earlier)| earlier);
+        let deletes_nothing = self.watched.get(&key) == Some(&(offset, false));
+        let may_have_expired = difference == Difference::OnlyHere
+            || offset < rules.tombstones_from
+            || earlier == Some(difference)
+            || deletes_nothing;
         if record.value.is_none() && may_have_expired || self.overflow.is_some() {
             return;
         }
+        let is_lone_tombstone =
+            record.value.is_none() && earlier != Some(Difference::OnlyHere) && !rules.is_back;
+        let difference = if is_lone_tombstone { Difference::TombstoneOnlyInSource } else { difference };
         if self.unmatched.len() >= rules.unmatched_max.max(1) {
             self.overflow = Some(offset);
             return;
@@ -260,7 +307,12 @@ fn hash(key: &[u8]) -> [u8; 16] {
 fn describe(offset: Offset, difference: Difference, rules: Rules) -> String {
     match difference {
         Difference::Content => format!("the record at offset {offset} differs between the clusters"),
-        Difference::OnlyInSource => {
+        Difference::OnlyInSource if rules.is_back => {
+            format!(
+                "{SOURCE_WRITTEN}: the source has a committed record at offset {offset}, and this cluster does not"
+            )
+        }
+        Difference::OnlyInSource | Difference::TombstoneOnlyInSource => {
             format!("the source has a committed record at offset {offset}, and this cluster does not")
         }
         Difference::OnlyHere if rules.is_compacted && !rules.is_back => {

@@ -8,6 +8,9 @@ use semel_record::BatchError;
 /// For how long a finding must repeat. A replaced leader or a compaction between two reads can produce it once.
 const CONFIRMED_AFTER: Duration = Duration::from_secs(5);
 
+/// Part of the reason for each stop that a writer at the source causes after the cutover. Reasons are stored, so it must not change.
+pub(crate) const SOURCE_WRITTEN: &str = "the source was written to after the cutover";
+
 /// A step that failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {

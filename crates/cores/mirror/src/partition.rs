@@ -13,6 +13,9 @@ use crate::{
 };
 
 const RETRY_AFTER: Duration = Duration::from_millis(250);
+/// Kafka measures a quota over about 11 seconds.
+const STARVED_AFTER: Duration = Duration::from_secs(15);
+const STARVED: &str = "a quota at the source withholds its records: raise consumer_byte_rate for the mirror's user, or for the client id semel-mirror";
 
 /// The two things that run side by side.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,6 +71,8 @@ pub struct PartitionMirror {
     confirmed: Option<(Offset, Duration)>,
     /// By job: its last failure, and when to retry.
     failures: [Option<(String, Duration)>; 2],
+    /// Since when a quota has withheld every fetch.
+    throttled_since: Option<Duration>,
     diverged: Option<String>,
 }
 
@@ -105,6 +110,7 @@ impl PartitionMirror {
             backlog: None,
             confirmed: None,
             failures: [None, None],
+            throttled_since: None,
             diverged: None,
         }
     }
@@ -162,6 +168,7 @@ impl PartitionMirror {
     pub fn report(&self, local: Local, now: Duration) -> Report {
         let confirmed = self.confirmed.filter(|(end, _)| *end == local.log_end && self.diverged.is_none());
         let failure = self.failures.iter().flatten().map(|(why, _)| why).next();
+        let is_starved = self.throttled_since.is_some_and(|since| now >= since + STARVED_AFTER);
         Report {
             leader_epoch: self.leader_epoch,
             progress: Progress {
@@ -171,7 +178,12 @@ impl PartitionMirror {
                 skipped: self.skipped.max(self.maybe_skipped),
             },
             confirmed_ago: confirmed.map(|(_, at)| now.saturating_sub(at)),
-            error: self.diverged.as_ref().or(failure).cloned(),
+            error: self
+                .diverged
+                .as_ref()
+                .or(failure)
+                .cloned()
+                .or_else(|| is_starved.then(|| STARVED.to_owned())),
             local,
         }
     }
@@ -194,6 +206,15 @@ impl PartitionMirror {
         self.copier.out_of_range(local, source, now.monotonic)
     }
 
+    /// A quota has withheld that fetch, and `source_end` is the source's high watermark.
+    pub fn throttled(&mut self, local: &Local, source_end: Offset, now: Now) {
+        self.source_end = Some((source_end, now.wall));
+        if source_end > local.log_end {
+            self.confirmed = None;
+            self.throttled_since.get_or_insert(now.monotonic);
+        }
+    }
+
     /// What to do with the result of that fetch, if anything. `read_local` reads the local batch at an offset, replicated or not.
     pub fn fetched(
         &mut self,
@@ -206,7 +227,7 @@ impl PartitionMirror {
         let last =
             self.copier.needs_last_batch(local).then(|| read_local(local.log_end.plus(-1))).transpose()?;
         let (source, last) = (read.bounds, last.as_ref().and_then(|last| last.batches.first()));
-        self.source_end = Some((source.end, now.wall));
+        (self.source_end, self.throttled_since) = (Some((source.end, now.wall)), None);
         let step = self.copier.fetched(local, last, read, topic.is_compacted, now.monotonic)?;
         if std::mem::take(&mut self.copier.outdates_comparison) {
             self.comparer.restart();
@@ -267,12 +288,16 @@ impl PartitionMirror {
     }
 
     /// The source has acknowledged that write, a batch with its base offset.
-    pub fn written(&mut self, base_offset: Option<Offset>) -> Result<(), Fault> {
-        if let Some((written, start)) = self.writer.written(base_offset)?.zip(self.counted_to) {
-            self.skipped += written.end.min(start).since(written.start).max(0);
-            self.failures[Job::Copy as usize] = None;
-        }
-        Ok(())
+    ///
+    /// Returns where its log should end. That can stand for both [ends](Self::source_ends) of the next step: after a batch at once, and
+    /// after markers if the source reports it as its log end.
+    pub fn written(&mut self, base_offset: Option<Offset>) -> Result<Option<Offset>, Fault> {
+        let Some((written, start)) = self.writer.written(base_offset)?.zip(self.counted_to) else {
+            return Ok(None);
+        };
+        self.skipped += written.end.min(start).since(written.start).max(0);
+        self.failures[Job::Copy as usize] = None;
+        Ok(Some(written.end))
     }
 
     /// The next comparison, if both sides have something for it. Both logs are to be read with `read_committed`.

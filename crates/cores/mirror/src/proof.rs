@@ -8,11 +8,11 @@ use std::{cmp::Ordering, collections::BTreeMap, time::Duration};
 
 use semel_metadata::{
     ClusterImage,
-    mirror::{Position, Progress},
+    mirror::{Phase, Position, Progress},
 };
 use semel_model::{LeaderEpoch, Offset, TopicPartition};
 
-use crate::{Report, catalog::some_of};
+use crate::{Report, catalog::some_of, fault::SOURCE_WRITTEN};
 
 /// A partition in the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +20,8 @@ pub struct SourceEnd {
     /// The last stable offset.
     pub stable: Offset,
     /// The high watermark.
+    pub replicated: Offset,
+    /// The end of the leader's log. Under its minimum of in-sync replicas, it still acknowledges records with `acks=1`.
     pub end: Offset,
     /// Of the leader that said so.
     pub leader_epoch: LeaderEpoch,
@@ -40,6 +42,7 @@ enum Obstacle {
     NoSourceLeader,
     NoLeader,
     Written,
+    SourceUnreplicated,
     OpenTransaction,
     Lag,
     Unreplicated,
@@ -65,6 +68,7 @@ impl Obstacles {
             Obstacle::NoSourceLeader => "a steady leader in the source",
             Obstacle::NoLeader => "a steady leader in this cluster",
             Obstacle::Written => "writers to stop",
+            Obstacle::SourceUnreplicated => "the source to replicate records that it has acknowledged",
             Obstacle::OpenTransaction => "open transactions to end",
             Obstacle::Lag => "the copy to catch up",
             Obstacle::Unreplicated => "replication in this cluster",
@@ -104,6 +108,7 @@ pub fn prove(
         };
         let checks = [
             (end_before == end, Obstacle::Written),
+            (is_back || source.replicated == end, Obstacle::SourceUnreplicated),
             (stable_before == end, Obstacle::OpenTransaction),
             (source.stable == end && source.end == end && local.log_end == end, Obstacle::Lag),
             (local.open.is_empty(), Obstacle::OpenTransaction),
@@ -207,7 +212,7 @@ fn position(partition: TopicPartition, report: &Report, source: Option<&SourceEn
     }
 }
 
-/// The alarm for a promoted mirror, if the source has records that it did not have at the cutover.
+/// The alarm after a cutover, if the source has records that this cluster has not given it.
 #[must_use]
 pub fn alarm(
     image: &ClusterImage,
@@ -216,6 +221,15 @@ pub fn alarm(
 ) -> Option<String> {
     let topics: BTreeMap<_, _> =
         image.topics_of_mirror(name).map(|(topic, mirrored)| (topic.id, (topic, mirrored))).collect();
+    if image.mirror(name)?.phase != Phase::Promoted {
+        // The source is meant to grow, and only a partition's leader can tell whose records those are.
+        let reasons =
+            topics.values().filter_map(|(topic, mirrored)| Some((topic, mirrored.stopped.as_ref()?)));
+        let written = reasons.filter(|(_, reason)| reason.contains(SOURCE_WRITTEN));
+        let written: Vec<_> =
+            written.map(|(topic, reason)| format!("topic {}, {reason}", topic.name)).collect();
+        return (!written.is_empty()).then(|| some_of(written));
+    }
     let grown = source.iter().filter_map(|(id, SourceEnd { end, .. })| {
         let (topic, mirrored) = topics.get(&id.topic)?;
         let known = mirrored

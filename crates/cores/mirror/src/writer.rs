@@ -15,7 +15,7 @@ use semel_record::{Batch, BatchBuilder, Codec, Compression, Record, TimestampTyp
 use crate::{
     Fault, Local, Read,
     batches::{Walk, plain},
-    fault::Suspicion,
+    fault::{SOURCE_WRITTEN, Suspicion},
 };
 
 /// Older ends of the source's are dropped: a response that was held up must not count towards the time that lost markers get to settle.
@@ -129,10 +129,8 @@ impl Writer {
             return Ok(Next::Wait);
         }
         if end > local.log_end {
-            let why = format!(
-                "the source was written to after the cutover: its log ends at {end}, and this cluster's at {}",
-                local.log_end
-            );
+            let why =
+                format!("{SOURCE_WRITTEN}: its log ends at {end}, and this cluster's at {}", local.log_end);
             return Err(Fault::Diverged(why));
         }
         if end == self.cut {
@@ -153,10 +151,7 @@ impl Writer {
             }
             Some(None) => None,
             Some(Some(Batch { header, .. })) if header.producer_id.0 < PRODUCER_IDS_FROM => {
-                return Err(Fault::Diverged(format!(
-                    "the source was written to after the cutover, at offset {}",
-                    header.base_offset
-                )));
+                return Err(Fault::Diverged(format!("{SOURCE_WRITTEN}, at offset {}", header.base_offset)));
             }
             Some(Some(Batch { header, .. })) => Some(Tail {
                 end: header.next_offset(),
@@ -215,9 +210,7 @@ impl Writer {
     ) -> Result<Option<std::ops::Range<Offset>>, Fault> {
         let Some((offset, tail)) = self.sent.take() else { return Ok(None) };
         if let Some(landed) = landed.filter(|landed| *landed != offset) {
-            return Err(Fault::Diverged(format!(
-                "the source was written to after the cutover: offset {offset} was stored at {landed}"
-            )));
+            return Err(Fault::Diverged(format!("{SOURCE_WRITTEN}: offset {offset} was stored at {landed}")));
         }
         self.tail = Some(tail);
         Ok(Some(offset..tail.end))

@@ -1,4 +1,4 @@
-//! One connection to a broker, with one request at a time.
+//! One connection to a broker, with one call at a time.
 
 use std::{collections::BTreeMap, fmt, io, ops::RangeInclusive, sync::Arc, time::Duration};
 
@@ -16,7 +16,7 @@ use tokio::{
 
 use crate::{Endpoint, Error, credentials::tls, error::ErrorKind};
 
-/// The longest that one request may take, even if bytes keep arriving.
+/// The longest that one request or response may take, even if bytes keep arriving.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(300);
 const THROTTLE_MAX: Duration = Duration::from_secs(300);
 /// A larger response is decoded off the network threads, unless it is mostly record batches.
@@ -107,6 +107,29 @@ impl Connection {
         version: i16,
         limits: ResponseLimits,
     ) -> Result<R::Response, Error> {
+        self.begin().await?;
+        let response = self.exchange(request, version, limits).await?;
+        self.is_broken = false;
+        Ok(response)
+    }
+
+    /// Like [`send`](Self::send), with two requests in one round trip. A broker handles them in order, and the first response must be small.
+    pub(crate) async fn send_two<R: ApiRequest, S: ApiRequest>(
+        &mut self,
+        (first, first_version): (R, i16),
+        (second, second_version): (S, i16),
+        limits: ResponseLimits,
+    ) -> Result<(R::Response, S::Response), Error> {
+        self.begin().await?;
+        let first_id = self.write_request(first.into(), first_version, limits).boxed().await?;
+        let second_id = self.write_request(second.into(), second_version, limits).boxed().await?;
+        let first = self.receive::<R>(first_id, first_version, limits).await?;
+        let second = self.receive::<S>(second_id, second_version, limits).await?;
+        self.is_broken = false;
+        Ok((first, second))
+    }
+
+    async fn begin(&mut self) -> Result<(), Error> {
         if std::mem::replace(&mut self.is_broken, true) {
             return Err(Error::unavailable(format!("the connection to {} was interrupted", self.address)));
         }
@@ -116,9 +139,7 @@ impl Connection {
         if self.reauthenticate_at.is_some_and(|at| at <= Instant::now()) {
             self.reauthenticate().boxed().await?;
         }
-        let response = self.exchange(request, version, limits).await?;
-        self.is_broken = false;
-        Ok(response)
+        Ok(())
     }
 
     /// One request and its response, and nothing else.
@@ -128,33 +149,52 @@ impl Connection {
         version: i16,
         limits: ResponseLimits,
     ) -> Result<R::Response, Error> {
-        let mut body = self.round_trip(request.into(), version, limits).boxed().await?;
+        let id = self.write_request(request.into(), version, limits).boxed().await?;
+        self.receive::<R>(id, version, limits).await
+    }
+
+    async fn receive<R: ApiRequest>(
+        &mut self,
+        id: i32,
+        version: i16,
+        limits: ResponseLimits,
+    ) -> Result<R::Response, Error> {
+        let mut body = self.read_response((R::KEY, id), version, limits).boxed().await?;
         let is_large = R::KEY != ApiKey::Fetch && body.remaining() > INLINE_DECODE_BYTES_MAX;
         let mut decode = || R::Response::decode(&mut body, version);
         let response = if is_large { semel_env::blocking(decode) } else { decode() };
         response.map_err(|cause| self.malformed(R::KEY, &cause))
     }
 
-    async fn round_trip(
+    /// Returns its correlation id.
+    async fn write_request(
         &mut self,
         request: Request,
         version: i16,
         limits: ResponseLimits,
-    ) -> Result<Reader, Error> {
+    ) -> Result<i32, Error> {
         let key = request.key();
         self.correlation_id = self.correlation_id.checked_add(1).unwrap_or(0);
         let frame =
             encode_request(self.correlation_id, Some(KString::from_static(CLIENT_ID)), version, &request)
                 .map_err(|cause| Error::permanent(format!("cannot encode the {key} request: {cause}")))?;
-        let transfer = async {
-            self.write(frame.into_chunks(), limits.idle_timeout).await?;
-            self.read(limits).await
-        };
-        let frame = timeout(TRANSFER_TIMEOUT, transfer).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
+        let written = timeout(TRANSFER_TIMEOUT, self.write(frame.into_chunks(), limits.idle_timeout)).await;
+        written.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(|cause| self.failed(key, &cause))?;
+        Ok(self.correlation_id)
+    }
+
+    async fn read_response(
+        &mut self,
+        (key, id): (ApiKey, i32),
+        version: i16,
+        limits: ResponseLimits,
+    ) -> Result<Reader, Error> {
+        let frame =
+            timeout(TRANSFER_TIMEOUT, self.read(limits)).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
         let mut reader = Reader::new(frame.map_err(|cause| self.failed(key, &cause))?);
         let header =
             ResponseHeader::decode(&mut reader, key, version).map_err(|cause| self.malformed(key, &cause))?;
-        if header.correlation_id != self.correlation_id {
+        if header.correlation_id != id {
             return Err(self.malformed(key, &"it has the correlation id of another request"));
         }
         Ok(reader)

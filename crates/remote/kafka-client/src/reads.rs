@@ -9,7 +9,7 @@ use bytes::Bytes;
 use semel_kafka_wire::{
     ApiKey, ErrorCode, Records,
     messages::{
-        FetchRequest, ListOffsetsRequest,
+        FetchRequest, ListOffsetsRequest, ListOffsetsResponse,
         fetch::{FetchPartition, FetchTopic, PartitionData},
         list_offsets::{ListOffsetsPartition, ListOffsetsTopic},
     },
@@ -134,6 +134,17 @@ impl Connection {
         targets: &[Target],
         position: Position,
     ) -> Result<Vec<Result<Offset, ErrorCode>>, Error> {
+        let (request, version) = self.list_offsets_request(targets, position)?;
+        let response = self.send(request, version, ResponseLimits::READ).await?;
+        Ok(self.listed_offsets(targets, &response))
+    }
+
+    /// With its version.
+    pub(crate) fn list_offsets_request(
+        &self,
+        targets: &[Target],
+        position: Position,
+    ) -> Result<(ListOffsetsRequest, i16), Error> {
         let version = self.version(ApiKey::ListOffsets, 2..=7)?;
         // Kafka refuses a partition that is listed twice.
         let mut topics = BTreeMap::<_, BTreeMap<_, _>>::new();
@@ -157,7 +168,14 @@ impl Connection {
                 .collect(),
             ..Default::default()
         };
-        let response = self.send(request, version, ResponseLimits::READ).await?;
+        Ok((request, version))
+    }
+
+    pub(crate) fn listed_offsets(
+        &mut self,
+        targets: &[Target],
+        response: &ListOffsetsResponse,
+    ) -> Vec<Result<Offset, ErrorCode>> {
         self.throttle(response.throttle_time_ms);
         let mut found = BTreeMap::new();
         for topic in &response.topics {
@@ -170,7 +188,7 @@ impl Connection {
                 found.insert((topic.name.as_str(), TopicId::ZERO, partition.partition_index), result);
             }
         }
-        Ok(targets.iter().map(|target| *found.get(&target.key(false)).unwrap_or(&Err(MISSING))).collect())
+        targets.iter().map(|target| *found.get(&target.key(false)).unwrap_or(&Err(MISSING))).collect()
     }
 
     /// The version of Fetch or Produce for these partitions. Errors: one occurs twice, so its results could not be told apart.

@@ -14,7 +14,7 @@ use semel_kafka_wire::{
 use semel_model::{CoordinatorEpoch, Offset, ProducerEpoch, ProducerId};
 
 use crate::{
-    Connection, Error, Target,
+    Connection, Error, Position, Target,
     connection::ResponseLimits,
     reads::{MISSING, TOPIC_ID_VERSION},
 };
@@ -70,11 +70,11 @@ impl Connection {
     /// Writes the abort markers of each partition, in order, in one request.
     ///
     /// Kafka reports only one result for each producer id and partition, so `Ok` does not prove that every marker was written.
-    /// Check the log end offset afterwards.
+    /// It has the log end offset for that, if the broker gave it. The request for it follows without waiting for the first response.
     pub async fn write_abort_markers(
         &mut self,
         partitions: &[(Target, Vec<AbortMarker>)],
-    ) -> Result<Vec<Result<(), ErrorCode>>, Error> {
+    ) -> Result<Vec<Result<Option<Offset>, ErrorCode>>, Error> {
         let version = self.version(ApiKey::WriteTxnMarkers, 1..=1)?;
         let mut markers = Vec::new();
         for (target, producers) in partitions {
@@ -90,7 +90,12 @@ impl Connection {
                 ..Default::default()
             }));
         }
-        let response = self.send(WriteTxnMarkersRequest { markers }, version, ResponseLimits::WRITE).await?;
+        let targets: Vec<_> = partitions.iter().map(|(target, _)| target.clone()).collect();
+        let listing = self.list_offsets_request(&targets, Position::LogEnd)?;
+        let (response, ends) = self
+            .send_two((WriteTxnMarkersRequest { markers }, version), listing, ResponseLimits::WRITE)
+            .await?;
+        let ends = self.listed_offsets(&targets, &ends);
         let mut found = BTreeMap::new();
         for marker in &response.markers {
             for topic in &marker.topics {
@@ -102,10 +107,10 @@ impl Connection {
                 }
             }
         }
-        let results = partitions.iter().map(|(target, producers)| {
-            producers.iter().try_for_each(|(id, ..)| {
-                *found.get(&(target.topic.as_str(), target.partition, *id)).unwrap_or(&Err(MISSING))
-            })
+        let results = partitions.iter().zip(ends).map(|((target, producers), end)| {
+            let result =
+                |id| *found.get(&(target.topic.as_str(), target.partition, id)).unwrap_or(&Err(MISSING));
+            producers.iter().try_for_each(|(id, ..)| result(*id)).map(|()| end.ok())
         });
         Ok(results.collect())
     }

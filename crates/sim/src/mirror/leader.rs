@@ -1,6 +1,6 @@
 //! The tasks of a mirrored partition's leader: copying in either direction, and comparing (the shell is `broker-mirror`).
 
-use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
+use std::{cell::RefCell, collections::BTreeMap, ops::ControlFlow, rc::Rc};
 
 use semel_metadata::mirror::{MirrorChange, MirroredTopic, Phase};
 use semel_mirror::{
@@ -169,11 +169,26 @@ impl Leader {
             .map_err(retry)
     }
 
-    async fn copy_back(&self, route: Route, now: Now, sim: &Simulation) -> Result<bool, Fault> {
-        let ends = sim.list_offsets(route, [Some(ReadUncommitted), Some(LogEnd)]).await?;
-        if sim.now() > now.monotonic + ENDS_AGE_MAX {
-            return Ok(false);
+    async fn copy_back(&self, route: Route, mut now: Now, sim: &Simulation) -> Result<bool, Fault> {
+        let mut ends = sim.list_offsets(route, [Some(ReadUncommitted), Some(LogEnd)]).await?;
+        while sim.now() <= now.monotonic + ENDS_AGE_MAX {
+            let sent = self.view(sim)?.now;
+            match self.write_back(route, ends, now, sim).await? {
+                ControlFlow::Continue(end) => (ends, now) = ((end, end), sent),
+                ControlFlow::Break(has_more) => return Ok(has_more),
+            }
         }
+        Ok(false)
+    }
+
+    /// It continues with the source's end if the write has shown that.
+    async fn write_back(
+        &self,
+        route: Route,
+        ends: (Offset, Offset),
+        now: Now,
+        sim: &Simulation,
+    ) -> Result<ControlFlow<bool, Offset>, Fault> {
         let next = self.mirror.borrow_mut().source_ends(&self.view(sim)?.local, ends, now)?;
         let write = match next {
             Next::Wait => None,
@@ -183,7 +198,11 @@ impl Leader {
                     .await?
                     .map(|fetched| read(offset, fetched, true))
                     .transpose()?;
-                return self.mirror.borrow_mut().source_read(offset, last.as_ref()).map(|()| true);
+                return self
+                    .mirror
+                    .borrow_mut()
+                    .source_read(offset, last.as_ref())
+                    .map(|()| ControlFlow::Break(true));
             }
             Next::ReadLocal(offset) => self.mirror.borrow_mut().local_read(
                 &self.read_local(offset, ReadCommitted, sim)?,
@@ -191,9 +210,12 @@ impl Leader {
                 now,
             )?,
         };
-        let base_offset = match write {
-            None => return Ok(false),
-            Some(Write::Batch(batch)) => Some(sim.produce(route, &batch).await?),
+        let end = match write {
+            None => return Ok(ControlFlow::Break(false)),
+            Some(Write::Batch(batch)) => {
+                let base_offset = sim.produce(route, &batch).await?;
+                self.mirror.borrow_mut().written(Some(base_offset))?
+            }
             Some(Write::Markers(markers)) => {
                 sim.with(|state| {
                     state.markers_in_doubt += markers.len();
@@ -201,10 +223,11 @@ impl Leader {
                 });
                 sim.write_markers(route, (Outcome::Abort, TransactionVersion::V1), &markers).await?;
                 sim.with(|state| state.markers_in_doubt -= markers.len());
-                None
+                let (_, log_end) = sim.list_offsets(route, [None, Some(LogEnd)]).await?;
+                self.mirror.borrow_mut().written(None)?.filter(|end| *end == log_end)
             }
         };
-        self.mirror.borrow_mut().written(base_offset).map(|()| true)
+        Ok(end.map_or(ControlFlow::Break(true), ControlFlow::Continue))
     }
 
     async fn compare(&self, route: Route, sent: &View, sim: &Simulation) -> Result<bool, Fault> {

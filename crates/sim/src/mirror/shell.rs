@@ -16,7 +16,7 @@ use semel_mirror::{
     proof::{Observation, SourceEnd},
 };
 use semel_model::{MetadataIndex, Offset, TopicPartition};
-use semel_partition::Isolation::{ReadCommitted, ReadUncommitted};
+use semel_partition::Isolation::{LogEnd, ReadCommitted, ReadUncommitted};
 
 use super::{NAME, Side::Source, Simulation};
 use crate::Flaw;
@@ -93,6 +93,11 @@ impl Shell for SimShell<'_> {
         self.last.borrow().reports.clone()
     }
 
+    /// It runs one mirror.
+    async fn reports_of(&self, _: &ClusterImage, _: &str) -> BTreeMap<TopicPartition, Report> {
+        BTreeMap::new()
+    }
+
     async fn source_ends(&self, _: &ClusterImage) -> CallResult<BTreeMap<TopicPartition, SourceEnd>> {
         if self.repeats_last_observation()
             || self.sim.with(|state| state.has(Flaw::SourceUnobserved) && state.phase.precedes_cutover())
@@ -102,8 +107,9 @@ impl Shell for SimShell<'_> {
         let (mut ends, which) = (BTreeMap::new(), [Some(ReadCommitted), Some(ReadUncommitted)]);
         for id in self.sim.with(|state| state.ids()) {
             let Ok(route) = self.sim.route(Source, id) else { break };
-            let Ok((stable, end)) = self.sim.list_offsets(route, which).await else { break };
-            ends.insert(id, SourceEnd { stable, end, leader_epoch: route.leader_epoch });
+            let Ok((stable, replicated)) = self.sim.list_offsets(route, which).await else { break };
+            let Ok((_, end)) = self.sim.list_offsets(route, [None, Some(LogEnd)]).await else { break };
+            ends.insert(id, SourceEnd { stable, replicated, end, leader_epoch: route.leader_epoch });
         }
         self.last.borrow_mut().source.clone_from(&ends);
         Ok(ends)
@@ -142,6 +148,10 @@ impl Shell for SimShell<'_> {
                 .with(|state| state.copied_offsets.extend(groups.offsets.values().flat_map(Clone::clone)));
         }
         Ok(GroupsCopied::default())
+    }
+
+    async fn hand_over(&mut self, _: Side, _: &Groups) -> CallResult<()> {
+        Ok(())
     }
 
     async fn copy_acls_and_schemas(&mut self, _: &Mirror) -> CallResult<()> {

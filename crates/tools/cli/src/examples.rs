@@ -132,6 +132,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
             "semel mirror create old --from kafka-1:9093,kafka-2:9093 --topics 'shop-.*' --credentials old --throttle 50MB",
         ],
     ),
+    ("mirror plan", &["semel mirror plan --from kafka-1:9092"]),
     ("mirror list", &["semel mirror list"]),
     (
         "mirror describe",

@@ -65,6 +65,8 @@ export interface Get {
   "/api/mirrors": { query: Paging<never>; response: Page<MirrorRow> };
   /** `offset` pages the topics. `partitions` and `evidence` are the offsets of the other two pages. */
   "/api/mirror": { query: { id: string; partitions?: number; evidence?: number } & Paging<never>; response: Mirror };
+  /** For the source of the mirror `id`. `offset` pages the topics. */
+  "/api/mirror/plan": { query: { id: string; applications?: number } & Paging<never>; response: MovePlan };
   "/api/storage": { query: {}; response: ObjectStore };
   "/api/storage/topics": { query: Paging<never>; response: Page<TieredTopic> };
 
@@ -387,6 +389,12 @@ export interface Mirror extends MirrorRow {
   topicPage: Page<{ name: string; partitions: number; lag: number | null; uncompared: number; stopped: string | null }>;
   partitionPage: Page<{ topic: string; partition: number; sourceEnd: number | null; end: number | null; comparedTo: number; skipped: number; error: string | null }>;
   evidence: MirrorEvidence | null;
+}
+export interface MovePlan {
+  moved: number;
+  topicPage: Page<{ name: string; moved: boolean; mirror: string | null }>;
+  applicationPage: Page<{ name: string; producer: boolean; moved: boolean; topics: string[] }>;
+  unknown: string[];
 }
 export interface MirrorCopied { groups: number; acls: number; schemas: number }
 export interface MirrorEvidence {

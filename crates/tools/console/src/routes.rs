@@ -76,6 +76,7 @@ pub(crate) fn router(shared: &Arc<Shared>) -> Router {
         .route("/api/dead-letters/replay", post(dead_letters::replay))
         .route("/api/mirrors", get(mirrors::list))
         .route("/api/mirror", get(mirrors::describe))
+        .route("/api/mirror/plan", get(mirrors::plan))
         .route("/api/storage", get(storage::describe))
         .route("/api/storage/topics", get(storage::topics))
         .route("/api/users", get(security::users))

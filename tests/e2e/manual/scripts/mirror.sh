@@ -9,6 +9,8 @@ printed 'mirror shop created' copying
 run docs/how-to/mirror/cut-over.sh
 printed 'dry run' 'the topics are writable here'
 echo bob:20 | semel produce orders -k :
+run docs/how-to/mirror/move-in-waves.sh
+printed "1 of 1 topic moved"
 run docs/how-to/mirror/go-back.sh
 run docs/how-to/mirror/go-back-2.sh
 run docs/how-to/mirror/finish.sh

@@ -10,7 +10,8 @@ use semel_kafka_wire::{
 };
 use semel_metadata::{config::broker::ALLOW_EVERYONE_IF_NO_ACL_FOUND, mirror::Mirror};
 use semel_mirror::catalog::{
-    acls::{Scope, select},
+    acls::{Moved, Scope, select},
+    owners::{Owner, siblings, topics_owned_by},
     selection::Selection,
 };
 
@@ -23,22 +24,42 @@ use crate::node::Node;
 /// In a filter.
 const ANY: i8 = 1;
 
-/// The ACLs that should exist here, sorted. With `skip_acls`, those that were copied earlier stay.
+/// The ACLs that should exist here, sorted, and the principals with further rights on the mirror's topics. With `skip_acls`, those that
+/// were copied earlier stay.
 pub(crate) async fn acls(
     node: &Node,
     cluster: &Cluster,
     name: &str,
     mirror: &Mirror,
-) -> Result<Vec<Acl>, String> {
+) -> Result<(Vec<Acl>, Vec<String>), String> {
     let image = node.image();
     if mirror.spec.skip_acls {
-        return Ok(mirror.acls.iter().filter(|acl| image.acls().contains(acl)).cloned().collect());
+        return Ok((
+            mirror.acls.iter().filter(|acl| image.acls().contains(acl)).cloned().collect(),
+            Vec::new(),
+        ));
     }
-    let source = read(cluster).await?;
-    if source.is_empty() {
-        return Ok(source);
+    let (source, topics) = (read(cluster).await?, mirrored_names(&image, name));
+    if source.is_empty() && mirror.acls.is_empty() {
+        return Ok(Default::default());
     }
-    copies(node, cluster, &source, &Selection::of(&mirror.spec)?, mirrored_names(&image, name)).await
+    let wanted = copies(node, cluster, &source, &Selection::of(&mirror.spec)?, topics.clone()).await?;
+    let is_here =
+        |id: &&str| matches!(Owner::of(&image, &mirror.source_cluster_id, id), Some(Owner::Here(_)));
+    let promoted = siblings(&image, name)
+        .filter_map(|name| image.mirror(name))
+        .filter(|one| !one.phase.precedes_cutover());
+    let present = Vec::from_iter(image.acls().iter());
+    let moved = Moved {
+        topics: topics_owned_by(&image, Side::Here),
+        groups: image.configured_groups().filter(is_here).collect(),
+        present: present.iter().collect(),
+        own: &mirror.acls,
+        inherited: promoted.flat_map(|one| &one.acls).collect(),
+    };
+    let wanted = moved.adjust(wanted, &source, &topics);
+    let others = moved.only_allowed_here(&wanted, &source, &topics);
+    Ok((wanted, others))
 }
 
 /// What `source` becomes here if `topics` are mirrored.

@@ -18,13 +18,17 @@ pub(super) type Route = i32;
 
 /// The coordinators of one side.
 #[derive(Clone, Copy)]
-pub(super) struct Coordinators<'a> {
-    pub(super) node: &'a Node,
-    pub(super) cluster: &'a Cluster,
-    pub(super) side: Side,
+pub(crate) struct Coordinators<'a> {
+    pub(crate) node: &'a Node,
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) side: Side,
 }
 
 impl Coordinators<'_> {
+    pub(super) fn source_id(&self) -> &str {
+        self.cluster.endpoint().cluster_id.as_deref().unwrap_or_default()
+    }
+
     pub(super) const fn requests_max(self) -> usize {
         match self.side {
             Side::Source => SOURCE_REQUESTS_MAX,

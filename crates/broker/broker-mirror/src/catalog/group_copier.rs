@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use semel_kafka_client::Cluster;
 use semel_kafka_wire::{
     ErrorCode,
     messages::{
@@ -17,6 +16,7 @@ use semel_metadata::config::broker::OFFSETS_RETENTION_MINUTES;
 use semel_mirror::catalog::{
     groups::{CopyMode, Ends, Groups, GroupsCopied, Offsets},
     offsets::{Committed, Facts, Rule, Seen, Step, decide},
+    owners::{Owner, sums},
     some_of,
 };
 use semel_model::Offset;
@@ -26,7 +26,6 @@ use super::{
     coordinators::{Coordinators, Route},
     together,
 };
-use crate::node::Node;
 
 /// A commit is one batch in the offsets topic. This many fit into its default of 1 MiB, with 4 KiB of metadata each.
 const COMMIT_OFFSETS_MAX: usize = 200;
@@ -38,8 +37,6 @@ type Write<'a> = (&'a Partition, Committed);
 #[derive(Clone, Default)]
 pub(crate) struct GroupCopier {
     groups: BTreeMap<String, GroupMemory>,
-    /// Whether it has seen all of the source's offsets, so that any other one is new.
-    has_baseline: bool,
 }
 
 #[derive(Clone, Default)]
@@ -68,7 +65,6 @@ enum Outcome {
 struct Round<'a> {
     rule: Rule,
     ends: &'a BTreeMap<Partition, Offset>,
-    has_baseline: bool,
     has_members: bool,
     /// Whether unchanged offsets are committed again, so that they do not expire.
     refresh: bool,
@@ -79,22 +75,20 @@ impl GroupCopier {
     /// destination or its group is in a warning. One group's failure does not keep the others from being copied.
     pub(crate) async fn copy(
         &mut self,
-        node: &Node,
-        cluster: &Cluster,
-        to: Side,
+        destination: Coordinators<'_>,
         groups: &Groups,
         ends: &Ends,
         mode: CopyMode,
     ) -> Result<GroupsCopied, String> {
-        let destination = Coordinators { node, cluster, side: to };
+        let to = destination.side;
         let mut scratch = match (to, mode) {
             (Side::Source, _) => Some(Self::default()),
             (Side::Here, CopyMode::DryRun) => Some(self.clone()),
             (Side::Here, _) => None,
         };
         let copier = scratch.as_mut().unwrap_or(self);
-        let mut outcomes = if groups.offsets.is_empty() {
-            BTreeMap::new()
+        let (mut outcomes, written) = if groups.offsets.is_empty() {
+            Default::default()
         } else {
             Box::pin(copier.write(destination, groups, ends, mode)).await?
         };
@@ -105,31 +99,30 @@ impl GroupCopier {
         for id in &groups.unstable {
             outcomes.entry(id).or_insert(Outcome::Unstable);
         }
-        let copied = report(to, outcomes)?;
-        copier.has_baseline |= groups.unstable.is_empty()
-            && groups.offsets.values().flat_map(BTreeMap::keys).all(|of| ends.contains_key(of));
-        Ok(copied)
+        // A bystander that is ahead, or has members there, runs there.
+        outcomes
+            .retain(|id, outcome| !groups.bystanders.contains(*id) || matches!(outcome, Outcome::Failed(_)));
+        let carried =
+            written.into_iter().filter(|id| groups.bystanders.contains(*id)).map(str::to_owned).collect();
+        Ok(GroupsCopied { carried, ..report(to, outcomes)? })
     }
 
+    /// Also returns the groups of which an offset has changed.
     async fn write<'a>(
         &mut self,
         to: Coordinators<'_>,
         groups: &'a Groups,
         ends: &BTreeMap<Partition, Offset>,
         mode: CopyMode,
-    ) -> Result<BTreeMap<&'a str, Outcome>, String> {
+    ) -> Result<(BTreeMap<&'a str, Outcome>, Vec<&'a str>), String> {
         let wanted =
             Vec::from_iter(groups.offsets.keys().map(|id| (id.as_str(), groups.share_groups.contains(id))));
         let listed = to.list_groups().await?;
         let current = to.fetch_offsets(&wanted, false).await?;
-        let rule = match (to.side, mode) {
-            (Side::Source, _) => Rule::Overwrite,
-            (Side::Here, CopyMode::ChangesOnly) => Rule::ChangesOnly,
-            (Side::Here, _) => Rule::Follow,
-        };
+        let image = to.node.image();
         let retention = Duration::from_mins(broker_settings(to.node).size(OFFSETS_RETENTION_MINUTES) as u64);
         let (now, interval) = (to.node.clock.monotonic(), (retention / 4).min(Duration::from_hours(1)));
-        let (mut outcomes, mut commits) = (BTreeMap::new(), Vec::new());
+        let (mut outcomes, mut commits, mut written) = (BTreeMap::new(), Vec::new(), Vec::new());
         for (id, is_share) in wanted {
             let (origin, there) = (&groups.offsets[id], listed.get(id));
             let current = current[id].as_ref().and_then(|group| {
@@ -141,16 +134,37 @@ impl GroupCopier {
                 }
                 Err(code) => refusal(*code, is_share),
                 Ok(current) => {
+                    let rule = match (to.side, Owner::of(&image, to.source_id(), id)) {
+                        (Side::Here, Some(owner)) if owner.is_still_here(&groups.sums[id]) => Rule::Fill,
+                        (Side::Source, Some(owner)) if owner.is_still_here(&sums(&current.offsets)) => {
+                            Rule::Overwrite
+                        }
+                        (Side::Source, None) if !groups.bystanders.contains(id) => Rule::Overwrite,
+                        _ => Rule::Follow,
+                    };
                     let memory = self.groups.entry(id.to_owned()).or_default();
                     let has_members = there.is_some_and(|group| group.has_members);
                     let is_due = memory.refreshed.is_none_or(|at| now >= at + interval);
-                    let refresh = is_due && rule == Rule::Follow && !is_share && !has_members;
-                    let round = Round { rule, ends, has_baseline: self.has_baseline, has_members, refresh };
+                    let refresh =
+                        is_due && (to.side, rule) == (Side::Here, Rule::Follow) && !is_share && !has_members;
+                    let round = Round { rule, ends, has_members, refresh };
                     let (outcome, writes) = memory.plan(round, origin, &current.offsets);
-                    if mode != CopyMode::DryRun && !writes.is_empty() {
+                    let is_new =
+                        |(partition, value): &Write<'_>| current.offsets.get(*partition) != Some(value);
+                    written.extend(writes.iter().any(is_new).then_some(id));
+                    // A group that is in sync now needs a commit once it has read on.
+                    let is_probed = mode == CopyMode::DryRun && to.side == Side::Source && !is_share;
+                    let probed = origin
+                        .keys()
+                        .next()
+                        .filter(|_| is_probed && (rule == Rule::Overwrite || !writes.is_empty()));
+                    if probed.is_some() || mode != CopyMode::DryRun && !writes.is_empty() {
                         commits.push(async move {
-                            let result = to.commit(current.route, id, is_share, &writes).await;
-                            (id, refresh, writes, result)
+                            let result = match probed {
+                                Some((topic, _)) => to.probe(current.route, id, topic).await,
+                                None => to.commit(current.route, id, is_share, &writes).await,
+                            };
+                            (id, refresh, result)
                         });
                     }
                     outcome
@@ -158,19 +172,14 @@ impl GroupCopier {
             };
             outcomes.insert(id, outcome);
         }
-        for (id, refresh, writes, result) in together(to.requests_max(), commits).await {
+        for (id, refresh, result) in together(to.requests_max(), commits).await {
             if let Err(outcome) = result {
                 outcomes.insert(id, outcome);
             } else if let Some(memory) = self.groups.get_mut(id) {
                 memory.refreshed = refresh.then_some(now).or(memory.refreshed);
-                for (partition, _) in writes {
-                    if let Some(seen) = memory.seen.get_mut(partition) {
-                        seen.acknowledge(&groups.offsets[id][partition]);
-                    }
-                }
             }
         }
-        Ok(outcomes)
+        Ok((outcomes, written))
     }
 }
 
@@ -181,17 +190,13 @@ impl GroupMemory {
         origin: &'a Offsets,
         current: &Offsets,
     ) -> (Outcome, Vec<Write<'a>>) {
-        let Round { rule, ends, has_baseline, has_members, refresh } = round;
+        let Round { rule, ends, has_members, refresh } = round;
         let mut outcome =
-            if has_members && rule != Rule::ChangesOnly { Outcome::HasMembers } else { Outcome::InSync };
+            if has_members && rule != Rule::Fill { Outcome::HasMembers } else { Outcome::InSync };
         let mut writes = Vec::new();
         for (partition, origin) in origin {
             let Some(&end) = ends.get(partition) else { continue };
-            let seen = self.seen.entry(partition.clone()).or_insert_with(if has_baseline {
-                Seen::absent
-            } else {
-                Seen::default
-            });
+            let seen = self.seen.entry(partition.clone()).or_default();
             let destination = current.get(partition);
             match decide(rule, Facts { origin, destination, end, has_members }, seen) {
                 Step::InSync | Step::Unchanged => {}
@@ -212,6 +217,21 @@ impl GroupMemory {
 }
 
 impl Coordinators<'_> {
+    /// Commits to a partition that cannot exist. A broker checks the rights on the group and the topic before it finds that out.
+    async fn probe(self, route: Route, id: &str, topic: &str) -> Result<(), Outcome> {
+        let write =
+            (&(topic.to_owned(), i32::MAX), Committed { offset: Offset::ZERO, metadata: String::new() });
+        let unknown = refusal(ErrorCode::UnknownTopicOrPartition, false);
+        self.commit(route, id, false, &[write])
+            .await
+            .or_else(|outcome| if outcome == unknown { Ok(()) } else { Err(outcome) })
+    }
+
+    /// Whether the mirror's user may commit this group's offsets, as far as the source tells.
+    pub(super) async fn may_commit(self, route: Route, id: &str, topic: &str) -> bool {
+        self.probe(route, id, topic).await != Err(refusal(ErrorCode::GroupAuthorizationFailed, false))
+    }
+
     /// Commits as an administrator does, which a group with members refuses. `writes` are sorted.
     async fn commit(
         self,
@@ -235,7 +255,7 @@ impl Coordinators<'_> {
                 )
             } else {
                 let response =
-                    self.call(route, id, 5..=9, commit_request(id, writes)).await.map_err(Outcome::Failed)?;
+                    self.call(route, id, 2..=9, commit_request(id, writes)).await.map_err(Outcome::Failed)?;
                 (
                     ErrorCode::None,
                     response

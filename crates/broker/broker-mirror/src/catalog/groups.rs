@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use semel_kafka_client::{Cluster, Target};
+use semel_kafka_client::Target;
 use semel_kafka_wire::{
     ApiKey, ErrorCode,
     messages::{
@@ -17,6 +17,7 @@ use semel_metadata::{CoordinatorKind, mirror::Mirror};
 use semel_mirror::catalog::{
     groups::{Groups, Offsets},
     offsets::Committed,
+    owners::{Owner, siblings, sums},
     selection::Selection,
 };
 use semel_model::Offset;
@@ -26,7 +27,6 @@ use super::{
     coordinators::{Coordinators, Route, unless},
     metadata_of, mirrored_names, together,
 };
-use crate::node::Node;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Listed {
@@ -47,58 +47,56 @@ pub(super) struct GroupOffsets {
 
 type Fetched = BTreeMap<String, Result<GroupOffsets, ErrorCode>>;
 
-/// Errors: the list of groups may be incomplete.
-pub(crate) async fn read_groups(
-    node: &Node,
-    cluster: &Cluster,
-    side: Side,
-    name: &str,
-    mirror: &Mirror,
-) -> Result<Groups, String> {
-    let (coordinators, selection) = (Coordinators { node, cluster, side }, Selection::of(&mirror.spec)?);
-    let leaders = coordinators.offsets_leaders().await?;
-    let listed = coordinators.list_groups().await?;
-    if leaders.is_some() && leaders != coordinators.offsets_leaders().await? {
-        return Err("a group coordinator of the source moved while its groups were listed".to_owned());
-    }
-    // Where an offline coordinator cannot be seen, asking for the groups that were copied earlier reveals it.
-    let mut known = BTreeMap::new();
-    if side == Side::Source && leaders.is_none() {
-        known = Coordinators { side: Side::Here, ..coordinators }.list_groups().await?;
-        known.retain(|id, group| !group.is_share && !listed.contains_key(id));
-    }
-    let wanted = Vec::from_iter(
-        listed
-            .iter()
-            .chain(&known)
-            .filter(|(id, _)| selection.has_group(id))
-            .map(|(id, group)| (id.as_str(), group.is_share)),
-    );
-    let fetched = coordinators.fetch_offsets(&wanted, true).await?;
-    let (image, mut groups) = (node.image(), Groups::default());
-    let mirrored = mirrored_names(&image, name);
-    for (id, result) in fetched {
-        let group = listed.get(&id);
-        match result {
-            Err(ErrorCode::GroupAuthorizationFailed) => groups.denied.extend(group.map(|_| id)),
-            Err(_) => groups.unstable.push(id),
-            Ok(GroupOffsets { mut offsets, failed, .. }) => {
-                if failed.keys().any(|topic| mirrored.contains(topic.as_str())) {
-                    groups.unstable.push(id.clone());
-                }
-                offsets.retain(|(topic, _), _| mirrored.contains(topic.as_str()));
-                if !offsets.is_empty() {
-                    groups.active.extend(group.filter(|group| group.has_members).map(|_| id.clone()));
-                    groups.share_groups.extend(group.filter(|group| group.is_share).map(|_| id.clone()));
-                    groups.offsets.insert(id, offsets);
+impl Coordinators<'_> {
+    /// Errors: the list of groups may be incomplete.
+    pub(crate) async fn read_groups(self, name: &str, mirror: &Mirror) -> Result<Groups, String> {
+        let (selection, leaders) = (Selection::of(&mirror.spec)?, self.offsets_leaders().await?);
+        let listed = self.list_groups().await?;
+        if leaders.is_some() && leaders != self.offsets_leaders().await? {
+            return Err("a group coordinator of the source moved while its groups were listed".to_owned());
+        }
+        // Where an offline coordinator cannot be seen, asking for the groups that were copied earlier reveals it.
+        let mut known = BTreeMap::new();
+        if self.side == Side::Source && leaders.is_none() {
+            known = Coordinators { side: Side::Here, ..self }.list_groups().await?;
+            known.retain(|id, group| !group.is_share && !listed.contains_key(id));
+        }
+        let wanted = listed.iter().chain(&known).filter(|(id, _)| selection.has_group(id));
+        let wanted = Vec::from_iter(wanted.map(|(id, group)| (id.as_str(), group.is_share)));
+        let fetched = self.fetch_offsets(&wanted, true).await?;
+        let (image, mut groups) = (self.node.image(), Groups::default());
+        let own = mirrored_names(&image, name);
+        let mut shared = own.clone();
+        shared.extend(siblings(&image, name).flat_map(|sibling| mirrored_names(&image, sibling)));
+        for (id, result) in fetched {
+            let group = listed.get(&id);
+            match result {
+                Err(ErrorCode::GroupAuthorizationFailed) => groups.denied.extend(group.map(|_| id)),
+                Err(_) => groups.unstable.push(id),
+                Ok(GroupOffsets { mut offsets, failed, .. }) => {
+                    let mut topics = offsets.keys().map(|(topic, _)| topic).chain(failed.keys());
+                    let is_elsewhere = self.side == Side::Here
+                        && Owner::of(&image, self.source_id(), &id) == Some(Owner::Source);
+                    let is_bystander = is_elsewhere || !topics.any(|topic| own.contains(topic.as_str()));
+                    let (all, is_unstable) =
+                        (sums(&offsets), failed.keys().any(|topic| shared.contains(topic.as_str())));
+                    offsets.retain(|(topic, _), _| {
+                        shared.contains(topic.as_str()) && !(is_bystander && is_unstable)
+                    });
+                    groups.unstable.extend((is_unstable && !is_bystander).then(|| id.clone()));
+                    if !offsets.is_empty() || is_bystander && is_unstable {
+                        groups.active.extend(group.filter(|group| group.has_members).map(|_| id.clone()));
+                        groups.share_groups.extend(group.filter(|group| group.is_share).map(|_| id.clone()));
+                        groups.bystanders.extend(is_bystander.then(|| id.clone()));
+                        groups.sums.insert(id.clone(), all);
+                        groups.offsets.insert(id, offsets);
+                    }
                 }
             }
         }
+        Ok(groups)
     }
-    Ok(groups)
-}
 
-impl Coordinators<'_> {
     pub(super) async fn list_groups(self) -> Result<BTreeMap<String, Listed>, String> {
         let mut groups = BTreeMap::new();
         for list in self.call_all(0..=5, ListGroupsRequest::default()).await? {
@@ -176,9 +174,10 @@ impl Coordinators<'_> {
     }
 
     async fn fetch_one(self, route: Route, id: &str, require_stable: bool) -> Result<Fetched, String> {
+        let require_stable = require_stable && self.supports(ApiKey::OffsetFetch, 7).await?;
         let request =
             OffsetFetchRequest { group_id: id.into(), topics: None, require_stable, ..Default::default() };
-        let response = self.call(route, id, 7..=7, request).await?;
+        let response = self.call(route, id, 2..=7, request).await?;
         let rows = response.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|one| {
                 (

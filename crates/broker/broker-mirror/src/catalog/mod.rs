@@ -5,6 +5,8 @@ mod check;
 mod coordinators;
 mod group_copier;
 mod groups;
+mod owners;
+mod plan;
 mod topics;
 mod transactions;
 
@@ -22,10 +24,11 @@ pub(crate) use semel_mirror::catalog::{Side, selection::validate};
 pub(crate) use self::{
     acls::acls,
     check::check,
+    coordinators::Coordinators,
     group_copier::GroupCopier,
-    groups::read_groups,
+    plan::plan,
     topics::{topics, unmirrored_topics},
-    transactions::open_transactions,
+    transactions::{hanging_transactions, open_transactions},
 };
 use crate::node::Node;
 

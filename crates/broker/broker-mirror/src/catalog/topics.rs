@@ -21,7 +21,7 @@ use semel_mirror::catalog::{
 };
 use semel_model::TopicId;
 
-use super::{BATCH, ask, mirrored_names, steady_broker};
+use super::{BATCH, ask, steady_broker};
 use crate::node::Node;
 
 /// Kafka's numbers of the resources that have settings.
@@ -40,10 +40,11 @@ pub(crate) async fn topics(
     let (image, selection, defaults) = (node.image(), Selection::of(&mirror.spec)?, topic_defaults(node));
     let copies: BTreeMap<_, _> =
         image.topics_of_mirror(name).map(|copy| (copy.0.name.as_str(), copy)).collect();
+    let is_taken = |topic: &str| is_of_other_wave(&image, Some(name), metadata, topic);
     let names = Vec::from_iter(metadata.topics.iter().filter_map(|(name, topic)| {
         let is_wanted = match copies.get(name.as_str()) {
             Some((_, copy)) => !topic.error.is_none() || [topic.id, TopicId::ZERO].contains(&copy.source_id),
-            None => !topic.is_internal && selection.has_topic(name),
+            None => !topic.is_internal && selection.has_topic(name) && !is_taken(name),
         };
         is_wanted.then_some(name.as_str())
     }));
@@ -93,12 +94,36 @@ pub(crate) async fn topics(
     ))
 }
 
-/// The topics of this cluster that match the pattern and are not the mirror's.
-pub(crate) fn unmirrored_topics(node: &Node, name: &str, mirror: &Mirror) -> Vec<String> {
+/// Whether a topic of the source is in a mirror other than `mirror`, or has moved with one that was deleted since.
+pub(super) fn is_of_other_wave(
+    image: &ClusterImage,
+    mirror: Option<&str>,
+    source: &Metadata,
+    topic: &str,
+) -> bool {
+    let Some(copy) = image.topic_by_name(topic).and_then(|here| image.mirrored(here.id)) else {
+        return false;
+    };
+    match copy.mirror.as_deref() {
+        Some(of) => {
+            Some(of) != mirror
+                && image.mirror(of).is_some_and(|one| one.source_cluster_id == source.cluster_id)
+        }
+        None => {
+            !copy.cut_offsets.is_empty()
+                && !copy.source_id.is_zero()
+                && copy.source_id == source.topics[topic].id
+        }
+    }
+}
+
+/// The topics of this cluster that match the pattern and were never mirrored.
+pub(crate) fn unmirrored_topics(node: &Node, mirror: &Mirror) -> Vec<String> {
     let Ok(selection) = Selection::of(&mirror.spec) else { return Vec::new() };
     let image = node.image();
-    let (mirrored, names) = (mirrored_names(&image, name), image.topics().map(|topic| topic.name.as_str()));
-    names.filter(|name| selection.has_topic(name) && !mirrored.contains(name)).map(str::to_owned).collect()
+    let names =
+        image.topics().filter(|topic| image.mirrored(topic.id).is_none()).map(|topic| topic.name.as_str());
+    names.filter(|name| selection.has_topic(name)).map(str::to_owned).collect()
 }
 
 /// Of a new copy. Brokers that are down count, or a restart would leave a topic with fewer replicas for good.

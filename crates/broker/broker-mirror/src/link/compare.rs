@@ -30,6 +30,7 @@ pub(super) async fn round(link: &mut Link<'_>, connection: &mut Connection) -> R
         let source = match result {
             _ if ticket.offset < local.bounds.start => return Ok(None),
             Err(ErrorCode::OffsetOutOfRange) => return Ok(Some(())),
+            Ok(fetched) if fetched.is_withheld() => return Ok(None),
             result => result.map_err(refused)?.verify()?,
         };
         if source.tells_nothing() {

@@ -19,6 +19,12 @@ const LINGER: Duration = Duration::from_millis(10);
 /// One partition without its followers holds up the others for no longer.
 const REPLICATION_WAIT: Duration = Duration::from_secs(1);
 
+/// Why a fetch has told nothing of a partition.
+enum Unread {
+    OutOfRange,
+    Withheld,
+}
+
 /// Returns how long to rest. `unreplicated` are the appends of the round before, which keeps the copy from outrunning its followers.
 pub(super) async fn round(
     link: &mut Link<'_>,
@@ -32,11 +38,12 @@ pub(super) async fn round(
     let (node, earlier) = (&link.shared.node, std::mem::take(unreplicated));
     let now = node.now();
     let results = link.fetch(connection, turns, |offset| *offset, MAX_WAIT).await?;
-    let out_of_range = link.apply(results, |core, Facts { lane, topic, local }, offset, result| {
+    let unread = link.apply(results, |core, Facts { lane, topic, local }, offset, result| {
         let read = match result {
             // A link that is being replaced has appended meanwhile.
             _ if offset != core.fetch_offset(local) => return Ok(None),
-            Err(ErrorCode::OffsetOutOfRange) => return Ok(Some(())),
+            Err(ErrorCode::OffsetOutOfRange) => return Ok(Some(Unread::OutOfRange)),
+            Ok(fetched) if fetched.is_withheld() => return Ok(Some(Unread::Withheld)),
             result => result.map_err(refused)?.verify()?,
         };
         let read_local = |offset| lane.read(offset, Isolation::LogEnd, 1);
@@ -55,10 +62,14 @@ pub(super) async fn round(
         }
         Ok(None)
     });
-    let ranges =
-        list_offsets(connection, out_of_range, [Position::Earliest, Position::HighWatermark]).await?;
-    link.apply::<_, _, ()>(ranges, |core, Facts { local, .. }, (), range| {
-        range.and_then(|(start, end)| core.out_of_range(local, start..end, now)).map(|()| None)
+    let ranges = list_offsets(connection, unread, [Position::Earliest, Position::HighWatermark]).await?;
+    link.apply::<_, _, ()>(ranges, |core, Facts { local, .. }, why, range| {
+        let (start, end) = range?;
+        match why {
+            Unread::OutOfRange => core.out_of_range(local, start..end, now)?,
+            Unread::Withheld => core.throttled(local, end, now),
+        }
+        Ok(None)
     });
     let deadline = Instant::now() + REPLICATION_WAIT;
     for append in earlier {

@@ -19,6 +19,8 @@ use crate::{lane::Lane, node::Node};
 /// Between two looks at partitions that have nothing to do.
 pub(super) const IDLE: Duration = Duration::from_millis(100);
 const ROUND_BYTES_MAX: u32 = 8 << 20;
+/// What a quota can shrink a fetch to.
+const FETCH_BYTES_MIN: u32 = 16 << 10;
 
 /// What a link is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,6 +66,11 @@ pub(super) struct Unverified {
 }
 
 impl Unverified {
+    /// A quota's empty response says nothing about the log.
+    pub(super) const fn is_withheld(&self) -> bool {
+        self.fetched.is_throttled
+    }
+
     pub(super) fn verify(self) -> Result<Read, Fault> {
         let Fetched {
             batches,
@@ -86,11 +93,13 @@ pub(super) struct Link<'a> {
     pub(super) rotation: usize,
     /// Transferred in this round.
     pub(super) bytes: usize,
+    /// Kafka withholds a whole response that would exceed a quota, so large fetches never get a turn beside small ones.
+    fetch_bytes_max: u32,
 }
 
 impl<'a> Link<'a> {
     pub(super) const fn new(shared: &'a Shared, key: Key, connection: u64) -> Self {
-        Self { shared, key, connection, rotation: 0, bytes: 0 }
+        Self { shared, key, connection, rotation: 0, bytes: 0, fetch_bytes_max: ROUND_BYTES_MAX }
     }
 
     fn lanes(&self) -> Vec<Arc<Lane>> {
@@ -179,13 +188,19 @@ impl<'a> Link<'a> {
             return Ok(Vec::new());
         }
         let wanted: Vec<_> = turns.iter().map(|turn| (turn.target.clone(), offset(&turn.plan))).collect();
-        let (read_committed, max_bytes) = (self.key.job == Job::Compare, self.bytes_max());
+        let (read_committed, max_bytes) =
+            (self.key.job == Job::Compare, self.bytes_max().min(self.fetch_bytes_max));
         let options =
             FetchOptions { read_committed, max_wait, max_bytes, partition_max_bytes: max_bytes / 4 };
         let results = connection.fetch(options, &wanted).await?;
         let size = |result: &Result<Fetched, _>| result.as_ref().map_or(0, |fetched| fetched.batches.len());
         let bytes: usize = results.iter().map(size).sum();
         self.bytes += bytes;
+        if results.iter().flatten().any(|one| one.is_throttled) {
+            self.fetch_bytes_max = (self.fetch_bytes_max / 4).max(FETCH_BYTES_MIN);
+        } else if bytes > 0 {
+            self.fetch_bytes_max = (self.fetch_bytes_max + self.fetch_bytes_max / 8).min(ROUND_BYTES_MAX);
+        }
         // Only the first batch of a response may exceed the limits, so a partition that was passed over goes first next time.
         let is_starved = |(result, (_, offset)): (&Result<Fetched, _>, &(_, Offset))| {
             result.as_ref().is_ok_and(|one| {
@@ -198,13 +213,7 @@ impl<'a> Link<'a> {
         let unverified = results.into_iter().zip(wanted).map(|(result, (_, offset))| {
             result.map(|fetched| Unverified { offset, had_room: bytes == 0, fetched })
         });
-        // A quota's empty response says nothing about the log.
-        let is_void = |one: &Unverified| one.fetched.is_throttled && one.fetched.batches.is_empty();
-        Ok(turns
-            .into_iter()
-            .zip(unverified)
-            .filter(|(_, result)| !result.as_ref().is_ok_and(is_void))
-            .collect())
+        Ok(turns.into_iter().zip(unverified).collect())
     }
 
     fn rate(&self) -> u64 {

@@ -6,6 +6,7 @@
 mod changes;
 mod check;
 mod connect;
+mod owners;
 mod session;
 mod view;
 mod write;
@@ -18,7 +19,7 @@ use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 pub(crate) use self::check::check;
-use self::{connect::Addresses, session::Session};
+use self::{connect::Addresses, owners::Owners, session::Session};
 use crate::{catalog::Side, node::Node};
 
 /// How long the supervisor waits for a pass before it goes on with its other work.
@@ -60,6 +61,7 @@ impl SchemaCopier {
         }
         if self.running.is_none() {
             let mut session = self.idle.take().map_or_else(|| Session::new(&addresses, to), Ok)?;
+            session.owners = Owners::of(&node.image());
             self.running = Some(AbortOnDropHandle::new(tokio::spawn(async move {
                 Box::pin(session.pass(is_final)).await;
                 session

@@ -9,6 +9,7 @@ use tokio::{task::spawn_blocking, time::Instant};
 use super::{
     changes::{Change, Changes},
     connect::{Addresses, explain},
+    owners::Owners,
     view::RegistryView,
     write,
 };
@@ -27,6 +28,7 @@ pub(super) struct Session {
     pub(super) here: RegistryView,
     /// Of the last pass.
     pub(super) result: Result<usize, String>,
+    pub(super) owners: Owners,
     is_back: bool,
     /// Whether no subject of the source can have been left in `IMPORT` mode.
     are_modes_restored: bool,
@@ -41,6 +43,7 @@ impl Session {
             source: RegistryView::new(addresses.client(Side::Source)?),
             here: RegistryView::new(addresses.client(Side::Here)?),
             result: Ok(0),
+            owners: Owners::default(),
             is_back: matches!(to, Side::Source),
             are_modes_restored: false,
             next_pass: Instant::now(),
@@ -73,12 +76,17 @@ impl Session {
     }
 
     pub(super) async fn compare(&self) -> Result<Changes, String> {
-        let (source, here) = (self.source.snapshot.clone(), self.here.snapshot.clone());
-        let (removed, is_semel, is_back) = (self.source.removed.clone(), self.source.is_semel, self.is_back);
+        let (mut source, mut here) = (self.source.snapshot.clone(), self.here.snapshot.clone());
+        let (mut removed, is_semel, is_back) =
+            (self.source.removed.clone(), self.source.is_semel, self.is_back);
+        let owners = self.owners.clone();
         let compare = move || {
             if is_back {
+                owners.protect(&mut here, &source, Side::Source);
                 Changes::back(here, source, is_semel)
             } else {
+                owners.protect(&mut source, &here, Side::Here);
+                removed.retain(|name, _| owners.follows_deletion(&name.subject));
                 Changes::forward(source, &removed, here)
             }
         };

@@ -20,7 +20,7 @@ use semel_proto::mirror_v1::{CutoverRequest, CutoverResponse, Evidence};
 
 use super::{evidence, state::Supervisor};
 use crate::{
-    catalog::{self, Side},
+    catalog::{self, Coordinators, Side},
     node::invalid,
     reports::Reports,
 };
@@ -73,7 +73,11 @@ impl Shell for Supervisor {
     }
 
     async fn reports(&self, image: &ClusterImage) -> BTreeMap<TopicPartition, Report> {
-        Reports::gather(&self.node, image, &self.name).await.partitions
+        self.reports_of(image, &self.name).await
+    }
+
+    async fn reports_of(&self, image: &ClusterImage, mirror: &str) -> BTreeMap<TopicPartition, Report> {
+        Reports::gather(&self.node, image, mirror).await.partitions
     }
 
     async fn source_ends(&self, image: &ClusterImage) -> CallResult<BTreeMap<TopicPartition, SourceEnd>> {
@@ -91,7 +95,7 @@ impl Shell for Supervisor {
     }
 
     async fn groups(&self, side: Side, mirror: &Mirror) -> CallResult<Groups> {
-        catalog::read_groups(&self.node, &self.source, side, &self.name, mirror).await
+        self.coordinators(side).read_groups(&self.name, mirror).await
     }
 
     async fn copy_groups(
@@ -101,11 +105,16 @@ impl Shell for Supervisor {
         ends: &Ends,
         mode: CopyMode,
     ) -> CallResult<GroupsCopied> {
-        let copied = self.groups.copy(&self.node, &self.source, to, groups, ends, mode).await?;
+        let destination = Coordinators { node: &self.node, cluster: &self.source, side: to };
+        let copied = self.groups.copy(destination, groups, ends, mode).await?;
         if copied.blocked.is_empty() {
             self.status.lock().copied.groups = copied.in_sync as i32;
         }
         Ok(copied)
+    }
+
+    async fn hand_over(&mut self, to: Side, groups: &Groups) -> CallResult<()> {
+        self.coordinators(to).hand_over(groups).await
     }
 
     async fn copy_acls_and_schemas(&mut self, mirror: &Mirror) -> CallResult<()> {
@@ -128,9 +137,14 @@ impl Shell for Supervisor {
         let mut evidence = Evidence { time_ms: now.0, copied, ..evidence::of(image, &self.name, observed) };
         match basis {
             Basis::Proven { quiet, warnings, active_groups } => {
-                let unmirrored = catalog::unmirrored_topics(&self.node, &self.name, mirror);
+                let unmirrored = catalog::unmirrored_topics(&self.node, mirror);
                 evidence.quiet_ms = quiet.as_millis() as u32;
                 evidence.warnings.extend(warnings);
+                if !evidence.rollback {
+                    let text =
+                        "These principals have rights on the topics here that they do not have at the source";
+                    evidence.warnings.extend(evidence::warning(text, &self.only_allowed_here));
+                }
                 evidence.warnings.extend(evidence::left_behind(
                     &active_groups,
                     &unmirrored,

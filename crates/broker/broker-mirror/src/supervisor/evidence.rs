@@ -123,6 +123,6 @@ pub(super) fn may_be_missing(
     [first].into_iter().chain(listed).chain(rest.into_iter().flatten()).collect()
 }
 
-fn warning(text: &str, about: &[String]) -> Option<String> {
+pub(super) fn warning(text: &str, about: &[String]) -> Option<String> {
     (!about.is_empty()).then(|| format!("{text}: {}.", some_of(about)))
 }

@@ -9,7 +9,11 @@ use semel_mirror::proof::SourceEnd;
 use semel_model::{LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 use semel_proto::mirror_v1::Copied;
 
-use crate::{catalog::GroupCopier, node::Node, schemas::SchemaCopier};
+use crate::{
+    catalog::{Coordinators, GroupCopier, Side},
+    node::Node,
+    schemas::SchemaCopier,
+};
 
 /// The outcome of the last round.
 #[derive(Clone, Default)]
@@ -31,6 +35,10 @@ pub(super) struct Supervisor {
     /// Since when problems have gone unrecorded.
     pub(super) failing_since: Option<Duration>,
     pub(super) checkpointed_at: Duration,
+    /// When the source was last searched for hanging transactions, and what was found.
+    pub(super) hanging: Option<(Duration, Option<String>)>,
+    /// The principals that have rights on the mirrored topics only in this cluster.
+    pub(super) only_allowed_here: Vec<String>,
 }
 
 impl Supervisor {
@@ -45,7 +53,13 @@ impl Supervisor {
             schemas: SchemaCopier::default(),
             missing_since: BTreeMap::new(),
             failing_since: None,
+            hanging: None,
+            only_allowed_here: Vec::new(),
         }
+    }
+
+    pub(super) fn coordinators(&self, side: Side) -> Coordinators<'_> {
+        Coordinators { node: &self.node, cluster: &self.source, side }
     }
 
     pub(super) async fn mirrored_metadata(&self, image: &ClusterImage) -> Result<Metadata, String> {
@@ -84,10 +98,12 @@ impl Supervisor {
     ) -> BTreeMap<TopicPartition, SourceEnd> {
         let (ids, targets) = self.targets(image, metadata);
         let stable = self.source.list_offsets(&targets, Position::LastStable).await;
-        let ends = self.source.list_offsets(&targets, Position::HighWatermark).await;
-        let all = ids.into_iter().zip(stable.into_iter().zip(ends));
-        all.filter_map(|((id, leader_epoch), (stable, end))| {
-            Some((id, SourceEnd { stable: stable.ok()?, end: end.ok()?, leader_epoch }))
+        let replicated = self.source.list_offsets(&targets, Position::HighWatermark).await;
+        let ends = self.source.list_offsets(&targets, Position::LogEnd).await;
+        let all = ids.into_iter().zip(stable).zip(replicated.into_iter().zip(ends));
+        all.filter_map(|(((id, leader_epoch), stable), (replicated, end))| {
+            let (stable, replicated, end) = (stable.ok()?, replicated.ok()?, end.ok()?);
+            Some((id, SourceEnd { stable, replicated, end, leader_epoch }))
         })
         .collect()
     }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use semel_kafka_client::{Metadata, Position, To};
+use semel_kafka_client::{Metadata, Position, To, TopicMetadata};
 use semel_kafka_wire::{
     ErrorCode,
     messages::{CreatePartitionsRequest, create_partitions::CreatePartitionsTopic},
@@ -12,14 +12,17 @@ use semel_metadata::{
     mirror::{Mirror, MirrorChange, Phase, SourceTopic},
 };
 use semel_mirror::{
-    catalog::groups::{CopyMode, common_ends},
+    catalog::{
+        groups::{CopyMode, common_ends},
+        some_of,
+    },
     cutover, proof,
 };
 use semel_model::{Offset, TopicId};
 
 use super::state::{Supervisor, same_topic};
 use crate::{
-    catalog::{self, Side},
+    catalog::{self, Coordinators, Side},
     reports::Reports,
 };
 
@@ -27,13 +30,14 @@ use crate::{
 const MISSING_FOR: Duration = Duration::from_secs(5);
 const TROUBLE_AFTER: Duration = Duration::from_secs(20);
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(15);
+const HANGING_EVERY: Duration = Duration::from_secs(60);
 const TOPICS_PER_REQUEST: usize = 100;
 
 impl Supervisor {
     pub(super) async fn sync(&mut self) {
         let image = self.node.image();
         let Some(mirror) = image.mirror(&self.name) else { return };
-        let mut problems = Vec::new();
+        let (mut problems, mut blindness) = (Vec::new(), None);
         let reports = Reports::gather(&self.node, &image, &self.name).await;
         match mirror.phase {
             Phase::Promoting | Phase::RollingBack => {
@@ -43,6 +47,11 @@ impl Supervisor {
             _ if mirror.spec.paused => {}
             Phase::Copying | Phase::CopyingBack => {
                 problems.extend(self.checkpoint(&image, mirror, &reports).await.err());
+                if mirror.phase == Phase::CopyingBack {
+                    problems.extend(
+                        self.raise(mirror, proof::alarm(&image, &self.name, &BTreeMap::new())).await.err(),
+                    );
+                }
                 match self.sync_topics(mirror).await {
                     Ok(of_topics) => problems
                         .extend([of_topics, self.sync_others(&image, mirror, &reports).await].concat()),
@@ -50,17 +59,26 @@ impl Supervisor {
                 }
             }
             // A cutover is forced because the source is gone.
-            Phase::Promoted if mirror.is_forced => drop(self.watch(&image, mirror, &reports).await),
-            Phase::Promoted => problems.extend(self.watch(&image, mirror, &reports).await.err()),
+            Phase::Promoted if mirror.is_forced => drop(self.watch(&image, mirror).await),
+            Phase::Promoted => match self.watch(&image, mirror).await {
+                Ok(()) if mirror.alarm.is_some() => {}
+                Ok(()) => problems.extend(self.sync_groups(&image, mirror, &reports).await.err()),
+                Err(why) => {
+                    blindness = Some(format!(
+                        "cannot watch the source for writes: {why}; if you no longer need the source, delete the mirror"
+                    ));
+                    problems.extend(blindness.clone());
+                }
+            },
         }
         problems.dedup();
-        // After the cutover the source may be switched off.
         let is_needed = mirror.phase != Phase::Promoted && !mirror.spec.paused;
         let trouble = problems
             .first()
             .cloned()
             .or_else(|| reports.errors(&image).into_iter().next())
-            .filter(|_| is_needed);
+            .filter(|_| is_needed)
+            .or(blindness);
         self.status.lock().problems = problems;
         self.record_trouble(mirror, trouble).await;
     }
@@ -97,13 +115,14 @@ impl Supervisor {
         })
     }
 
-    pub(super) async fn sync_acls(&self, mirror: &Mirror) -> Result<(), String> {
+    pub(super) async fn sync_acls(&mut self, mirror: &Mirror) -> Result<(), String> {
         if !mirror.phase.precedes_cutover() {
             return Ok(());
         }
-        let (wanted, image) =
-            (catalog::acls(&self.node, &self.source, &self.name, mirror).await?, self.node.image());
-        let count = wanted.len() as i32;
+        let wanted;
+        (wanted, self.only_allowed_here) =
+            catalog::acls(&self.node, &self.source, &self.name, mirror).await?;
+        let (count, image) = (wanted.len() as i32, self.node.image());
         let owners: Vec<_> = image.mirrors().map(|(_, other)| &other.acls).collect();
         let is_settled = |acl| {
             image.acls().contains(acl)
@@ -130,6 +149,7 @@ impl Supervisor {
             self.sync_groups(image, mirror, reports).await,
             self.sync_acls(mirror).await,
             self.sync_schemas(mirror, false).await,
+            self.find_hanging_transactions(image, mirror).await,
         ];
         outcomes.into_iter().filter_map(Result::err).collect()
     }
@@ -141,37 +161,72 @@ impl Supervisor {
         mirror: &Mirror,
         reports: &Reports,
     ) -> Result<(), String> {
-        let groups = catalog::read_groups(&self.node, &self.source, Side::Source, &self.name, mirror).await?;
-        let (ends, is_final) =
-            (common_ends(image, &self.name, &reports.partitions), !mirror.phase.precedes_cutover());
-        let mode = if is_final { CopyMode::ChangesOnly } else { CopyMode::Follow };
-        let copied = self.groups.copy(&self.node, &self.source, Side::Here, &groups, &ends, mode).await?;
-        if !is_final {
+        let (source, is_promoted) = (self.coordinators(Side::Source), !mirror.phase.precedes_cutover());
+        let mut groups = source.read_groups(&self.name, mirror).await?;
+        let split = source.review_owners(image, &groups, is_promoted).await?;
+        groups.offsets.retain(|id, _| !groups.bystanders.contains(id));
+        let here = Coordinators { node: &self.node, cluster: &self.source, side: Side::Here };
+        let ends = common_ends(image, &self.name, &reports.partitions);
+        let copied = self.groups.copy(here, &groups, &ends, CopyMode::Follow).await?;
+        if !is_promoted {
             self.status.lock().copied.groups = copied.in_sync as i32;
         }
-        Ok(())
+        if split.is_empty() {
+            Ok(())
+        } else {
+            Err(format!("these groups run in both clusters: {}", some_of(split)))
+        }
     }
 
-    async fn watch(
+    /// Errors: there is one, and it would prevent the cutover.
+    async fn find_hanging_transactions(
         &mut self,
         image: &ClusterImage,
         mirror: &Mirror,
-        reports: &Reports,
     ) -> Result<(), String> {
+        let now = self.node.clock.monotonic();
+        if !mirror.phase.precedes_cutover() {
+            return Ok(());
+        }
+        if self.hanging.as_ref().is_none_or(|(at, _)| now >= *at + HANGING_EVERY) {
+            let (_, targets) = self.targets(image, &self.mirrored_metadata(image).await?);
+            // Other parts of the round report a source that fails.
+            let found = catalog::hanging_transactions(self.coordinators(Side::Source), &targets).await;
+            self.hanging = Some((now, found.ok().flatten()));
+        }
+        self.hanging.as_ref().and_then(|(_, found)| found.clone()).map_or(Ok(()), Err)
+    }
+
+    /// Errors: the source may have been written to unseen.
+    async fn watch(&self, image: &ClusterImage, mirror: &Mirror) -> Result<(), String> {
         if mirror.alarm.is_some() {
             return Ok(());
         }
         let metadata = self.mirrored_metadata(image).await?;
-        let grown = proof::alarm(image, &self.name, &self.list_ends(image, &metadata).await);
-        match grown.or(self.recreated(image, &metadata).await) {
-            Some(alarm) => {
-                self.node.change(&self.name, mirror.revision, MirrorChange::Alarm(alarm.clone())).await?;
-                tracing::error!(mirror = &*self.name, "{alarm}");
-                Ok(())
-            }
-            None if mirror.is_forced => Ok(()),
-            None => self.sync_groups(image, mirror, reports).await,
+        let ends = self.list_ends(image, &metadata).await;
+        self.raise(mirror, proof::alarm(image, &self.name, &ends).or(self.recreated(image, &metadata).await))
+            .await?;
+        let is_hidden = |topic: &TopicMetadata| {
+            !matches!(topic.error, ErrorCode::None | ErrorCode::UnknownTopicOrPartition)
+        };
+        let hidden = metadata.topics.iter().filter(|(_, topic)| is_hidden(topic));
+        let mut unseen =
+            Vec::from_iter(hidden.map(|(name, topic)| format!("{name} ({})", topic.error.name())));
+        let (ids, targets) = self.targets(image, &metadata);
+        let silent = ids.iter().zip(targets).filter(|((id, _), _)| !ends.contains_key(id));
+        unseen.extend(silent.map(|(_, target)| format!("{}-{}", target.topic, target.partition)));
+        if unseen.is_empty() {
+            Ok(())
+        } else {
+            Err(format!("it does not give the ends of {}", some_of(unseen)))
         }
+    }
+
+    async fn raise(&self, mirror: &Mirror, alarm: Option<String>) -> Result<(), String> {
+        let Some(alarm) = alarm.filter(|_| mirror.alarm.is_none()) else { return Ok(()) };
+        self.node.change(&self.name, mirror.revision, MirrorChange::Alarm(alarm.clone())).await?;
+        tracing::error!(mirror = &*self.name, "{alarm}");
+        Ok(())
     }
 
     /// A forgotten producer creates a topic again after it was deleted in the source.

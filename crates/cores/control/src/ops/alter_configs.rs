@@ -13,7 +13,7 @@ use semel_metadata::{
         topic::{CLEANUP_POLICY, SEMEL_IDEMPOTENCY_KEYS, enables_schema_validation},
         topic_def,
         validate::{canonical_broker, canonical_group, canonical_topic},
-        validate_topic_together,
+        validate_topic_together, validation_turned_off,
     },
     version,
 };
@@ -130,6 +130,14 @@ pub(crate) fn alter(
     };
     let mut next = if asked.replace { Configs::new() } else { now.clone() };
     for (name, operation) in &asked.changes {
+        if let (ConfigResource::Topic(_), ConfigOperation::Set(value)) = (&resource, operation)
+            && let Some((own, off)) = validation_turned_off(name, value)
+        {
+            if asked.changes.iter().all(|(given, _)| given != own) {
+                next.insert(own.into(), off.into());
+            }
+            continue;
+        }
         match value(&resource, name, operation, now.get(name.as_str()))? {
             Some(value) => {
                 let value = canonical(&resource, name, value)?;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use semel_metadata::{
     ConfigResource, CoordinatorKind, PartitionState, Record, Topic,
-    config::{broker, validate::canonical_topic, validate_topic_together},
+    config::{broker, validate::canonical_topic, validate_topic_together, validation_turned_off},
 };
 use semel_model::{
     BrokerId, LeaderEpoch, MetadataIndex, PartitionEpoch, PartitionIndex, TopicId, TopicName, TopicPartition,
@@ -265,7 +265,11 @@ fn canonical_configs(configs: &[(String, String)]) -> Result<Vec<(&str, String)>
         if value.len() > CONFIG_VALUE_LENGTH_MAX {
             return Err(Error::InvalidConfig(format!("the value of configuration {name} is too long")));
         }
-        canonical.push((name.as_str(), canonical_topic(name, value)?));
+        match validation_turned_off(name, value) {
+            Some((own, _)) if configs.iter().any(|(given, _)| given == own) => {}
+            Some((own, off)) => canonical.push((own, off.to_owned())),
+            None => canonical.push((name.as_str(), canonical_topic(name, value)?)),
+        }
     }
     validate_topic_together(|name| {
         canonical.iter().find(|(given, _)| *given == name).map(|(_, value)| value.as_str())

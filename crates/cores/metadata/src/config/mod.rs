@@ -276,6 +276,14 @@ pub fn suggestion(what: &str, name: &str) -> String {
     nearest.map(|nearest| format!("; did you mean {nearest}?")).unwrap_or_default()
 }
 
+/// A topic's entry in Semel's terms, if it turns Confluent's or Redpanda's schema validation off. Infrastructure code often says that.
+#[doc(hidden)]
+#[must_use]
+pub fn validation_turned_off(name: &str, value: &str) -> Option<(&'static str, &'static str)> {
+    let own = equivalent("topic", name).filter(|own| own.name.ends_with(".schema.validation"))?;
+    (parse_boolean(value) == Some(false)).then_some((own.name, own.default))
+}
+
 /// Semel's setting for one of Confluent's or Redpanda's.
 fn equivalent(what: &str, name: &str) -> Option<&'static ConfigDef> {
     let rest = name.strip_prefix("confluent.").or_else(|| name.strip_prefix("redpanda."))?;

@@ -62,14 +62,7 @@ pub fn select(source: &[Acl], scope: &Scope<'_>) -> Result<Vec<Acl>, String> {
             copies.insert(acl.clone());
         } else if matches!(pattern.kind, ResourceType::Topic | ResourceType::Group) {
             let names = if pattern.kind == ResourceType::Topic { &scope.topics } else { &scope.groups };
-            copies.extend(covered(pattern, names).filter(|name| !["", ANY].contains(name)).map(|name| Acl {
-                pattern: Pattern {
-                    kind: pattern.kind,
-                    pattern_type: PatternType::Literal,
-                    name: name.into(),
-                },
-                entry: acl.entry.clone(),
-            }));
+            copies.extend(literals(acl, names));
         }
         if copies.len() > COPIES_MAX {
             return Err(format!(
@@ -78,6 +71,83 @@ pub fn select(source: &[Acl], scope: &Scope<'_>) -> Result<Vec<Acl>, String> {
         }
     }
     Ok(Vec::from_iter(copies))
+}
+
+/// What earlier waves have moved, and the ACLs that are here.
+#[derive(Debug)]
+pub struct Moved<'a> {
+    /// The topics whose originals are here.
+    pub topics: BTreeSet<&'a str>,
+    /// The same for groups.
+    pub groups: BTreeSet<&'a str>,
+    /// All ACLs of this cluster.
+    pub present: BTreeSet<&'a Acl>,
+    /// Those that this mirror has copied.
+    pub own: &'a [Acl],
+    /// Those of the source's mirrors that have been cut over.
+    pub inherited: BTreeSet<&'a Acl>,
+}
+
+impl Moved<'_> {
+    /// Adjusts the result of [`select`], so that what has moved keeps its rights here whatever becomes of them at the source.
+    #[must_use]
+    pub fn adjust(&self, wanted: Vec<Acl>, source: &[Acl], mirrored: &BTreeSet<&str>) -> Vec<Acl> {
+        let reaches = |acl: &Acl, names| covered(&acl.pattern, names).next().is_some();
+        let on_topic = |acl: &Acl| acl.pattern.kind == ResourceType::Topic;
+        let users = self.present.iter().filter(|acl| {
+            on_topic(acl) && acl.entry.permission == Permission::Allow && reaches(acl, &self.topics)
+        });
+        let users: BTreeSet<_> = users.map(|acl| &acl.entry.principal).collect();
+        let on_moved_group =
+            |acl: &Acl| acl.pattern.kind == ResourceType::Group && reaches(acl, &self.groups);
+        let is_revoked_here = |acl: &Acl| {
+            let is_single = acl.pattern.pattern_type == PatternType::Literal && !is_wildcard(&acl.pattern);
+            is_single && on_moved_group(acl) && !self.present.contains(acl)
+        };
+        let mut wanted: BTreeSet<_> = wanted.into_iter().filter(|acl| !is_revoked_here(acl)).collect();
+        let source = BTreeSet::from_iter(source);
+        for acl in self.own.iter().filter(|acl| self.present.contains(acl)) {
+            if !on_topic(acl) {
+                wanted.extend(
+                    (users.contains(&acl.entry.principal) || on_moved_group(acl)).then(|| acl.clone()),
+                );
+            } else if reaches(acl, mirrored) && !source.contains(acl) {
+                wanted.extend(literals(acl, &self.topics));
+            } else if reaches(acl, &self.topics) {
+                wanted.insert(acl.clone());
+            }
+        }
+        // An earlier wave's prefix follows the source for the topics of this one.
+        let is_new = |acl: &Acl| self.present.contains(acl) && self.own.binary_search(acl).is_err();
+        let reaching =
+            self.inherited.iter().filter(|acl| on_topic(acl) && reaches(acl, mirrored) && is_new(acl));
+        wanted.extend(reaching.map(|acl| (*acl).clone()));
+        Vec::from_iter(wanted)
+    }
+
+    /// The principals that may use one of the `mirrored` topics only because of an ACL that is not among the `wanted`.
+    #[must_use]
+    pub fn only_allowed_here(
+        &self,
+        wanted: &[Acl],
+        source: &[Acl],
+        mirrored: &BTreeSet<&str>,
+    ) -> Vec<String> {
+        let known: BTreeSet<_> = wanted.iter().chain(source).chain(self.own).collect();
+        let extra = self.present.difference(&known).filter(|Acl { pattern, entry }| {
+            (pattern.kind, entry.permission) == (ResourceType::Topic, Permission::Allow)
+                && covered(pattern, mirrored).next().is_some()
+        });
+        Vec::from_iter(extra.map(|acl| acl.entry.principal.to_string()).collect::<BTreeSet<_>>())
+    }
+}
+
+/// One ACL for each of `names` that `acl` covers.
+fn literals<'a>(acl: &'a Acl, names: &'a BTreeSet<&'a str>) -> impl Iterator<Item = Acl> {
+    covered(&acl.pattern, names).filter(|name| !["", ANY].contains(name)).map(|name| Acl {
+        pattern: Pattern { kind: acl.pattern.kind, pattern_type: PatternType::Literal, name: name.into() },
+        entry: acl.entry.clone(),
+    })
 }
 
 impl Scope<'_> {

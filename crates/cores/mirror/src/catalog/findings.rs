@@ -15,6 +15,11 @@ use super::{
 
 const TIERED: [&str; 3] = ["remote.storage.enable", "confluent.tier.enable", "redpanda.remote.write"];
 const UNCLEAN: &str = "unclean.leader.election.enable";
+/// Of records that compaction removes here before they are copied back.
+pub const MARKERS_IN_GAPS: &str = "abort markers take the offsets of records that are compacted before they are copied back, and clients \
+                                   without support for transactions, such as kafka-go, read markers as records";
+/// A year.
+const TIMESTAMP_LIMIT_MS: i64 = 365 * 86_400_000;
 const SHORT_TOMBSTONE_MS: i64 = 3_600_000;
 /// A lower value here can refuse or forget what the source accepts.
 const LIMITS: [&str; 7] = [
@@ -143,6 +148,23 @@ impl Findings {
                 "records that are copied back get new timestamps, because these topics use LogAppendTime",
             );
         }
+        if text(source, "cleanup.policy").contains("compact") {
+            add(
+                Note,
+                "compacted_way_back",
+                &format!("{MARKERS_IN_GAPS}, so start copying back right after the cutover of these topics"),
+            );
+        }
+        let limits = ["message.timestamp.before.max.ms", "message.timestamp.difference.max.ms"];
+        let refuses_old =
+            limits.iter().any(|name| number(source, name).is_some_and(|ms| ms < TIMESTAMP_LIMIT_MS));
+        if refuses_old && text(source, "message.timestamp.type") != "LogAppendTime" {
+            add(
+                Warning,
+                "timestamp_limit",
+                "the source refuses old timestamps, which stops a copy back that lags: raise message.timestamp.before.max.ms there for these topics",
+            );
+        }
         let is_short =
             number(source, "delete.retention.ms").is_some_and(|ms| (0..SHORT_TOMBSTONE_MS).contains(&ms));
         if is_short && text(source, "cleanup.policy").contains("compact") {
@@ -172,6 +194,16 @@ impl Findings {
             {
                 self.add(Warning, "broker_limit", &format!("{name} is {theirs} at the source and {ours} here: raise it if applications rely on it"));
             }
+        }
+        if text(source, broker::ALLOW_EVERYONE_IF_NO_ACL_FOUND.name()) == "true"
+            && !text(source, "authorizer.class.name").is_empty()
+        {
+            self.add(
+                Note,
+                "open_by_default",
+                "the source has allow.everyone.if.no.acl.found=true, so the first ACL on a topic locks out everyone else: \
+                 before you deny Write to User:* on a topic without ACLs, allow All to User:*",
+            );
         }
         let given = Source::DynamicBroker as i8..=Source::StaticBroker as i8;
         for (&name, entry) in source.iter().filter(|(_, entry)| given.contains(&entry.source)) {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use semel_metadata::ClusterImage;
 use semel_model::{Offset, TopicPartition};
 
-use super::offsets::Committed;
+use super::{offsets::Committed, owners::Sums};
 use crate::Report;
 
 /// End offsets, by topic and partition.
@@ -13,12 +13,16 @@ pub type Ends = BTreeMap<(String, i32), Offset>;
 /// A group's offsets, by topic and partition.
 pub type Offsets = BTreeMap<(String, i32), Committed>;
 
-/// The selected groups of one side that have offsets on mirrored topics.
+/// The selected groups of one side that have offsets on the topics of any mirror of the source.
 #[derive(Clone, Debug, Default)]
 pub struct Groups {
-    /// By group id.
+    /// Their offsets on those topics, by group id.
     pub offsets: BTreeMap<String, Offsets>,
-    /// With offsets in an open transaction, or unreadable at the moment.
+    /// Of their offsets on all topics.
+    pub sums: BTreeMap<String, Sums>,
+    /// Those that nothing ties to this mirror's move: they read only other mirrors' topics, or run in the other cluster.
+    pub bystanders: BTreeSet<String>,
+    /// With offsets in an open transaction, or unreadable at the moment. Such a bystander has no offsets here instead.
     pub unstable: Vec<String>,
     /// With members.
     pub active: Vec<String>,
@@ -29,11 +33,16 @@ pub struct Groups {
 }
 
 impl Groups {
-    /// The groups whose offsets have changed, appeared or disappeared.
+    /// The groups but bystanders whose offsets have changed, appeared or disappeared.
     #[must_use]
     pub fn moved_since(&self, earlier: &Self) -> Vec<String> {
-        let ids: BTreeSet<_> = self.offsets.keys().chain(earlier.offsets.keys()).collect();
+        let ids: BTreeSet<_> = self.tied().chain(earlier.tied()).collect();
         ids.into_iter().filter(|&id| self.offsets.get(id) != earlier.offsets.get(id)).cloned().collect()
+    }
+
+    /// The groups that are not bystanders.
+    pub fn tied(&self) -> impl Iterator<Item = &String> {
+        self.offsets.keys().filter(|id| !self.bystanders.contains(*id))
     }
 }
 
@@ -42,9 +51,7 @@ impl Groups {
 pub enum CopyMode {
     /// Those that the destination lacks.
     Follow,
-    /// After the cutover: only what has moved at the source since this copier last saw it.
-    ChangesOnly,
-    /// None.
+    /// None, with requests that fail where the real ones would.
     DryRun,
 }
 
@@ -57,6 +64,8 @@ pub struct GroupsCopied {
     pub warnings: Vec<String>,
     /// The groups that are behind at the destination, and have members there.
     pub blocked: Vec<String>,
+    /// The bystanders whose offsets were committed.
+    pub carried: Vec<String>,
 }
 
 /// Up to where each partition is the same in both clusters, so that a group's offset means the same. Stopped topics are left out.
@@ -68,7 +77,9 @@ pub fn common_ends(image: &ClusterImage, name: &str, reports: &BTreeMap<TopicPar
             let copied = reports
                 .get(&id)
                 .and_then(|report| Some(report.local.bounds.end.min(report.progress.source_end?.0)));
-            let end = copied.or(mirrored.cut_offsets.get(id.partition.0 as usize).copied());
+            let compared = mirrored.progress_of(id.partition).compared;
+            let end =
+                copied.or(mirrored.cut_offsets.get(id.partition.0 as usize).map(|cut| compared.max(*cut)));
             ends.extend(end.map(|end| ((topic.name.to_string(), id.partition.0), end)));
         }
     }

@@ -4,6 +4,7 @@ pub mod acls;
 pub mod findings;
 pub mod groups;
 pub mod offsets;
+pub mod owners;
 pub mod selection;
 pub mod settings;
 #[cfg(test)]

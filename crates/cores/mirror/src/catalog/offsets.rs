@@ -14,8 +14,6 @@ pub struct Committed {
 /// What a copier remembers of one group and partition. Without it no offset is moved back.
 #[derive(Clone, Debug, Default)]
 pub struct Seen {
-    /// The origin's last value that needs no further write.
-    settled: Option<Committed>,
     /// The destination's value, while it is known to be a copy.
     copied: Option<Committed>,
     /// The last write, whose response may have been lost.
@@ -40,8 +38,8 @@ pub struct Facts<'a> {
 pub enum Rule {
     /// Those that are behind, and untouched copies of an offset that has gone back.
     Follow,
-    /// The same, if the origin's has changed since it was last seen.
-    ChangesOnly,
+    /// Those that the destination lacks, because the group runs there.
+    Fill,
     /// All that differ.
     Overwrite,
 }
@@ -51,7 +49,7 @@ pub enum Rule {
 pub enum Step {
     /// The destination is as far as it can be.
     InSync,
-    /// The origin's offset has not changed, so the destination's does not matter.
+    /// The destination has its own offset, or cannot have the whole of this one yet.
     Unchanged,
     /// Commit this at the destination.
     Write(Committed),
@@ -59,21 +57,6 @@ pub enum Step {
     Ahead,
     /// The destination is behind, and its members prevent a commit.
     Blocked,
-}
-
-impl Seen {
-    /// Of an offset that the origin did not have at the last look, so that any value is a change.
-    #[must_use]
-    pub fn absent() -> Self {
-        Self { settled: Some(Committed { offset: Offset(-1), metadata: String::new() }), ..Self::default() }
-    }
-
-    /// Notes that the write for `origin` was acknowledged. Otherwise the next [`decide`] finds that out.
-    pub fn acknowledge(&mut self, origin: &Committed) {
-        if self.sent.as_ref() == Some(origin) {
-            self.settled = Some(origin.clone());
-        }
-    }
 }
 
 /// Decides about one offset. A write that fails is returned again by the next call.
@@ -84,11 +67,10 @@ pub fn decide(rule: Rule, facts: Facts<'_>, seen: &mut Seen) -> Step {
         [Some(&wanted), Some(origin), seen.copied.as_ref(), seen.sent.as_ref()].contains(&destination);
     seen.copied = destination.filter(|_| is_copy).cloned();
     seen.sent.take_if(|sent| Some(&*sent) == destination);
-    let has_changed = seen.settled.as_ref().is_some_and(|settled| settled != origin);
     let at = destination.map_or(Offset::ZERO, |committed| committed.offset);
     let step = if destination == Some(&wanted) {
         Step::InSync
-    } else if rule == Rule::ChangesOnly && !has_changed {
+    } else if rule == Rule::Fill && (destination.is_some() || end < origin.offset) {
         Step::Unchanged
     } else if at > origin.offset {
         // A copy is never above the offset that it was made from, so the origin's has gone back.
@@ -101,11 +83,8 @@ pub fn decide(rule: Rule, facts: Facts<'_>, seen: &mut Seen) -> Step {
     } else {
         Step::Write(wanted)
     };
-    match &step {
-        Step::Write(value) => seen.sent = Some(value.clone()),
-        // A change that was clamped is completed when the end has moved.
-        Step::InSync if rule == Rule::ChangesOnly && has_changed && at < origin.offset => {}
-        _ => seen.settled = Some(origin.clone()),
+    if let Step::Write(value) = &step {
+        seen.sent = Some(value.clone());
     }
     step
 }

@@ -20,6 +20,7 @@ const RESERVED_PREFIXES: [&str; 4] = ["__", "_schemas", "_confluent", "_redpanda
 #[derive(Clone, Debug)]
 pub struct Selection {
     topics: Regex,
+    excluded: Option<Regex>,
     /// The alternatives of the topic pattern, read as names.
     named: BTreeSet<String>,
     groups: Option<Regex>,
@@ -32,9 +33,14 @@ impl Selection {
             return Err("the topic pattern is empty: use '.*' for all topics".to_owned());
         }
         let name = |part: &str| part.trim_matches(['(', '?', ':', ')', '^', '$']).replace('\\', "");
+        // RE2 has no look-ahead, so this one form of it cannot mean anything else.
+        let parts = spec.topics.strip_prefix("(?!(?:").and_then(|rest| rest.split_once(")$)"));
+        let (excluded, topics) =
+            parts.map_or((None, &*spec.topics), |(excluded, topics)| (Some(excluded), topics));
         Ok(Self {
-            topics: compile("topic", &spec.topics)?,
-            named: spec.topics.split('|').map(name).collect(),
+            topics: compile("topic", topics)?,
+            excluded: excluded.map(|pattern| compile("exclusion", pattern)).transpose()?,
+            named: topics.split('|').map(name).collect(),
             groups: (!spec.groups.is_empty()).then(|| compile("group", &spec.groups)).transpose()?,
         })
     }
@@ -49,7 +55,9 @@ impl Selection {
     /// Whether the pattern matches a topic that is not internal, even one with a reserved name.
     #[must_use]
     pub fn matches_topic(&self, name: &str) -> bool {
-        !INTERNAL.contains(&name) && self.topics.is_match(name)
+        !INTERNAL.contains(&name)
+            && self.topics.is_match(name)
+            && !self.excluded.as_ref().is_some_and(|excluded| excluded.is_match(name))
     }
 
     /// Whether a group's offsets are copied.

@@ -88,9 +88,9 @@ pub fn translate(
                 let is_default = defaults.iter().all(|here| here.text(name) == Some(&value));
                 if is_on_topic || !is_default || name == "cleanup.policy" {
                     result.configs.insert(name.into(), value.as_str().into());
-                    if value != given && given.parse::<u64>().is_ok() {
-                        result.deviations.push((name.to_owned(), Deviation::Adjusted(value)));
-                    }
+                }
+                if value != given && given.parse::<u64>().is_ok() {
+                    result.deviations.push((name.to_owned(), Deviation::Adjusted(value)));
                 }
             }
             Err(_) if VITAL.contains(&name) => {
@@ -151,9 +151,10 @@ fn value_here(
         | ("semel.durability", "interval" | "os")
         | ("unclean.leader.election.enable", "true") => Err(Deviation::LessDurable),
         ("min.insync.replicas", _) => {
+            // This cluster's default must not make a topic wait for every replica.
             let most = defaults
                 .iter()
-                .map(|here| here.value(MIN_INSYNC_REPLICAS))
+                .map(|here| here.value(MIN_INSYNC_REPLICAS).min(replication_factor - 1))
                 .chain(value.parse::<i32>().ok())
                 .max();
             Ok(most.unwrap_or(1).min(replication_factor).max(1).to_string())

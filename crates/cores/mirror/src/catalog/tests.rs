@@ -107,7 +107,7 @@ fn settings_in_force_are_copied() {
         ("", "log.retention.hours=1", "retention.ms=604800000"),
         ("retention.bytes", "log.retention.bytes=1", "retention.bytes=-1"),
         ("min.insync.replicas=3", "", "min.insync.replicas=2"),
-        ("min.insync.replicas=1", "min.insync.replicas=2", "min.insync.replicas=2"),
+        ("min.insync.replicas=1", "min.insync.replicas=2", "min.insync.replicas=1"),
         ("segment.bytes=100", "", "segment.bytes=1048576"),
         ("segment.bytes=18446744073709551615", "", "segment.bytes=2147483647"),
         ("delete.retention.ms:-1", "", "delete.retention.ms=9223372036854775807"),
@@ -151,8 +151,10 @@ fn findings_are_merged_and_defaults_have_none() {
         (
             "cleanup.policy=compact delete.retention.ms=1 segment.bytes=99",
             "",
-            "short_delete_retention topic_setting_adjusted",
+            "short_delete_retention compacted_way_back topic_setting_adjusted",
         ),
+        ("message.timestamp.before.max.ms=60000", "", "timestamp_limit"),
+        ("", "allow.everyone.if.no.acl.found:true authorizer.class.name:A", "open_by_default"),
         (
             "unclean.leader.election.enable:true max.message.bytes=2000000000",
             "",
@@ -213,16 +215,12 @@ fn an_offset_goes_back_only_if_it_is_an_untouched_copy() {
     check(Follow, false, &[[7, 2, 9], [3, 7, 9], [3, 3, 9], [3, 7, 9]], Ahead);
     check(Follow, true, &[[7, 2, 9]], Blocked);
     check(Follow, true, &[[7, 7, 9], [3, 7, 9]], Ahead);
-    check(ChangesOnly, false, &[[7, 2, 9]], Unchanged);
-    check(ChangesOnly, false, &[[7, 7, 9], [7, 0, 9]], Unchanged);
-    check(ChangesOnly, false, &[[7, 7, 9], [8, 7, 9], [8, 7, 9]], Write(at(8)));
-    check(ChangesOnly, false, &[[5, 5, 5], [8, 5, 6], [8, 6, 6], [8, 6, 9]], Write(at(8)));
+    check(Fill, false, &[[7, 2, 9]], Unchanged);
+    check(Fill, false, &[[7, -1, 5]], Unchanged);
+    check(Fill, false, &[[7, -1, 9]], Write(at(7)));
+    check(Fill, true, &[[7, -1, 9]], Blocked);
     check(Overwrite, false, &[[3, 7, 9]], Write(at(3)));
     check(Overwrite, true, &[[7, 3, 9]], Blocked);
-
-    let other = Committed { metadata: String::new(), ..at(3) };
-    let facts = Facts { origin: &at(3), destination: Some(&other), end: Offset(9), has_members: false };
-    assert_eq!(decide(ChangesOnly, facts, &mut Seen::absent()), Write(at(3)));
 }
 
 /// Each is `+user OPERATION kind name`, or `-user` for a DENY. A prefix ends with `>`.
@@ -274,4 +272,39 @@ fn acls_reach_no_other_topic() {
         };
         assert_eq!(select(&acls(source), &scope), Ok(acls(expected)), "{source}");
     }
+}
+
+#[test]
+fn what_has_moved_keeps_its_acls_and_the_rest_follows_the_source() {
+    let ann = "+ann READ topic hr-1, +ann READ group ann, +ann WRITE trans ann";
+    let prefix = "+eve READ topic hr->";
+    for (present, own, source, expected) in [
+        (ann, "+ann READ group ann, +ann WRITE trans ann", "", "+ann READ group ann, +ann WRITE trans ann"),
+        (
+            "+bob READ group bob, +bob READ group moved",
+            "+bob READ group bob, +bob READ group moved",
+            "",
+            "+bob READ group moved",
+        ),
+        ("", "", "+bob READ group moved, +bob READ group bob", "+bob READ group bob"),
+        (prefix, "", "", prefix),
+        (prefix, prefix, prefix, prefix),
+        (prefix, prefix, "", "+eve READ topic hr-1"),
+    ] {
+        let [present, own, source, inherited] = [present, own, source, prefix].map(acls);
+        let moved = super::acls::Moved {
+            topics: ["hr-1"].into(),
+            groups: ["moved"].into(),
+            present: present.iter().collect(),
+            own: &own,
+            inherited: inherited.iter().collect(),
+        };
+        assert_eq!(moved.adjust(source.clone(), &source, &["hr-2"].into()), acls(expected), "{own:?}");
+    }
+}
+
+#[test]
+fn a_look_ahead_excludes_topics() {
+    let selection = Selection::of(&spec("(?!(?:a|b.*)$).*|__c", "")).unwrap();
+    assert_eq!(["a", "ab", "bc", "__c"].map(|name| selection.has_topic(name)), [false, true, false, true]);
 }

@@ -5,6 +5,7 @@
 
 mod request;
 mod shell;
+mod wave;
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,6 +24,7 @@ use crate::{
     catalog::{
         Side,
         groups::{CopyMode, Groups, common_ends},
+        owners::siblings,
         some_of,
     },
     proof::{self, Observation, Obstacles},
@@ -100,16 +102,29 @@ async fn prove_and_move(
         }
     };
     none_of("groups' offsets to be stable", &groups.unstable)?;
-    check_coordinators(shell, mirror, from, &groups).await?;
+    let later = check_coordinators(shell, mirror, from, &groups).await?;
     let starts = shell.source_starts(&shell.image()).await?;
     let mut warnings = proof::compare_starts(&shell.image(), &proven, &starts)?;
 
     shell.copy_acls_and_schemas(mirror).await?;
-    let ends = common_ends(&shell.image(), shell.name(), &proven.reports);
+    let image = shell.image();
+    let mut ends = common_ends(&image, shell.name(), &proven.reports);
+    for sibling in siblings(&image, shell.name()) {
+        ends.extend(common_ends(&image, sibling, &shell.reports_of(&image, sibling).await));
+    }
+    let (moving, left_behind) = wave::select((&image, shell.name()), to, (&groups, later), &ends)?;
     let mode = if request.dry_run { CopyMode::DryRun } else { CopyMode::Follow };
-    let copied = shell.copy_groups(to, &groups, &ends, mode).await?;
+    let copied = shell.copy_groups(to, &moving, &ends, mode).await?;
     none_of("groups to have no members in the cluster that they move to", &copied.blocked)?;
-    warnings.extend(copied.warnings);
+    warnings.extend(left_behind.into_iter().chain(copied.warnings));
+    if !copied.carried.is_empty() {
+        let text =
+            "These groups read other mirrors' topics and have stopped, so their offsets are copied too";
+        warnings.push(format!("{text}: {}.", some_of(&copied.carried)));
+    }
+    if !request.dry_run {
+        shell.hand_over(to, &moving).await?;
+    }
     // A topic or a partition that this adds has no first observation, which fails the last look.
     none_of("these to be resolved", &shell.copy_topics(mirror).await?)?;
 
@@ -120,7 +135,8 @@ async fn prove_and_move(
     };
     let quiet = shell.now().monotonic - since;
     let last_look = async {
-        let active_groups = check_coordinators(shell, mirror, from, &groups).await?;
+        let last = check_coordinators(shell, mirror, from, &groups).await?;
+        let active_groups = last.tied().filter(|id| last.active.contains(id)).cloned().collect();
         Ok::<_, Error>((active_groups, shell.now().monotonic - since, observe(shell, &image).await?))
     };
     let (active_groups, elapsed, last) = timeout(shell, CLOSED_MAX, last_look)
@@ -134,18 +150,18 @@ async fn prove_and_move(
     Ok(evidence)
 }
 
-/// Returns the groups with members. A transaction that has written nothing yet would still get its markers after the move.
+/// Returns the groups as they are now. A transaction that has written nothing yet would still get its markers after the move.
 async fn check_coordinators(
     shell: &impl Shell,
     mirror: &Mirror,
     side: Side,
     first: &Groups,
-) -> Result<Vec<String>, Error> {
+) -> Result<Groups, Error> {
     none_of("open transactions to end", &shell.open_transactions(side).await?)?;
     let groups = shell.groups(side, mirror).await?;
     none_of("groups' offsets to be stable", &groups.unstable)?;
     none_of("groups to stop committing", &groups.moved_since(first))?;
-    Ok(groups.active)
+    Ok(groups)
 }
 
 /// Returns the evidence. It is stored before any transaction is aborted, so a repeated attempt still lists them.

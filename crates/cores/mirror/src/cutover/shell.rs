@@ -36,6 +36,8 @@ pub trait Shell {
 
     /// The reports of this cluster's leaders that answer, each made after its broker has applied `image`.
     async fn reports(&self, image: &ClusterImage) -> BTreeMap<TopicPartition, Report>;
+    /// The same for another mirror.
+    async fn reports_of(&self, image: &ClusterImage, mirror: &str) -> BTreeMap<TopicPartition, Report>;
     /// The ends of the source's partitions whose leaders answer.
     async fn source_ends(&self, image: &ClusterImage) -> CallResult<BTreeMap<TopicPartition, SourceEnd>>;
     /// Their log start offsets.
@@ -53,6 +55,8 @@ pub trait Shell {
         ends: &Ends,
         mode: CopyMode,
     ) -> CallResult<GroupsCopied>;
+    /// Stores the owners of the groups whose offsets were copied. If the move fails, they change again once a group runs.
+    async fn hand_over(&mut self, to: Side, groups: &Groups) -> CallResult<()>;
     /// Copies the ACLs and schemas as they are at this call, or later.
     async fn copy_acls_and_schemas(&mut self, mirror: &Mirror) -> CallResult<()>;
     /// Creates the topics and partitions that the destination lacks. Returns the problems of single topics.

@@ -52,6 +52,24 @@ fn a_tombstone_that_expired_before_it_was_copied_is_missed_by_no_leader() {
 }
 
 #[test]
+fn a_tombstone_that_another_replica_still_has_matters_only_if_the_key_was_copied() {
+    for (copied_first, unmatched_max) in [(false, 1), (false, 100), (true, 1), (true, 100)] {
+        let mut pair = Pair::new(true, "a=1 b=1 c=1");
+        if copied_first {
+            pair.copy();
+        }
+        pair.source.write("a= c= z=1");
+        let mut slower = pair.source.clone();
+        slower.clean(0, Keeps::Headers);
+        pair.expire_source(Keeps::Headers);
+        (0..3).for_each(|_| pair.copy());
+        (pair.source, pair.unmatched_max) = (slower, unmatched_max);
+        pair.change_leader();
+        if copied_first { pair.assert_stops("offset") } else { pair.assert_converges() }
+    }
+}
+
+#[test]
 fn a_tombstone_whose_commit_marker_expired_is_missed_too() {
     for changes_leader in [false, true] {
         let mut pair = Pair::copied(true, "a=1 1:a=");

@@ -193,3 +193,15 @@ fn one_wrong_log_start_offset_deletes_nothing() {
     pair.assert_converges();
     assert_eq!(pair.here.start, 0);
 }
+
+#[test]
+fn a_quota_that_withholds_every_fetch_is_named() {
+    let mut pair = Pair::copied(false, "a=1");
+    pair.source.write("b=2");
+    pair.mirror.throttled(&pair.here.local(), Offset(2), pair.now);
+    assert_eq!((pair.report().error, pair.report().progress.source_end.unwrap().0), (None, Offset(2)));
+    pair.now.monotonic += Duration::from_secs(20);
+    assert!(pair.report().error.unwrap().contains("quota"));
+    pair.assert_converges();
+    assert_eq!(pair.report().error, None);
+}

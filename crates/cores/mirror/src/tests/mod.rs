@@ -170,7 +170,7 @@ impl Pair {
 
     fn deliver(&mut self, write: &Write) {
         let response = self.source.handle(write).map_err(|code| Fault::Retry(code.to_owned()));
-        self.attempt(Job::Copy, |pair| pair.mirror.written(response?));
+        self.attempt(Job::Copy, |pair| pair.mirror.written(response?).map(drop));
     }
 
     fn time_out(&mut self) {

@@ -33,6 +33,7 @@ fn observe(pair: &Pair) -> Observation {
     let bounds = pair.source.local().bounds;
     let source = SourceEnd {
         stable: bounds.stable,
+        replicated: bounds.end,
         end: bounds.end,
         leader_epoch: LeaderEpoch(pair.source.leader_epoch),
     };
@@ -62,6 +63,28 @@ fn a_cutover_needs_every_condition() {
     assert_eq!(verdict(pair, |pair| pair.source.leader_epoch += 1), "a steady leader in the source: t-0");
     assert_eq!(verdict(pair, |pair| pair.now.monotonic += ELAPSED), "a fresh look at the source: t-0");
     assert_eq!(verdict(pair, |pair| pair.here.leader_epoch += 1), "a steady leader in this cluster: t-0");
+}
+
+#[test]
+fn records_above_the_sources_high_watermark_hold_a_cutover_up() {
+    let pair = Pair::copied(false, "a=1");
+    let mut seen = observe(&pair);
+    seen.source.get_mut(&ID).unwrap().end = Offset(2);
+    let obstacles = prove(&image(&pair, Phase::Copying), "m", &seen, &seen, ELAPSED).unwrap_err();
+    assert_eq!(obstacles.lines(), ["the source to replicate records that it has acknowledged: t-0"]);
+}
+
+#[test]
+fn another_writer_raises_the_alarm_while_copying_back() {
+    let mut pair = Pair::copied(false, "a=1");
+    pair.promote();
+    pair.here.write("b=2");
+    pair.assert_converges();
+    let alarm = |pair: &Pair| alarm(&image(pair, Phase::CopyingBack), "m", &observe(pair).source);
+    assert_eq!(alarm(&pair), None);
+    pair.source.write("c=3");
+    pair.topic.stopped = pair.settle().err();
+    assert!(alarm(&pair).unwrap().starts_with("topic t, partition 0: the source was written to"));
 }
 
 #[test]

@@ -41,10 +41,15 @@ impl Credentials {
             None if !settings.of_registry().is_empty() => (false, false),
             _ => return Err("set security.protocol to PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL".to_owned()),
         };
+        // Java ignores them, but they show that somebody expects encryption or a login.
+        let ignores_unused = settings.get("semel.ignore.unused.settings") == Some("true");
         for (is_used, prefix, protocol) in [(has_tls, "ssl.", "SSL"), (has_sasl, "sasl.", "SASL_PLAINTEXT")] {
-            if !is_used && let Some(name) = settings.first_with_prefix(prefix) {
+            if !is_used
+                && !ignores_unused
+                && let Some(name) = settings.first_with_prefix(prefix)
+            {
                 return Err(format!(
-                    "{name} has no effect unless security.protocol is {protocol} or SASL_SSL"
+                    "{name} has no effect unless security.protocol is {protocol} or SASL_SSL; to ignore it as Java does, add semel.ignore.unused.settings=true"
                 ));
             }
         }

@@ -41,6 +41,18 @@ const SUPPORTED: &[&str] = &[
     "ssl.protocol",
     "ssl.enabled.protocols",
     "enable.ssl.certificate.verification",
+    "semel.ignore.unused.settings",
+    "semel.ssl.legacy.certificates",
+];
+/// Beginnings of settings that tune Java's own machinery, and change neither whom a client trusts nor who it is.
+const JAVA_TUNING: &[&str] = &[
+    "sasl.login.connect.timeout.ms",
+    "sasl.login.read.timeout.ms",
+    "sasl.login.refresh.",
+    "sasl.login.retry.",
+    "ssl.keymanager.algorithm",
+    "ssl.secure.random.implementation",
+    "ssl.trustmanager.algorithm",
 ];
 /// An unknown name with one of these prefixes is an error. Other names are those of producers and consumers.
 const SECURITY_PREFIXES: &[&str] = &[
@@ -133,7 +145,10 @@ fn read_file(path: &Path) -> io::Result<Vec<u8>> {
 
 /// What to do about an unknown name, unless it has nothing to do with security.
 fn advice(name: &str) -> Option<String> {
-    if name.starts_with("sasl.kerberos.") {
+    // Many templates name Kerberos's service whatever the mechanism is.
+    if JAVA_TUNING.iter().any(|prefix| name.starts_with(prefix)) || name == "sasl.kerberos.service.name" {
+        None
+    } else if name.starts_with("sasl.kerberos.") {
         Some("Kerberos is not supported, so use SCRAM, PLAIN, OAUTHBEARER or a client certificate".to_owned())
     } else if name.starts_with("sasl.oauthbearer.") || name == "sasl.client.callback.handler.class" {
         Some(super::sasl::TOKEN_FILE_ADVICE.to_owned())

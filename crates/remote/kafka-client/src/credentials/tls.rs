@@ -60,16 +60,17 @@ pub(super) fn config(settings: &Settings) -> Result<ClientConfig, String> {
     if versions.is_empty() {
         return Err("ssl.enabled.protocols and ssl.protocol must allow TLSv1.2 or TLSv1.3".to_owned());
     }
-    let verify = Verify::ChainOrPinned { checks_name };
+    let verify = match settings.get("semel.ssl.legacy.certificates") {
+        None | Some("false") => Verify::ChainOrPinned { checks_name },
+        Some("true") => Verify::Legacy { checks_name },
+        Some(_) => return Err("semel.ssl.legacy.certificates must be true or false".to_owned()),
+    };
     let build = |identity| ClientOptions { roots, identity, verify, versions }.build();
     match (settings.one_of(CHAIN)?, settings.one_of(KEY)?) {
         (None, None) => build(None).map_err(|cause| cause.to_string()),
         (Some(chain), Some(key)) => {
             build(Some((certificates(settings, chain)?, private_key(settings, key)?))).map_err(|cause| {
-                format!(
-                    "{} must start with an X.509 v3 certificate for the key in {}: {cause}",
-                    chain.0, key.0
-                )
+                format!("{} must start with a certificate for the key in {}: {cause}", chain.0, key.0)
             })
         }
         (Some((name, _)), None) => {
@@ -95,8 +96,12 @@ pub(crate) fn explain(address: &str, cause: &io::Error) -> Option<Error> {
         ) => "set ssl.truststore.location to the source's CA certificate",
         rustls::Error::InvalidCertificate(
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-        ) => "use a host name in the certificate, or set ssl.endpoint.identification.algorithm to none",
-        rustls::Error::InvalidCertificate(_) => "check the broker's certificate and ssl.truststore.location",
+        ) => {
+            "use a host name in the certificate, or set semel.ssl.legacy.certificates=true if it has only a common name"
+        }
+        rustls::Error::InvalidCertificate(_) => {
+            "check the broker's certificate and ssl.truststore.location; one of version 1 needs semel.ssl.legacy.certificates=true"
+        }
         rustls::Error::AlertReceived(
             BadCertificate | CertificateExpired | CertificateRequired | CertificateUnknown | DecryptError
             | UnknownCA,

@@ -58,6 +58,11 @@ async fn a_wrong_file_is_explained_without_being_quoted() {
         (PLAIN, "sasl.pasword=HUSH", "did you mean sasl.password?"),
         (PLAIN, "sasl.username=HUSH", "set sasl.password"),
         (PLAIN, "sasl.kerberos.keytab=HUSH", "Kerberos"),
+        (
+            PLAIN,
+            "semel.ignore.unused.settings=true\nssl.ca.location=HUSH\nsasl.login.refresh.buffer.seconds=1\nsasl.username=a",
+            "set sasl.password",
+        ),
         (PLAIN, "sasl.jaas.config=M required password=\"HUSH;", "must have the form"),
         (PLAIN, "sasl.jaas.config=M required username=a password=b HUSH=c;", "only the options"),
         (PLAIN, "bootstrap.servers=HUSH:9092", "does not list"),

@@ -129,15 +129,20 @@ async fn writes_report_each_partition() {
                 topics: vec![WritableTxnMarkerTopicResult { name: "a".into(), partitions }],
             }
         });
-    broker.once(
-        ApiKey::WriteTxnMarkers,
-        respond(Response::WriteTxnMarkers(WriteTxnMarkersResponse { markers: markers.into() })),
-    );
+    broker.script(move |request| {
+        let partitions =
+            vec![ListOffsetsPartitionResponse { partition_index: 1, offset: 42, ..Default::default() }];
+        let topics = vec![ListOffsetsTopicResponse { name: "a".into(), partitions }];
+        respond(match request.key() {
+            ApiKey::ListOffsets => Response::ListOffsets(ListOffsetsResponse { topics, throttle_time_ms: 0 }),
+            _ => Response::WriteTxnMarkers(WriteTxnMarkersResponse { markers: markers.to_vec() }),
+        })
+    });
     let two = [1, 2].map(|epoch| (ProducerId(5), ProducerEpoch(epoch), CoordinatorEpoch(3)));
     let partitions = [0, 1, 2].map(|index| (target("a", index), two.to_vec()));
     assert_eq!(
         connection.write_abort_markers(&partitions).boxed().await.unwrap(),
-        [Err(fenced), Ok(()), Err(MISSING)]
+        [Err(fenced), Ok(Some(Offset(42))), Err(MISSING)]
     );
     let [Request::WriteTxnMarkers(sent)] = &broker.received(ApiKey::WriteTxnMarkers)[..] else { panic!() };
     let sent =

@@ -8,7 +8,7 @@ use semel_client::{
 use semel_explain::mirror::is_writable;
 use serde_json::json;
 
-use super::{MirrorName, find, source_address};
+use super::{MirrorName, excluding, find, source_address};
 use crate::{
     dry_run::print_dry_run,
     failure::Failure,
@@ -27,6 +27,9 @@ pub(super) struct AlterArgs {
     /// The topics to copy; those that are already mirrored stay so until you delete them here
     #[arg(long, group = "change", value_name = "REGEX")]
     topics: Option<String>,
+    /// Leave out the topics that match this expression
+    #[arg(long, value_name = "REGEX", requires = "topics")]
+    exclude: Option<String>,
     /// The groups whose offsets are copied; '' for all
     #[arg(long, group = "change", value_name = "REGEX")]
     groups: Option<String>,
@@ -56,7 +59,7 @@ impl AlterArgs {
             name: self.mirror.name,
             bootstrap_servers: self.from,
             credentials: self.credentials,
-            topics: self.topics,
+            topics: self.topics.map(|topics| excluding(topics, self.exclude.as_deref())),
             groups: self.groups,
             bytes_per_second: self.throttle.or(self.no_throttle.then_some(0)),
             skip_acls: (self.acls || self.no_acls).then_some(self.no_acls),

@@ -8,7 +8,7 @@ use semel_client::{
 use semel_input::escaped;
 use serde_json::{Value, json};
 
-use super::{MirrorName, labelled, source_address};
+use super::{MirrorName, excluding, labelled, source_address};
 use crate::{
     Global,
     failure::Failure,
@@ -24,6 +24,9 @@ pub(super) struct SourceArgs {
     /// The topics to copy: a regular expression that matches whole names
     #[arg(long, value_name = "REGEX")]
     topics: String,
+    /// Leave out the topics that match this expression; those of other mirrors are always left out
+    #[arg(long, value_name = "REGEX")]
+    exclude: Option<String>,
     /// The groups whose offsets are copied [default: all]
     #[arg(long, value_name = "REGEX")]
     groups: Option<String>,
@@ -57,7 +60,7 @@ impl SourceArgs {
         MirrorSpec {
             bootstrap_servers: self.from,
             credentials: self.credentials.unwrap_or_default(),
-            topics: self.topics,
+            topics: excluding(self.topics, self.exclude.as_deref()),
             groups: self.groups.unwrap_or_default(),
             replication_factor: self.replication_factor.map_or(0, i32::from),
             skip_acls: self.no_acls,

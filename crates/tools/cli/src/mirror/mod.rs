@@ -4,6 +4,7 @@ mod change;
 mod create;
 mod cutover;
 mod evidence;
+mod plan;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -39,6 +40,8 @@ pub struct MirrorArgs {
 enum MirrorCommand {
     /// List what a source cluster uses that Semel lacks or does differently; exit with 1 if there is a blocker
     Check(create::SourceArgs),
+    /// Show which of a source's topics have moved, and the groups and transactional producers that tie topics together
+    Plan(plan::PlanArgs),
     /// Check a source cluster, and start copying its topics with the same offsets
     Create(create::CreateArgs),
     /// List the mirrors with their phase and lag
@@ -116,6 +119,7 @@ async fn dispatch(
     let (request, outcome) = match command {
         C::Check(args) => return create::check(args, admin, io).await,
         C::Create(args) => return create::run(args, admin, global, io).await,
+        C::Plan(args) => return plan::run(args, admin, io).await,
         C::List => return status::list(admin, io).await,
         C::Describe { mirror, partitions } => {
             return status::describe(&find(admin, &mirror.name, partitions).await?, global, io);
@@ -181,6 +185,14 @@ pub(crate) async fn note_refusals(cluster: &Cluster, topic: &str, io: &mut Io) {
 async fn find(admin: &Admin, name: &str, with_partitions: bool) -> Result<MirrorStatus, Failure> {
     let found = admin.describe_mirrors(name, with_partitions).await?.pop();
     found.ok_or_else(|| Failure::other(format!("there is no mirror {name}")))
+}
+
+/// The API has one pattern, in which a look-ahead stands for the exclusion.
+fn excluding(topics: String, excluded: Option<&str>) -> String {
+    match excluded {
+        Some(excluded) => format!("(?!(?:{excluded})$){topics}"),
+        None => topics,
+    }
 }
 
 fn source_address(text: &str) -> Result<String, String> {

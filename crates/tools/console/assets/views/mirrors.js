@@ -88,7 +88,7 @@ function summary(mirror) {
     Topics: count(mirror.topics),
     "Lag in offsets": count(mirror.lag),
   });
-  return [state, card("Source", padded(settings))];
+  return [state, card("Source", padded(settings), h("a", { href: address("/mirror/plan", { id: mirror.id }) }, "What has moved"))];
 }
 
 /** @param {Mirror} mirror */

@@ -20,6 +20,7 @@ import { topicView } from "./topic.js";
 import { deletedTopicsView, topicsView } from "./topics.js";
 import { transactionsView, transactionView } from "./transactions.js";
 import { usersView } from "./users.js";
+import { wavesView } from "./waves.js";
 
 /** @import { Child } from "../lib/dom.js" */
 
@@ -50,6 +51,7 @@ const ROUTES = [
   [/^\/dead-letters$/, "/dead-letters", deadLettersView],
   [/^\/mirrors$/, "/mirrors", mirrorsView],
   [/^\/mirror$/, "/mirrors", mirrorView],
+  [/^\/mirror\/plan$/, "/mirrors", wavesView],
   [/^\/storage$/, "/storage", storageView],
   [/^\/users$/, "/users", usersView],
   [/^\/acls$/, "/acls", aclsView],

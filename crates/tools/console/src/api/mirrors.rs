@@ -1,7 +1,9 @@
 //! Mirrors of other clusters. The console only shows them.
 
 use axum::Json;
-use semel_client::mirror_v1::{Copied, Evidence, MirrorStatus, PartitionStatus, TopicStatus};
+use semel_client::mirror_v1::{
+    Copied, Evidence, MirrorStatus, PartitionStatus, PlanMoveRequest, TopicStatus,
+};
 use semel_explain::mirror::{compared, is_writable, lag, phase_name, state, total};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -18,6 +20,13 @@ pub(crate) struct MirrorQuery {
     /// The offsets of the pages of partitions and of evidence.
     partitions: Option<usize>,
     evidence: Option<usize>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct PlanQuery {
+    id: String,
+    /// The offset of the page of applications.
+    applications: Option<usize>,
 }
 
 pub(crate) async fn list(Caller(session): Caller, Params(paging): Params<Paging>) -> Reply {
@@ -68,6 +77,31 @@ pub(crate) async fn describe(
         "evidence": mirror.evidence.take().map(|found| evidence(found, &paging.at(query.evidence))),
     });
     Ok(Json(merged(row(&mirror), details)))
+}
+
+pub(crate) async fn plan(
+    Caller(session): Caller,
+    Params(query): Params<PlanQuery>,
+    Params(paging): Params<Paging>,
+) -> Reply {
+    if query.id.is_empty() {
+        return Err(Failure::not_found("there is no mirror without a name"));
+    }
+    let plan = session.cluster.admin().plan_move(&PlanMoveRequest { name: query.id, spec: None }).await?;
+    let moved = plan.topics.iter().filter(|one| one.moved).count();
+    let applications = paging.at(query.applications).of(
+        plan.applications,
+        |one| &one.name,
+        |one| json!({"name": one.name, "producer": one.producer, "moved": one.moved, "topics": one.topics}),
+    );
+    let topics = paging.of(
+        plan.topics,
+        |one| &one.name,
+        |one| json!({"name": one.name, "moved": one.moved, "mirror": given(&one.mirror)}),
+    );
+    Ok(Json(
+        json!({"moved": moved, "topicPage": topics, "applicationPage": applications, "unknown": plan.unknown}),
+    ))
 }
 
 fn row(mirror: &MirrorStatus) -> Value {

@@ -11,6 +11,7 @@ use semel_mirror::catalog::{
 };
 
 use super::Check;
+use crate::catalog::{hanging_transactions, together};
 
 impl Check<'_> {
     pub(super) async fn groups(&self) -> Result<Findings, String> {
@@ -24,6 +25,20 @@ impl Check<'_> {
                 &format!("the group pattern matches no group at the source{}", hint(&self.spec.groups)),
             );
         }
+        let readers = fetched.iter().filter(|(id, _)| self.selection.has_group(id) && !listed[*id].is_share);
+        let probes = readers.filter_map(|(id, result)| {
+            let group = result.as_ref().ok()?;
+            let (topic, _) = group.offsets.keys().find(|(topic, _)| self.topics.contains(topic.as_str()))?;
+            Some(async move { (!self.source().may_commit(group.route, id, topic).await).then_some(id) })
+        });
+        let denied =
+            together(self.source().requests_max(), Vec::from_iter(probes)).await.into_iter().flatten();
+        found.about(
+            Note,
+            "rollback_rights",
+            "for a rollback, the mirror's user will need READ on these groups",
+            denied,
+        );
         for (id, result) in &fetched {
             let mut add = |severity, kind, text: &str| found.about(severity, kind, text, [id]);
             let topics =
@@ -51,7 +66,7 @@ impl Check<'_> {
                         add(
                             Warning,
                             "group_spans_clusters",
-                            "these groups also read topics that are not mirrored",
+                            "these groups also read topics that are not in this mirror",
                         );
                     }
                     let group = &listed[id];
@@ -86,6 +101,17 @@ impl Check<'_> {
             .filter(|one| self.uses(one.topics.iter().map(|data| data.topic.as_str())) == (true, true));
         let text = "a transaction cannot span two clusters, and these transactional ids also write to topics that are not mirrored";
         found.about(Warning, "transaction_spans_clusters", text, split.map(|one| &one.transactional_id));
+        Ok(found)
+    }
+
+    pub(super) async fn hanging(&self) -> Result<Findings, String> {
+        let targets = Vec::from_iter(
+            self.topics.iter().flat_map(|&name| self.metadata.topics[name].partitions.clone()),
+        );
+        let mut found = Findings::default();
+        if let Some(text) = hanging_transactions(self.source(), &targets).await? {
+            found.add(Warning, "hanging_transaction", &text);
+        }
         Ok(found)
     }
 

@@ -1,6 +1,9 @@
 //! The format and the size of the source's records.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use semel_kafka_client::{FetchOptions, Position, Target};
 use semel_kafka_wire::{ErrorCode, messages::DescribeLogDirsRequest};
@@ -12,16 +15,17 @@ use semel_mirror::catalog::findings::{
 use super::{Check, LACKS_READ, refused};
 use crate::catalog::{SOURCE_REQUESTS_MAX, coordinators::unless, together};
 
-const SAMPLED_TOPICS_MAX: usize = 256;
+/// For each of the source's brokers.
+const SAMPLED_PARTITIONS_MAX: usize = 256;
 const SAMPLE_BYTES: u32 = 64 << 10;
 /// The position of the format's version, which is the same in all formats.
 const MAGIC_AT: usize = 16;
 
 impl Check<'_> {
-    /// Reads the oldest batch of one partition of each topic, which also shows whether the leaders can be reached.
+    /// Reads the oldest batch of some partitions of each topic, which also shows whether the leaders can be reached.
     pub(super) async fn sample(&self) -> Result<Findings, String> {
         let (mut found, mut by_leader) = (Findings::default(), BTreeMap::<_, Vec<_>>::new());
-        for (index, &name) in self.topics.iter().enumerate() {
+        for &name in &self.topics {
             let partitions = &self.metadata.topics[name].partitions;
             let offline =
                 partitions.iter().filter(|one| one.leader < 0).map(|one| format!("{name}-{}", one.partition));
@@ -31,9 +35,7 @@ impl Check<'_> {
                 "these partitions have no leader at the source",
                 offline,
             );
-            if let Some(target) =
-                partitions.iter().find(|one| one.leader >= 0).filter(|_| index < SAMPLED_TOPICS_MAX)
-            {
+            for target in partitions.iter().filter(|one| one.leader >= 0) {
                 by_leader.entry(target.leader).or_default().push(target.clone());
             }
         }
@@ -55,10 +57,19 @@ impl Check<'_> {
     ) -> Result<Findings, semel_kafka_client::Error> {
         let mut connection = self.cluster.connect(leader).await?;
         let starts = connection.list_offsets(&targets, Position::Earliest).await?;
-        let wanted = Vec::from_iter(
-            targets.into_iter().zip(starts).filter_map(|(target, start)| Some((target, start.ok()?))),
+        let ends = connection.list_offsets(&targets, Position::HighWatermark).await?;
+        let ranges = targets.into_iter().zip(starts.into_iter().zip(ends));
+        let mut wanted = Vec::from_iter(
+            ranges.filter_map(|(target, (start, end))| Some((start.ok()? == end.ok()?, target, start.ok()?))),
         );
-        let max_bytes = SAMPLE_BYTES * SAMPLED_TOPICS_MAX as u32;
+        // An empty partition shows only the right to read. Each topic comes once before any comes again.
+        wanted.sort_by_key(|(is_empty, target, _)| (*is_empty, target.partition));
+        let mut topics = BTreeSet::new();
+        let (first, further): (Vec<_>, Vec<_>) =
+            wanted.into_iter().partition(|(_, target, _)| topics.insert(target.topic.clone()));
+        let wanted = first.into_iter().chain(further).take(SAMPLED_PARTITIONS_MAX);
+        let wanted = Vec::from_iter(wanted.map(|(_, target, start)| (target, start)));
+        let max_bytes = SAMPLE_BYTES * SAMPLED_PARTITIONS_MAX as u32;
         let options = FetchOptions {
             read_committed: false,
             max_wait: Duration::ZERO,

@@ -27,19 +27,29 @@ use super::{
     BATCH, Side, broker_settings,
     coordinators::Coordinators,
     metadata_of, newest,
-    topics::{BROKER, TOPIC, describe, described, replication_factor, topic_defaults},
+    topics::{BROKER, TOPIC, describe, described, is_of_other_wave, replication_factor, topic_defaults},
 };
 use crate::node::Node;
 
 /// Other products have no Kafka version, so a source is judged by the requests that it supports.
 const REQUIRED: [(ApiKey, i16); 7] = [
-    (ApiKey::Fetch, 10),
-    (ApiKey::ListOffsets, 4),
-    (ApiKey::Metadata, 7),
-    (ApiKey::OffsetFetch, 7),
+    (ApiKey::Fetch, 5),
+    (ApiKey::ListOffsets, 2),
+    (ApiKey::Metadata, 4),
+    (ApiKey::OffsetFetch, 2),
     (ApiKey::FindCoordinator, 1),
     (ApiKey::ListGroups, 0),
     (ApiKey::DescribeConfigs, 1),
+];
+/// What a source without one of these cannot tell.
+const WANTED: [(ApiKey, i16, &str); 3] = [
+    (ApiKey::Fetch, 10, "it cannot serve topics that are compressed with zstd"),
+    (ApiKey::Metadata, 7, "it reports no leader epochs, so a cutover cannot see a change of its leaders"),
+    (
+        ApiKey::OffsetFetch,
+        7,
+        "it does not report offsets that are in an open transaction, so stop such applications before the cutover",
+    ),
 ];
 /// For the parts that the check can do without.
 const OPTIONAL_TIMEOUT: Duration = Duration::from_secs(15);
@@ -72,35 +82,36 @@ pub(crate) async fn check(
     let mut response = CheckSourceResponse::default();
     if missing.is_empty() {
         let metadata = metadata_of(cluster, None).await?;
-        let topics = BTreeSet::from_iter(
-            metadata
-                .topics
-                .iter()
-                .filter(|(name, topic)| !topic.is_internal && selection.has_topic(name))
-                .map(|(name, _)| name.as_str()),
-        );
+        let image = node.image();
+        let selected =
+            metadata.topics.iter().filter(|(name, topic)| !topic.is_internal && selection.has_topic(name));
+        let (taken, topics): (BTreeSet<_>, BTreeSet<_>) = selected
+            .map(|(topic, _)| topic.as_str())
+            .partition(|topic| is_of_other_wave(&image, name, &metadata, topic));
         response.source_cluster_id.clone_from(&metadata.cluster_id);
         response.topics = topics
             .iter()
             .map(|&name| (name.to_owned(), metadata.topics[name].partitions.len() as i32))
             .collect();
-        let check = Check {
-            node,
-            cluster,
-            spec,
-            selection: &selection,
-            image: node.image(),
-            metadata: &metadata,
-            topics,
-        };
+        let check = Check { node, cluster, spec, selection: &selection, image, metadata: &metadata, topics };
         found = Box::pin(check.run(name)).await?;
+        found.about(
+            Note,
+            "other_waves",
+            "these topics belong to another mirror or have already moved, and are left out",
+            taken,
+        );
+        for (key, version, consequence) in WANTED {
+            if newest(cluster, key).await? < Some(version) {
+                found.add(
+                    Warning,
+                    "source_limited",
+                    &format!("the source lacks {key} v{version}: {consequence}"),
+                );
+            }
+        }
     }
-    found.about(
-        Blocker,
-        "source_too_old",
-        "a mirror needs Kafka 2.8 or later, and the source lacks these requests",
-        missing,
-    );
+    found.about(Blocker, "source_too_old", "the source lacks these requests, which a mirror needs", missing);
     response.findings.extend(found.finish().map(|(severity, kind, message)| {
         let severity = match severity {
             Blocker => Severity::Blocker,
@@ -137,6 +148,7 @@ impl Check<'_> {
             ("broker settings", self.broker().boxed()),
             ("groups", self.groups().boxed()),
             ("transactions", self.transactions().boxed()),
+            ("hanging transactions", self.hanging().boxed()),
             ("SCRAM users", self.users().boxed()),
             ("quotas", self.quotas().boxed()),
         ];
@@ -167,10 +179,10 @@ impl Check<'_> {
             .map(|(name, _)| name.as_str());
         if self.topics.is_empty() {
             let (count, hint) = (visible.clone().count(), hint(&self.spec.topics));
-            found.add(Blocker, "no_topics", &format!("the topic pattern matches no whole topic name at the source, where the mirror's user can see {count}{hint}"));
+            found.add(Blocker, "no_topics", &format!("the topic pattern matches no whole name of a topic that has yet to move at the source, where the mirror's user can see {count}{hint}"));
         }
         let reserved =
-            visible.filter(|name| self.selection.matches_topic(name) && !self.topics.contains(name));
+            visible.filter(|name| self.selection.matches_topic(name) && !self.selection.has_topic(name));
         found.about(Note, "reserved_topics", "these topics belong to the source's own services, and are copied only if the pattern spells out their names", reserved);
         let conflicts = self.topics.iter().filter(|&&name| {
             let id = self.metadata.topics[name].id;

@@ -62,7 +62,7 @@ impl Check<'_> {
             found.about(
                 Note,
                 "rollback_rights",
-                "for a rollback, the mirror's user will need READ on the groups and these rights",
+                "for a rollback, the mirror's user will need these rights",
                 needed,
             );
         }
@@ -112,6 +112,13 @@ impl Check<'_> {
             "Semel has only principals of the type User, so the ACLs of these apply to nobody",
             foreign,
         );
+        let principals = copies.iter().map(|acl| &acl.entry.principal);
+        found.about(
+            Warning,
+            "acl_account_ids",
+            "these principals look like Confluent Cloud's account ids, while clients log in with API keys: give them the same names here, or add ACLs for their new names",
+            principals.filter(|principal| is_account_id(principal)),
+        );
         match self.image.access_control().filter(|access| access.is_enforced) {
             None if !copies.is_empty() => {
                 found.add(Warning, "acls_not_enforced", "the source has ACLs, and this cluster does not enforce any, so everyone can read the copies: see authorizer.class.name and semel.acl.mode");
@@ -159,4 +166,12 @@ impl Check<'_> {
         }
         Ok(found)
     }
+}
+
+/// Such as `User:123456`, `User:sa-x1y2z3` or `User:u-x1y2z3`.
+fn is_account_id(principal: &str) -> bool {
+    let name = principal.strip_prefix(USER).unwrap_or_default();
+    let id = ["sa-", "u-", "pool-"].iter().find_map(|prefix| name.strip_prefix(prefix));
+    name.parse::<u64>().is_ok()
+        || id.is_some_and(|id| (4..=8).contains(&id.len()) && id.contains(|one: char| one.is_ascii_digit()))
 }

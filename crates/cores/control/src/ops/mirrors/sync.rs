@@ -133,11 +133,16 @@ pub(super) fn acls(
 ) -> Result<Vec<Acl>, Error> {
     wanted.iter().try_for_each(Acl::validate).map_err(|why| Error::InvalidRequest(why.to_string()))?;
     let (image, owned) = (changes.image().clone(), BTreeSet::from_iter(owned));
-    let shared: BTreeSet<_> =
-        image.mirrors().filter(|(name, _)| &***name != mirror).flat_map(|(_, other)| &other.acls).collect();
+    let others = || image.mirrors().filter(|(name, _)| &***name != mirror).map(|(_, other)| other);
+    let shared: BTreeSet<_> = others().flat_map(|other| &other.acls).collect();
+    // A mirror of this source that was cut over no longer follows it. This one keeps what has moved with that.
+    let source = image.mirror(mirror).map(|own| &own.source_cluster_id);
+    let following =
+        others().filter(|other| other.phase.precedes_cutover() || Some(&other.source_cluster_id) != source);
+    let needed: BTreeSet<_> = following.flat_map(|other| &other.acls).collect();
     let is_ours = |acl: &Acl| owned.contains(acl) || shared.contains(acl) || !image.acls().contains(acl);
     let wanted: BTreeSet<_> = wanted.into_iter().filter(is_ours).collect();
-    for acl in owned.into_iter().filter(|acl| !wanted.contains(acl) && !shared.contains(acl)) {
+    for acl in owned.into_iter().filter(|acl| !wanted.contains(acl) && !needed.contains(acl)) {
         changes.push(Record::AclChange { acl: acl.clone(), deleted: true });
     }
     for acl in wanted.iter().filter(|acl| !image.acls().contains(acl)) {
