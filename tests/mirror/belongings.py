@@ -7,9 +7,8 @@ from confluent_kafka.admin import AclBinding, AclBindingFilter, AclOperation, Ac
 from tests.rig import clients
 from tests.rig.cluster import Cluster
 from tests.rig.net import fetch
-from tests.rig.wait import TIMEOUT_S
 
-from .clusters import FarKafka, registry_url
+from .clusters import AUTHORIZER, FarKafka, registry_url
 
 LITERAL, ALLOW = ResourcePatternType.LITERAL, AclPermissionType.ALLOW
 
@@ -27,10 +26,16 @@ def tidy(source: FarKafka, topic: str) -> None:
     fetch(Request(f"{source.registry}/subjects/{topic}-value", method="DELETE"))
 
 
-def check(target: Cluster, topic: str) -> None:
-    admin = clients.AdminClient(clients.connection(target))
-    assert len(acls := admin.describe_acls(owned_by(topic)).result(TIMEOUT_S)) == 3, acls
-    assert json.loads(fetch(f"{registry_url(target)}/subjects/{topic}-value/versions")) == [1]
+def check(target: Cluster, topics: list[str]) -> None:
+    """ACLs are stored at any time, and listed only with an authorizer. With one, the mirror would need a login for the registry."""
+    target.configure(AUTHORIZER)
+    target.restart()
+    for topic in topics:
+        assert target.semel("acl", "list").count(f'"User:{topic}"') == 3, target.semel("acl", "list")
+        assert json.loads(fetch(f"{registry_url(target)}/subjects/{topic}-value/versions")) == [1]
+    for name in AUTHORIZER:
+        del target.brokers[0].settings[name]
+    target.restart()
 
 
 def owned_by(topic: str) -> AclBindingFilter:

@@ -73,8 +73,8 @@ class Team:
         """A job that has moved before its input can start only when the copy and its offsets are there."""
         source, target = self.mirror.source, self.mirror.target
         self.mirror.await_same_ends(self.topic)
-        group = f"{self.topic}-job"
-        until(f"the offsets of {group}", lambda: clients.committed(source, group, self.topic) == clients.committed(target, group, self.topic))
+        job = f"{self.topic}-job", self.topic
+        until(f"the offsets in {self.topic}", lambda: clients.committed(source, *job) == clients.committed(target, *job))
 
     def work(self, limit: int) -> None:
         """Processes up to so many records, of those that its cluster has."""
@@ -105,7 +105,7 @@ class Team:
 
 
 def waves(mirror: Mirror) -> None:
-    """Three teams with chained exactly-once jobs move in any order, and one goes back and comes again. SEMEL_WAVES=FIRST,COUNT picks the seeds."""
+    """Three teams with chained exactly-once jobs move in any order, and one goes back. SEMEL_WAVES=FIRST,COUNT picks the seeds."""
     first, count = map(int, os.environ.get("SEMEL_WAVES", "1,1").split(","))
     for seed in range(first, first + count):
         story(mirror, seed)
@@ -143,9 +143,9 @@ def story(mirror: Mirror, seed: int) -> None:
             team.mirror.await_same_ends(team.topic)
             team.mirror.check_records(team.topic)
             assert not team.mirror.status()["alarm"]
-            if team.far:
-                belongings.check(mirror.target, team.topic)
             team.mirror.run("delete", "--yes")
+        if teams[0].far:
+            belongings.check(mirror.target, [team.topic for team in teams])
         print(f"seed {seed}: {len(orders)} orders are exact after {len(told)} steps")
     except Exception as error:
         error.add_note(f"seed {seed}, after: {', '.join(told)}")

@@ -16,7 +16,7 @@ impl Handler<'_> {
         let mut config = self.state.effective_config(subject);
         if let Some(name) = self.own_scope(subject) {
             // The level is returned even if it is inherited, because clients fail without one.
-            let own = self.state.config(subject).ok_or_else(|| Error::NoConfig(name))?;
+            let own = self.state.config(subject).ok_or(Error::NoConfig(name))?;
             (config.normalize, config.group) = (own.normalize, own.group.clone());
         }
         Ok(Decision::json(&config))
@@ -55,7 +55,7 @@ impl Handler<'_> {
     pub(super) fn get_mode(&self, subject: Option<&Subject>) -> Result<Decision> {
         self.require(Access::ReadConfig, subject)?;
         let mode = match self.own_scope(subject) {
-            Some(name) => self.state.mode(subject).ok_or_else(|| Error::NoMode(name))?,
+            Some(name) => self.state.mode(subject).ok_or(Error::NoMode(name))?,
             None => self.state.effective_mode(subject),
         };
         Ok(Decision::json(&json!({"mode": mode})))
