@@ -115,6 +115,16 @@ impl Registry {
         })
     }
 
+    /// Errors: a URL names a context other than the default one, whose settings would pass for the whole registry's.
+    pub fn require_whole(&self) -> Result<(), Error> {
+        let mut named = self.instances.iter().filter_map(|instance| instance.url.rsplit_once("/contexts/"));
+        named.find(|(_, context)| !matches!(*context, "." | ":.:")).map_or(Ok(()), |(whole, context)| {
+            Err(Error::invalid(format!(
+                "the URL names the context {context}, but all contexts are copied together: use {whole}"
+            )))
+        })
+    }
+
     /// A copy that sends these credentials.
     #[must_use]
     pub fn with_authorization(&self, authorization: Option<Authorization>) -> Self {

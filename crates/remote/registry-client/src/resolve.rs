@@ -40,9 +40,10 @@ impl Registry {
     pub async fn schema(&self, id: SchemaId) -> Result<Resolved, Error> {
         let SchemaId::Id(number) = id else { return self.resolve("", self.definition(id).await?).await };
         let Found { definition, other_contexts } = self.get(&format!("/schemas/ids/{number}")).await?;
-        if let Some(other) = other_contexts.first() {
+        if !other_contexts.is_empty() {
             return Err(Error::invalid(format!(
-                "schema {id} differs between contexts; add /contexts/{other} to the registry's URL, or /contexts/:.: for the default context"
+                "schema {id} differs between contexts; add /contexts/ and its producer's context to the registry's URL: :.: for the default one, or {}",
+                other_contexts.join(", ")
             )));
         }
         self.resolve("", definition).await

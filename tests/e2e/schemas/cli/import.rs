@@ -120,6 +120,11 @@ fn a_source_needs_only_the_basic_calls() -> Result<()> {
         "",
         &["is not Semel's"],
     )?;
+    cli.fails(
+        &format!("schema import --from {source}/contexts/.dev"),
+        "",
+        &["all contexts are copied together"],
+    )?;
     Ok(())
 }
 

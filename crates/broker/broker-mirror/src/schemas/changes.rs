@@ -27,6 +27,8 @@ pub(super) struct Changes {
     pub(super) conflicts: Vec<String>,
     /// Features that are left out.
     pub(super) unsupported: Vec<String>,
+    /// Versions that the destination lacks although nothing conflicts, because of who owns their subjects.
+    pub(super) missed: Vec<String>,
 }
 
 impl Changes {
@@ -89,7 +91,13 @@ impl Changes {
         );
         let conflicts = BTreeSet::from_iter(&plan.conflicts);
         let unsupported = plan.problems.into_iter().filter(|problem| !conflicts.contains(problem)).collect();
-        Self { writes, in_sync: plan.already_present, conflicts: plan.conflicts, unsupported }
+        Self {
+            writes,
+            in_sync: plan.already_present,
+            conflicts: plan.conflicts,
+            unsupported,
+            missed: Vec::new(),
+        }
     }
 }
 

@@ -49,6 +49,7 @@ impl Addresses {
         let is_here = matches!(side, Side::Here);
         let Address { urls, ca_file, login } = if is_here { &self.here } else { &self.source };
         let mut registry = Registry::new(urls, ca_file.clone()).map_err(|error| error.message)?;
+        registry.require_whole().map_err(|error| explain(side, &error))?;
         if is_here && login.is_none() {
             registry = registry
                 .with_header(identity::SCHEMA_READER_HEADER, || identity::own().schema_reader_header());
@@ -100,7 +101,9 @@ impl Address {
 
     async fn of_broker(node: &Node) -> Result<Self, String> {
         let settings = &node.membership.settings;
-        let urls = settings.value(URL).join(",");
+        // The context is the one that brokers validate with.
+        let whole = |url: &str| url.rsplit_once("/contexts/").map_or(url, |(whole, _)| whole).to_owned();
+        let urls = Vec::from_iter(settings.value(URL).iter().map(|url| whole(url))).join(",");
         if urls.is_empty() {
             return Err(format!(
                 "this cluster has no schema registry to copy to; start one, and set {} on every broker",

@@ -71,6 +71,11 @@ impl SchemaCopier {
         self.last.clone().unwrap_or(Ok(0))
     }
 
+    /// The versions that the last pass has left out, unless another is running.
+    pub(crate) fn missed(&self) -> &[String] {
+        self.idle.as_ref().map_or(&[], |session| &session.missed)
+    }
+
     /// Cancel-safe: the pass goes on.
     async fn finish_pass(&mut self) {
         let Some(running) = &mut self.running else { return };

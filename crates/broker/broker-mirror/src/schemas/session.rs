@@ -28,6 +28,8 @@ pub(super) struct Session {
     pub(super) here: RegistryView,
     /// Of the last pass.
     pub(super) result: Result<usize, String>,
+    /// Of the last pass: [`Changes::missed`].
+    pub(super) missed: Vec<String>,
     pub(super) owners: Owners,
     is_back: bool,
     /// Whether no subject of the source can have been left in `IMPORT` mode.
@@ -43,6 +45,7 @@ impl Session {
             source: RegistryView::new(addresses.client(Side::Source)?),
             here: RegistryView::new(addresses.client(Side::Here)?),
             result: Ok(0),
+            missed: Vec::new(),
             owners: Owners::default(),
             is_back: matches!(to, Side::Source),
             are_modes_restored: false,
@@ -82,12 +85,12 @@ impl Session {
         let owners = self.owners.clone();
         let compare = move || {
             if is_back {
-                owners.protect(&mut here, &source, Side::Source);
-                Changes::back(here, source, is_semel)
+                let missed = owners.protect(&mut here, &source, Side::Source);
+                Changes { missed, ..Changes::back(here, source, is_semel) }
             } else {
-                owners.protect(&mut source, &here, Side::Here);
-                removed.retain(|name, _| owners.follows_deletion(&name.subject));
-                Changes::forward(source, &removed, here)
+                let (missed, in_use) = (owners.protect(&mut source, &here, Side::Here), owners.in_use(&here));
+                removed.retain(|name, _| !in_use.contains(name));
+                Changes { missed, ..Changes::forward(source, &removed, here) }
             }
         };
         spawn_blocking(compare).await.map_err(|error| format!("cannot compare the schemas: {error}"))
@@ -109,14 +112,17 @@ impl Session {
             self.next_pass = pause_end(began);
         }
         for _ in 0..ROUNDS_MAX {
-            let Changes { writes, in_sync, conflicts, unsupported } = self.compare().await?;
+            let Changes { writes, in_sync, conflicts, unsupported, missed } = self.compare().await?;
             if unsupported != self.unsupported && !unsupported.is_empty() {
                 tracing::warn!(
                     features = some_of(unsupported.iter()),
                     "a mirror leaves out features of a schema registry"
                 );
             }
-            self.unsupported = unsupported;
+            if missed != self.missed && !missed.is_empty() {
+                tracing::warn!(versions = some_of(missed.iter()), "a mirror does not copy some schemas");
+            }
+            (self.unsupported, self.missed) = (unsupported, missed);
             if !writes.is_empty() {
                 self.write(writes).await?;
             } else if conflicts.is_empty() {

@@ -139,6 +139,14 @@ impl<'a> Plan<'a> {
     }
 
     fn add_warnings(&mut self, source: &Snapshot, target: &Snapshot) {
+        let is_live =
+            |stored: &StoredVersion| target.versions.get(&stored.name()).is_some_and(|copy| !copy.deleted);
+        let deleted = self.versions.iter().filter(|stored| stored.deleted && is_live(stored));
+        for subject in BTreeSet::from_iter(deleted.map(|stored| &stored.version.subject)) {
+            self.warnings.push(format!(
+                "the import soft-deletes versions of subject '{subject}', as the source has; producers that use them here will fail"
+            ));
+        }
         let subjects: BTreeSet<_> = source.versions.keys().map(|name| &name.subject).collect();
         for (key @ (scope, name), value) in &target.configs {
             // The registry reports the default level as if it were set.
@@ -256,7 +264,7 @@ fn references_first(source: &Snapshot) -> Vec<(&SubjectVersion, &StoredVersion)>
     ordered
 }
 
-fn references(stored: &StoredVersion) -> impl Iterator<Item = SubjectVersion> {
+pub(super) fn references(stored: &StoredVersion) -> impl Iterator<Item = SubjectVersion> {
     stored.version.definition.references.iter().map(|reference| SubjectVersion {
         subject: qualify(&reference.subject, &stored.version.subject),
         version: reference.version,

@@ -9,7 +9,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use semel_subjects::{ExportedVersion, Skipped, State, split_context};
 use serde_json::{Map, Value};
 
-use super::plan::is_valid_subject;
+use super::plan::{is_valid_subject, references};
 use crate::{
     Definition, Deleted, Error, Registry, SchemaVersion, StoredVersion, SubjectVersion, optional, retry,
 };
@@ -102,6 +102,19 @@ impl Snapshot {
     /// The whole registry, and the contexts and subjects that have versions.
     pub fn scopes(&self) -> BTreeSet<Scope> {
         scopes_of(self.versions.keys().map(|name| &name.subject))
+    }
+
+    /// These versions, and all that they reference directly or indirectly.
+    pub fn with_references(&self, mut names: Vec<SubjectVersion>) -> BTreeSet<SubjectVersion> {
+        let mut found = BTreeSet::new();
+        while let Some(name) = names.pop() {
+            if let Some(stored) = self.versions.get(&name)
+                && found.insert(name)
+            {
+                names.extend(references(stored));
+            }
+        }
+        found
     }
 
     /// Adds or replaces a version.

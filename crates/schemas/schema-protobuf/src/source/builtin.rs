@@ -1,9 +1,11 @@
-//! The files that clients import without a reference, besides `google/protobuf/*`, which the library has.
+//! The files that clients import without a reference, besides those of `google/protobuf/` that the library has.
 
 pub(super) fn text(path: &str) -> Option<String> {
     let (folder, name) = path.strip_suffix(".proto")?.rsplit_once('/')?;
     let body = match (folder, name) {
         ("google/type", _) => google_type(name)?,
+        // They declare only features for generated code, which an edition loses when it is read.
+        ("google/protobuf", "cpp_features" | "go_features" | "java_features") => "",
         ("confluent", "meta") => META,
         ("confluent/type", "decimal") => {
             "message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }"

@@ -31,6 +31,13 @@ fn an_edition_is_stored_as_it_is_and_has_its_records() {
 }
 
 #[test]
+fn an_edition_can_set_the_features_of_a_language() {
+    let text = "edition = '2023'; import 'google/protobuf/go_features.proto';
+        option features.(pb.go).api_level = API_OPAQUE; message M { int32 a = 1; }";
+    assert_eq!(schema(text).decode(&[0], &[8, 1]).unwrap(), r#"{"a":1}"#);
+}
+
+#[test]
 fn options_that_cannot_be_resolved_do_not_hide_the_records() {
     for body in [
         "import 'buf/validate.proto'; message M { string a = 1 [(buf.validate.field).string.min_len = 1]; }",

@@ -64,6 +64,7 @@ pub(super) async fn run(
     global: &Global,
     io: &mut Io,
 ) -> Result<(), Failure> {
+    target.require_whole()?;
     if !target.is_semel().await? {
         return Err(Failure::other(format!(
             "{target} is not Semel's schema registry; --registry is the target, and --from the source"
@@ -190,6 +191,7 @@ impl ImportArgs {
         }
         let mut source = Registry::new(self.from.as_deref().unwrap_or_default(), self.from_ca_file.clone())?
             .with_timeout(global.timeout());
+        source.require_whole()?;
         if let Some(secret) =
             registry::secret(&self.from_user, &self.from_password_file, &self.from_token_file, io)?
         {
