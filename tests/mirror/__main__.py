@@ -16,16 +16,17 @@ from pathlib import Path
 from tests.rig import ROOT
 from tests.rig.cluster import Cluster
 
+from .bystanders import bystanders
 from .clusters import DEV, SEPARATE, WITH_REGISTRY, FarKafka, Kafka
 from .command import Mirror
 from .copying import changes, codecs, gaps, throttle
 from .failures import disaster, recreated
-from .moving import producer_ids, round_trip, writers
+from .moving import producer_ids, purges, round_trip, writers
 from .streams import streams
 from .waves import waves
 
 # The scenarios of a stage run at the same time, from one source. The later ones kill it.
-STAGES = [[round_trip, writers, producer_ids, codecs, gaps, changes, throttle, recreated, waves], [disaster], [streams]]
+STAGES = [[round_trip, writers, producer_ids, codecs, gaps, changes, throttle, recreated, purges, waves, bystanders], [disaster], [streams]]
 SCENARIOS = {scenario.__name__: scenario for stage in STAGES for scenario in stage}
 
 
@@ -73,7 +74,7 @@ def main() -> int:
 
         def mirror_of(name: str) -> Mirror:
             # These kill their target.
-            owner = name if name in ("producer_ids", "streams", "waves") else "target"
+            owner = name if name in ("producer_ids", "streams", "waves", "bystanders") else "target"
             if owner not in targets:
                 shape, settings = SEPARATE if options.separate or name == "streams" else DEV
                 if options.source == "far":

@@ -87,3 +87,24 @@ def producer_ids(mirror: Mirror) -> None:
         assert clients.values(target, topic, partition) == ["theirs", "ours"]
     mirror.move("rollback")
     mirror.check_records(topic)
+
+
+def purges(mirror: Mirror) -> None:
+    """The way back repeats what Kafka Streams deletes of a repartition topic, and no other deletion."""
+    source, target, topics = mirror.source, mirror.target, ("purges-app-repartition", "purges-orders")
+    for topic in topics:
+        clients.create(source, topic, settings={"retention.ms": "-1"})
+        raw.produce(source, topic, numbers(0, 10))
+    mirror.create()
+    mirror.await_same_ends(topics[1])
+    mirror.move("cutover")
+    mirror.run("copy-back")
+    for topic in topics:
+        raw.produce(target, topic, numbers(10, 20))
+        mirror.await_same_ends(topic)
+        assert raw.delete_records(target, topic, 20) == 0
+    until("the purge at the source", lambda: raw.offset(source, topics[0], 0, -2) == 20, 1)
+    raw.produce(target, topics[0], numbers(20, 30))
+    mirror.move("rollback")
+    mirror.check_records(topics[0])
+    clients.check_equal(topics[1], numbers(0, 20), clients.values(source, topics[1]))

@@ -11,12 +11,12 @@ import org.apache.kafka.streams.state.KeyValueStore;
 /**
  * Groups numbers by their remainder, and writes "NUMBER TOTAL" for each, with the running total of its group.
  *
- * <p>Its arguments are the bootstrap addresses and the state directory.
+ * <p>Its arguments are the bootstrap addresses, the state directory, the application id, and the input and output topics.
  */
 public class Totals {
     public static void main(String[] arguments) {
         var settings = new Properties();
-        settings.put("application.id", "streams-app");
+        settings.put("application.id", arguments[2]);
         settings.put("bootstrap.servers", arguments[0]);
         settings.put("state.dir", arguments[1]);
         settings.put("processing.guarantee", "exactly_once_v2");
@@ -33,11 +33,11 @@ public class Totals {
         var store = Materialized.<String, String, KeyValueStore<Bytes, byte[]>>as("totals")
             .withLoggingEnabled(Map.of("segment.ms", "5000", "min.cleanable.dirty.ratio", "0.01"));
         var builder = new StreamsBuilder();
-        builder.<String, String>stream("streams-input")
+        builder.<String, String>stream(arguments[3])
             .groupBy((key, number) -> Long.toString(Long.parseLong(number) % 17))
             .aggregate(() -> "0 0", (key, number, last) -> number + " " + (Long.parseLong(last.split(" ")[1]) + Long.parseLong(number)), store)
             .toStream()
-            .to("streams-output");
+            .to(arguments[4]);
         var streams = new KafkaStreams(builder.build(), settings);
         streams.setUncaughtExceptionHandler(error -> StreamThreadExceptionResponse.REPLACE_THREAD);
         Runtime.getRuntime().addShutdownHook(new Thread(streams::close));

@@ -14,6 +14,6 @@ def build(classes: Path) -> None:
     subprocess.run(["javac", "-proc:none", "-cp", LIBS, "-d", classes, Path(__file__).with_name("Totals.java")], check=True)
 
 
-def command(classes: Path, bootstrap: str, data: Path) -> list[object]:
+def command(classes: Path, bootstrap: str, data: Path, names: tuple[str, str, str] = (GROUP, INPUT, OUTPUT)) -> list[object]:
     return [*JAVA, f"-Djava.io.tmpdir={data}", f"-Dlog4j2.configurationFile={ROOT}/.tools/kafka/log4j2-warn.yaml",
-            "-cp", f"{classes}:{LIBS}", "Totals", bootstrap, data / "state"]
+            "-cp", f"{classes}:{LIBS}", "Totals", bootstrap, data / "state", *names]

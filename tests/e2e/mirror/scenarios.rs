@@ -39,7 +39,7 @@ fn long_every_scenario_from_kafka_2() -> Result<()> {
 }
 
 #[test]
-fn long_teams_move_in_waves_from_three_distant_brokers() -> Result<()> {
+fn long_java_streams_and_two_other_teams_move_in_waves_from_three_distant_brokers() -> Result<()> {
     run("far", &["waves"])
 }
 

@@ -80,6 +80,10 @@ pub(crate) async fn offset_fetch(
         answer
     });
     let mut groups: Vec<_> = groups.collect();
+    // A mirror marks its copies with a lower one.
+    for one in groups.iter_mut().flat_map(|group| &mut group.topics).flat_map(|topic| &mut topic.partitions) {
+        one.committed_leader_epoch = one.committed_leader_epoch.max(-1);
+    }
     records.move_over_final_holes(&mut groups).await;
     if call.version >= SEVERAL_GROUPS_FROM {
         return OffsetFetchResponse { groups, ..Default::default() };

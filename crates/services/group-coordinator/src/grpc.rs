@@ -347,7 +347,8 @@ impl<S: Shards> GroupService for Groups<S> {
                             Ok(None) => none,
                             Ok(Some(offset)) => GroupOffset {
                                 offset: offset.offset.0,
-                                leader_epoch: offset.leader_epoch.0,
+                                // A mirror marks its copies with a lower one.
+                                leader_epoch: offset.leader_epoch.0.max(-1),
                                 metadata: offset.metadata.to_string(),
                                 ..none
                             },

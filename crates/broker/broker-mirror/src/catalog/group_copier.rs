@@ -14,9 +14,10 @@ use semel_kafka_wire::{
 };
 use semel_metadata::config::broker::OFFSETS_RETENTION_MINUTES;
 use semel_mirror::catalog::{
-    groups::{CopyMode, Ends, Groups, GroupsCopied, Offsets},
-    offsets::{Committed, Facts, Rule, Seen, Step, decide},
-    owners::{Owner, sums},
+    commits::{Commit, GroupMemory, Plan, Round, Standing},
+    groups::{CopyMode, Ends, Group, Groups, GroupsCopied},
+    offsets::{COPIED_EPOCH, Committed, Rule},
+    owners::{Owner, marks_copies},
     some_of,
 };
 use semel_model::Offset;
@@ -30,44 +31,21 @@ use super::{
 /// A commit is one batch in the offsets topic. This many fit into its default of 1 MiB, with 4 KiB of metadata each.
 const COMMIT_OFFSETS_MAX: usize = 200;
 
-type Partition = (String, i32);
-type Write<'a> = (&'a Partition, Committed);
-
 /// Copies one mirror's group offsets, and remembers which offsets here are its own copies.
 #[derive(Clone, Default)]
 pub(crate) struct GroupCopier {
-    groups: BTreeMap<String, GroupMemory>,
-}
-
-#[derive(Clone, Default)]
-struct GroupMemory {
-    seen: BTreeMap<Partition, Seen>,
-    /// When all its offsets were last committed, by the monotonic clock.
-    refreshed: Option<Duration>,
+    /// Each with the time when all its offsets were last committed, by the monotonic clock.
+    groups: BTreeMap<String, (GroupMemory, Option<Duration>)>,
 }
 
 /// How a group's round ended, the least important first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Outcome {
-    InSync,
-    HasMembers,
-    MovedBack,
-    Ahead,
-    Blocked,
+    Copied(Standing),
     Denied,
     Unstable,
     NoShareGroups,
     Failed(String),
-}
-
-/// What applies to all offsets of a group in one round.
-#[derive(Clone, Copy)]
-struct Round<'a> {
-    rule: Rule,
-    ends: &'a BTreeMap<Partition, Offset>,
-    has_members: bool,
-    /// Whether unchanged offsets are committed again, so that they do not expire.
-    refresh: bool,
 }
 
 impl GroupCopier {
@@ -99,9 +77,10 @@ impl GroupCopier {
         for id in &groups.unstable {
             outcomes.entry(id).or_insert(Outcome::Unstable);
         }
-        // A bystander that is ahead, or has members there, runs there.
-        outcomes
-            .retain(|id, outcome| !groups.bystanders.contains(*id) || matches!(outcome, Outcome::Failed(_)));
+        outcomes.retain(|id, outcome| {
+            !groups.bystanders.contains(*id)
+                || matches!(outcome, Outcome::Copied(Standing::Blocked) | Outcome::Failed(_))
+        });
         let carried =
             written.into_iter().filter(|id| groups.bystanders.contains(*id)).map(str::to_owned).collect();
         Ok(GroupsCopied { carried, ..report(to, outcomes)? })
@@ -112,7 +91,7 @@ impl GroupCopier {
         &mut self,
         to: Coordinators<'_>,
         groups: &'a Groups,
-        ends: &BTreeMap<Partition, Offset>,
+        ends: &Ends,
         mode: CopyMode,
     ) -> Result<(BTreeMap<&'a str, Outcome>, Vec<&'a str>), String> {
         let wanted =
@@ -120,6 +99,7 @@ impl GroupCopier {
         let listed = to.list_groups().await?;
         let current = to.fetch_offsets(&wanted, false).await?;
         let image = to.node.image();
+        let round = Round { to: to.side, groups, ends, marks: marks_copies(&image) };
         let retention = Duration::from_mins(broker_settings(to.node).size(OFFSETS_RETENTION_MINUTES) as u64);
         let (now, interval) = (to.node.clock.monotonic(), (retention / 4).min(Duration::from_hours(1)));
         let (mut outcomes, mut commits, mut written) = (BTreeMap::new(), Vec::new(), Vec::new());
@@ -134,23 +114,18 @@ impl GroupCopier {
                 }
                 Err(code) => refusal(*code, is_share),
                 Ok(current) => {
-                    let rule = match (to.side, Owner::of(&image, to.source_id(), id)) {
-                        (Side::Here, Some(owner)) if owner.is_still_here(&groups.sums[id]) => Rule::Fill,
-                        (Side::Source, Some(owner)) if owner.is_still_here(&sums(&current.offsets)) => {
-                            Rule::Overwrite
-                        }
-                        (Side::Source, None) if !groups.bystanders.contains(id) => Rule::Overwrite,
-                        _ => Rule::Follow,
-                    };
-                    let memory = self.groups.entry(id.to_owned()).or_default();
-                    let has_members = there.is_some_and(|group| group.has_members);
-                    let is_due = memory.refreshed.is_none_or(|at| now >= at + interval);
-                    let refresh =
-                        is_due && (to.side, rule) == (Side::Here, Rule::Follow) && !is_share && !has_members;
-                    let round = Round { rule, ends, has_members, refresh };
-                    let (outcome, writes) = memory.plan(round, origin, &current.offsets);
+                    let owner = Owner::of(&image, to.source_id(), id);
+                    let (memory, refreshed) = self.groups.entry(id.to_owned()).or_default();
+                    let is_due = refreshed.is_none_or(|at| now >= at + interval);
+                    let Plan { commits: writes, standing, rule, refreshes: refresh } = memory.plan(
+                        round,
+                        id,
+                        owner.as_ref(),
+                        Group { is_share, ..current.of(there) },
+                        is_due,
+                    );
                     let is_new =
-                        |(partition, value): &Write<'_>| current.offsets.get(*partition) != Some(value);
+                        |(partition, value, _): &Commit<'_>| current.offsets.get(*partition) != Some(value);
                     written.extend(writes.iter().any(is_new).then_some(id));
                     // A group that is in sync now needs a commit once it has read on.
                     let is_probed = mode == CopyMode::DryRun && to.side == Side::Source && !is_share;
@@ -167,7 +142,7 @@ impl GroupCopier {
                             (id, refresh, result)
                         });
                     }
-                    outcome
+                    Outcome::Copied(standing)
                 }
             };
             outcomes.insert(id, outcome);
@@ -175,52 +150,22 @@ impl GroupCopier {
         for (id, refresh, result) in together(to.requests_max(), commits).await {
             if let Err(outcome) = result {
                 outcomes.insert(id, outcome);
-            } else if let Some(memory) = self.groups.get_mut(id) {
-                memory.refreshed = refresh.then_some(now).or(memory.refreshed);
+            } else if let Some((_, refreshed)) = self.groups.get_mut(id) {
+                *refreshed = refresh.then_some(now).or(*refreshed);
             }
         }
         Ok((outcomes, written))
     }
 }
 
-impl GroupMemory {
-    fn plan<'a>(
-        &mut self,
-        round: Round<'_>,
-        origin: &'a Offsets,
-        current: &Offsets,
-    ) -> (Outcome, Vec<Write<'a>>) {
-        let Round { rule, ends, has_members, refresh } = round;
-        let mut outcome =
-            if has_members && rule != Rule::Fill { Outcome::HasMembers } else { Outcome::InSync };
-        let mut writes = Vec::new();
-        for (partition, origin) in origin {
-            let Some(&end) = ends.get(partition) else { continue };
-            let seen = self.seen.entry(partition.clone()).or_default();
-            let destination = current.get(partition);
-            match decide(rule, Facts { origin, destination, end, has_members }, seen) {
-                Step::InSync | Step::Unchanged => {}
-                Step::Write(value) => {
-                    if rule == Rule::Overwrite && destination.is_some_and(|old| old.offset > value.offset) {
-                        outcome = outcome.max(Outcome::MovedBack);
-                    }
-                    writes.push((partition, value));
-                    continue;
-                }
-                Step::Ahead => outcome = outcome.max(Outcome::Ahead),
-                Step::Blocked => outcome = outcome.max(Outcome::Blocked),
-            }
-            writes.extend(destination.filter(|_| refresh).map(|same| (partition, same.clone())));
-        }
-        (outcome, writes)
-    }
-}
-
 impl Coordinators<'_> {
     /// Commits to a partition that cannot exist. A broker checks the rights on the group and the topic before it finds that out.
     async fn probe(self, route: Route, id: &str, topic: &str) -> Result<(), Outcome> {
-        let write =
-            (&(topic.to_owned(), i32::MAX), Committed { offset: Offset::ZERO, metadata: String::new() });
+        let write = (
+            &(topic.to_owned(), i32::MAX),
+            Committed { offset: Offset::ZERO, metadata: String::new() },
+            false,
+        );
         let unknown = refusal(ErrorCode::UnknownTopicOrPartition, false);
         self.commit(route, id, false, &[write])
             .await
@@ -238,7 +183,7 @@ impl Coordinators<'_> {
         route: Route,
         id: &str,
         is_share: bool,
-        writes: &[Write<'_>],
+        writes: &[Commit<'_>],
     ) -> Result<(), Outcome> {
         for writes in writes.chunks(COMMIT_OFFSETS_MAX) {
             let (error, codes): (_, Vec<_>) = if is_share {
@@ -275,18 +220,18 @@ impl Coordinators<'_> {
     }
 }
 
-fn by_topic<'a>(writes: &'a [Write<'a>]) -> impl Iterator<Item = (&'a str, &'a [Write<'a>])> {
+fn by_topic<'a>(writes: &'a [Commit<'a>]) -> impl Iterator<Item = (&'a str, &'a [Commit<'a>])> {
     writes
-        .chunk_by(|((one, _), _), ((next, _), _)| one == next)
+        .chunk_by(|((one, _), ..), ((next, _), ..)| one == next)
         .map(|writes| (writes[0].0.0.as_str(), writes))
 }
 
-fn commit_request(id: &str, writes: &[Write<'_>]) -> OffsetCommitRequest {
+fn commit_request(id: &str, writes: &[Commit<'_>]) -> OffsetCommitRequest {
     let topics = by_topic(writes).map(|(topic, writes)| {
-        let partitions = writes.iter().map(|((_, index), value)| OffsetCommitRequestPartition {
+        let partitions = writes.iter().map(|((_, index), value, mark)| OffsetCommitRequestPartition {
             partition_index: *index,
             committed_offset: value.offset.0,
-            committed_leader_epoch: -1,
+            committed_leader_epoch: if *mark { COPIED_EPOCH } else { -1 },
             committed_metadata: Some(value.metadata.as_str().into()),
         });
         OffsetCommitRequestTopic {
@@ -298,9 +243,9 @@ fn commit_request(id: &str, writes: &[Write<'_>]) -> OffsetCommitRequest {
     OffsetCommitRequest { group_id: id.into(), topics: topics.collect(), ..Default::default() }
 }
 
-fn share_request(id: &str, writes: &[Write<'_>]) -> AlterShareGroupOffsetsRequest {
+fn share_request(id: &str, writes: &[Commit<'_>]) -> AlterShareGroupOffsetsRequest {
     let topics = by_topic(writes).map(|(topic, writes)| {
-        let partitions = writes.iter().map(|((_, index), value)| AlterShareGroupOffsetsRequestPartition {
+        let partitions = writes.iter().map(|((_, index), value, _)| AlterShareGroupOffsetsRequestPartition {
             partition_index: *index,
             start_offset: value.offset.0,
         });
@@ -316,7 +261,7 @@ fn refusal(code: ErrorCode, is_share: bool) -> Outcome {
         | ErrorCode::RebalanceInProgress
         | ErrorCode::StaleMemberEpoch
         | ErrorCode::NonEmptyGroup => {
-            return Outcome::Blocked;
+            return Outcome::Copied(Standing::Blocked);
         }
         ErrorCode::UnsupportedVersion if is_share => return Outcome::NoShareGroups,
         ErrorCode::GroupIdNotFound => {
@@ -334,19 +279,23 @@ fn refusal(code: ErrorCode, is_share: bool) -> Outcome {
 fn report(to: Side, outcomes: BTreeMap<&str, Outcome>) -> Result<GroupsCopied, String> {
     let (mut by_outcome, mut copied) = (BTreeMap::<_, Vec<_>>::new(), GroupsCopied::default());
     for (id, outcome) in outcomes {
-        copied.in_sync += usize::from(outcome <= Outcome::MovedBack);
-        copied.blocked.extend((outcome == Outcome::Blocked).then(|| id.to_owned()));
+        copied.in_sync += usize::from(outcome <= Outcome::Copied(Standing::MovedBack));
+        copied.blocked.extend((outcome == Outcome::Copied(Standing::Blocked)).then(|| id.to_owned()));
         by_outcome.entry(outcome).or_default().push(id);
     }
     for (outcome, ids) in by_outcome {
         let text = match outcome {
-            Outcome::InSync => continue,
-            Outcome::HasMembers => format!("these groups have members {to}, and keep their own offsets"),
-            Outcome::MovedBack => {
+            Outcome::Copied(Standing::InSync) => continue,
+            Outcome::Copied(Standing::HasMembers) => {
+                format!("these groups have members {to}, and keep their own offsets")
+            }
+            Outcome::Copied(Standing::MovedBack) => {
                 format!("these groups were further ahead {to}, and will read some records again")
             }
-            Outcome::Ahead => format!("these groups are further ahead {to}, and are not moved back"),
-            Outcome::Blocked => {
+            Outcome::Copied(Standing::Ahead) => {
+                format!("these groups are further ahead {to}, and are not moved back")
+            }
+            Outcome::Copied(Standing::Blocked) => {
                 format!("these groups are behind {to}, and cannot be moved while they have members there")
             }
             Outcome::Denied => {

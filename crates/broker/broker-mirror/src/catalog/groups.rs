@@ -15,9 +15,9 @@ use semel_kafka_wire::{
 };
 use semel_metadata::{CoordinatorKind, mirror::Mirror};
 use semel_mirror::catalog::{
-    groups::{Groups, Offsets},
-    offsets::Committed,
-    owners::{Owner, siblings, sums},
+    groups::{Group, Groups, Offsets, Partitions, Topics},
+    offsets::{COPIED_EPOCH, Committed},
+    owners::Owner,
     selection::Selection,
 };
 use semel_model::Offset;
@@ -25,7 +25,7 @@ use semel_model::Offset;
 use super::{
     BATCH, Side,
     coordinators::{Coordinators, Route, unless},
-    metadata_of, mirrored_names, together,
+    metadata_of, together,
 };
 
 #[derive(Clone, Debug, Default)]
@@ -41,8 +41,19 @@ pub(super) struct Listed {
 pub(super) struct GroupOffsets {
     pub(super) route: Route,
     pub(super) offsets: Offsets,
+    /// Where the offset has the mark of a copy.
+    pub(super) marked: Partitions,
     /// The topics with an offset that could not be read.
     pub(super) failed: BTreeMap<String, ErrorCode>,
+}
+
+impl GroupOffsets {
+    /// With what the list of groups says about it.
+    pub(super) fn of(&self, listed: Option<&Listed>) -> Group<'_> {
+        let (has_members, is_share) =
+            listed.map_or((false, false), |group| (group.has_members, group.is_share));
+        Group { offsets: &self.offsets, marked: &self.marked, has_members, is_share }
+    }
 }
 
 type Fetched = BTreeMap<String, Result<GroupOffsets, ErrorCode>>;
@@ -50,6 +61,15 @@ type Fetched = BTreeMap<String, Result<GroupOffsets, ErrorCode>>;
 impl Coordinators<'_> {
     /// Errors: the list of groups may be incomplete.
     pub(crate) async fn read_groups(self, name: &str, mirror: &Mirror) -> Result<Groups, String> {
+        self.read(name, mirror, true).await
+    }
+
+    /// The same, as if no group were tied to the mirror's topics.
+    pub(super) async fn read_bystanders(self, name: &str, mirror: &Mirror) -> Result<Groups, String> {
+        self.read(name, mirror, false).await
+    }
+
+    async fn read(self, name: &str, mirror: &Mirror, can_be_tied: bool) -> Result<Groups, String> {
         let (selection, leaders) = (Selection::of(&mirror.spec)?, self.offsets_leaders().await?);
         let listed = self.list_groups().await?;
         if leaders.is_some() && leaders != self.offsets_leaders().await? {
@@ -65,32 +85,17 @@ impl Coordinators<'_> {
         let wanted = Vec::from_iter(wanted.map(|(id, group)| (id.as_str(), group.is_share)));
         let fetched = self.fetch_offsets(&wanted, true).await?;
         let (image, mut groups) = (self.node.image(), Groups::default());
-        let own = mirrored_names(&image, name);
-        let mut shared = own.clone();
-        shared.extend(siblings(&image, name).flat_map(|sibling| mirrored_names(&image, sibling)));
+        let mut topics = Topics::of(&image, name);
+        topics.own.retain(|_| can_be_tied);
         for (id, result) in fetched {
             let group = listed.get(&id);
             match result {
                 Err(ErrorCode::GroupAuthorizationFailed) => groups.denied.extend(group.map(|_| id)),
                 Err(_) => groups.unstable.push(id),
-                Ok(GroupOffsets { mut offsets, failed, .. }) => {
-                    let mut topics = offsets.keys().map(|(topic, _)| topic).chain(failed.keys());
-                    let is_elsewhere = self.side == Side::Here
-                        && Owner::of(&image, self.source_id(), &id) == Some(Owner::Source);
-                    let is_bystander = is_elsewhere || !topics.any(|topic| own.contains(topic.as_str()));
-                    let (all, is_unstable) =
-                        (sums(&offsets), failed.keys().any(|topic| shared.contains(topic.as_str())));
-                    offsets.retain(|(topic, _), _| {
-                        shared.contains(topic.as_str()) && !(is_bystander && is_unstable)
-                    });
-                    groups.unstable.extend((is_unstable && !is_bystander).then(|| id.clone()));
-                    if !offsets.is_empty() || is_bystander && is_unstable {
-                        groups.active.extend(group.filter(|group| group.has_members).map(|_| id.clone()));
-                        groups.share_groups.extend(group.filter(|group| group.is_share).map(|_| id.clone()));
-                        groups.bystanders.extend(is_bystander.then(|| id.clone()));
-                        groups.sums.insert(id.clone(), all);
-                        groups.offsets.insert(id, offsets);
-                    }
+                Ok(found) => {
+                    let owner = Owner::of(&image, self.source_id(), &id);
+                    let unreadable = Vec::from_iter(found.failed.keys().map(String::as_str));
+                    groups.add((self.side, &topics), &id, owner.as_ref(), found.of(group), &unreadable);
                 }
             }
         }
@@ -183,7 +188,7 @@ impl Coordinators<'_> {
                 (
                     topic.name.as_str(),
                     one.partition_index,
-                    one.committed_offset,
+                    (one.committed_offset, one.committed_leader_epoch),
                     one.metadata.as_deref(),
                     one.error_code,
                 )
@@ -212,7 +217,7 @@ impl Coordinators<'_> {
                     (
                         topic.name.as_str(),
                         one.partition_index,
-                        one.committed_offset,
+                        (one.committed_offset, one.committed_leader_epoch),
                         one.metadata.as_deref(),
                         one.error_code,
                     )
@@ -234,7 +239,13 @@ impl Coordinators<'_> {
         let groups = response.groups.iter().map(|group| {
             let rows = group.topics.iter().flat_map(|topic| {
                 topic.partitions.iter().map(|one| {
-                    (topic.topic_name.as_str(), one.partition_index, one.start_offset, None, one.error_code)
+                    (
+                        topic.topic_name.as_str(),
+                        one.partition_index,
+                        (one.start_offset, -1),
+                        None,
+                        one.error_code,
+                    )
                 })
             });
             (group.group_id.to_string(), gather(route, group.error_code, rows))
@@ -243,18 +254,19 @@ impl Coordinators<'_> {
     }
 }
 
-/// A row is a topic, a partition, an offset, its metadata and an error.
+/// A row is a topic, a partition, an offset with its leader epoch, its metadata and an error.
 fn gather<'a>(
     route: Route,
     error: ErrorCode,
-    rows: impl Iterator<Item = (&'a str, i32, i64, Option<&'a str>, ErrorCode)>,
+    rows: impl Iterator<Item = (&'a str, i32, (i64, i32), Option<&'a str>, ErrorCode)>,
 ) -> Result<GroupOffsets, ErrorCode> {
     let mut group = GroupOffsets { route, ..GroupOffsets::default() };
-    for (topic, partition, offset, metadata, error) in rows {
+    for (topic, partition, (offset, epoch), metadata, error) in rows {
         if !error.is_none() {
             group.failed.insert(topic.to_owned(), error);
         } else if offset >= 0 {
             let metadata = metadata.unwrap_or_default().to_owned();
+            group.marked.extend((epoch == COPIED_EPOCH).then(|| (topic.to_owned(), partition)));
             group
                 .offsets
                 .insert((topic.to_owned(), partition), Committed { offset: Offset(offset), metadata });

@@ -9,8 +9,9 @@ use semel_metadata::{
     mirror::{Mirror, Phase},
 };
 use semel_mirror::catalog::{
-    groups::{CopyMode, Groups, common_ends},
-    owners::{Owner, Sighting, Verdict, review, sums},
+    groups::{CopyMode, Groups, GroupsCopied, Offsets, common_ends},
+    owners::{Owner, Survey, Verdict, topics_owned_by},
+    some_of,
 };
 use semel_proto::{
     internal::v1::alter_configs_request::Resource,
@@ -35,26 +36,24 @@ impl Coordinators<'_> {
         groups: &Groups,
         is_promoted: bool,
     ) -> Result<Vec<String>, String> {
-        if groups.tied().next().is_none() {
+        let (survey, owner) =
+            (Survey::new(image, groups, is_promoted), |id| Owner::of(image, self.source_id(), id));
+        let ids = groups.tied().map(String::as_str).filter(|id| survey.may_change(id, owner(id).as_ref()));
+        let ids = Vec::from_iter(ids.map(|id| (id, groups.share_groups.contains(id))));
+        if ids.is_empty() {
             return Ok(Vec::new());
         }
-        let here = Coordinators { side: Side::Here, ..self }.list_groups().await?;
+        let local = Coordinators { side: Side::Here, ..self };
+        let (listed, fetched) = (local.list_groups().await?, local.fetch_offsets(&ids, false).await?);
         let (mut changes, mut split, current) = (Vec::new(), Vec::new(), self.node.image());
-        // An offset in an open transaction is missing from the sums.
-        for id in groups.tied().filter(|id| !groups.unstable.contains(id)) {
-            let stored = Owner::of(image, self.source_id(), id);
-            let seen = Sighting {
-                source: &groups.sums[id],
-                runs_at_source: groups.active.contains(id),
-                runs_here: here.get(id).map(|group| group.has_members),
-                is_promoted,
-            };
-            match review(stored.as_ref(), seen) {
+        for (id, _) in ids {
+            let (Ok(here), stored) = (&fetched[id], owner(id)) else { continue };
+            match survey.review(id, stored.as_ref(), listed.get(id).map(|group| here.of(Some(group)))) {
                 // Another mirror has moved it meanwhile.
                 _ if stored != Owner::of(&current, self.source_id(), id) => {}
                 Verdict::Keep => {}
-                Verdict::Store(owner) => changes.push((id.as_str(), owner)),
-                Verdict::Split => split.push(id.clone()),
+                Verdict::Store(owner) => changes.push((id, owner)),
+                Verdict::Split => split.push(id.to_owned()),
             }
         }
         self.store_owners(&changes).await.map(|()| split)
@@ -62,24 +61,24 @@ impl Coordinators<'_> {
 
     /// Makes this side the owner of the groups that move to it. Bystanders stay where they are.
     pub(crate) async fn hand_over(self, groups: &Groups) -> Result<(), String> {
-        let owner =
-            |id| if self.side == Side::Here { Owner::Here(groups.sums[id].clone()) } else { Owner::Source };
-        let mut changes = Vec::from_iter(groups.tied().map(|id| (id.as_str(), owner(id))));
-        // The offsets that were just copied back must not pass for commits at the source.
-        let image = self.node.image();
-        let is_here = |id: &&String| matches!(Owner::of(&image, self.source_id(), id), Some(Owner::Here(_)));
         let carried = groups
             .bystanders
             .iter()
             .filter(|id| self.side == Side::Source && groups.offsets.contains_key(*id));
-        let carried =
-            Vec::from_iter(carried.filter(is_here).map(|id| (id.as_str(), groups.share_groups.contains(id))));
-        let copies = self.fetch_offsets(&carried, false).await?;
-        for (id, _) in carried {
-            let copy = copies[id]
-                .as_ref()
-                .map_err(|code| format!("cannot read the offsets of {id} at the source: {code}"))?;
-            changes.push((id, Owner::Here(sums(&copy.offsets))));
+        let carried = Vec::from_iter(carried.map(|id| (id.as_str(), groups.share_groups.contains(id))));
+        let fetched = self.fetch_offsets(&carried, false).await?;
+        let (image, mut changes, unread) = (self.node.image(), Vec::new(), Offsets::new());
+        for id in groups.offsets.keys() {
+            let there = match fetched.get(id) {
+                Some(Err(code)) => {
+                    return Err(format!("cannot read the offsets of {id} at the source: {code}"));
+                }
+                Some(Ok(there)) => &there.offsets,
+                None => &unread,
+            };
+            let stored = Owner::of(&image, self.source_id(), id);
+            let owner = Owner::after_move(self.side, groups, id, stored.as_ref(), there);
+            changes.extend(owner.map(|owner| (id.as_str(), owner)));
         }
         self.store_owners(&changes).await
     }
@@ -87,21 +86,36 @@ impl Coordinators<'_> {
     /// Copies to the source how far groups have read here, before the mirror's topics are deleted with their offsets. Otherwise the next
     /// mirror of those topics would set the groups back.
     pub(crate) async fn keep_positions(self, name: &str, mirror: &Mirror) -> Result<(), String> {
-        let (image, is_back) = (self.node.image(), mirror.phase == Phase::RolledBack);
-        let is_here = |id: &str| matches!(Owner::of(&image, self.source_id(), id), Some(Owner::Here(_)));
-        if !is_back && !image.configured_groups().any(is_here) {
+        let image = self.node.image();
+        // No application can stay here without a topic to write to.
+        if topics_owned_by(&image, Side::Here).is_empty() {
             return Ok(());
         }
-        let mut groups = Coordinators { side: Side::Here, ..self }.read_groups(name, mirror).await?;
+        let mut groups = Coordinators { side: Side::Here, ..self }.read_bystanders(name, mirror).await?;
         let own = mirrored_names(&image, name);
         groups.offsets.retain(|id, offsets| {
             offsets.retain(|(topic, _), _| own.contains(topic.as_str()));
-            !offsets.is_empty() && (is_back || is_here(id))
+            // After a rollback, no review finds the groups that stay here.
+            let has_moved = match Owner::of(&image, self.source_id(), id) {
+                Some(Owner::Here(_)) => true,
+                Some(Owner::Source(_)) => mirror.phase == Phase::RolledBack,
+                None => false,
+            };
+            has_moved && !offsets.is_empty()
         });
-        // So that none that runs at the source is set back, or counts as an obstacle.
-        groups.bystanders = groups.offsets.keys().cloned().collect();
         let ends = common_ends(&image, name, &Reports::gather(self.node, &image, name).await.partitions);
-        GroupCopier::default().copy(self, &groups, &ends, CopyMode::Follow).await?;
+        let GroupsCopied { carried, blocked, .. } =
+            GroupCopier::default().copy(self, &groups, &ends, CopyMode::Follow).await?;
+        if !blocked.is_empty() {
+            return Err(format!("these have members there: {}", some_of(blocked)));
+        }
+        if !carried.is_empty() {
+            tracing::info!(
+                mirror = name,
+                groups = some_of(carried),
+                "copied offsets to the source before deleting their topics"
+            );
+        }
         self.hand_over(&groups).await
     }
 

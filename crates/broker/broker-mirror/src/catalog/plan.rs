@@ -6,6 +6,7 @@ use semel_kafka_client::{Cluster, Metadata};
 use semel_metadata::ClusterImage;
 use semel_mirror::catalog::{
     owners::{Owner, owner_of_topic},
+    selection::is_reserved,
     some_of,
 };
 use semel_proto::mirror_v1::{
@@ -46,7 +47,7 @@ pub(crate) async fn plan(node: &Node, cluster: &Cluster) -> Result<PlanMoveRespo
         let moved = match producer {
             true => used.iter().all(|topic| topics[topic].moved),
             false => Owner::of(&image, &metadata.cluster_id, &name)
-                .map_or(!is_at_source, |owner| owner != Owner::Source),
+                .map_or(!is_at_source, |owner| matches!(owner, Owner::Here(_))),
         };
         Application { name, producer, moved, topics: Vec::from_iter(used) }
     });
@@ -55,7 +56,7 @@ pub(crate) async fn plan(node: &Node, cluster: &Cluster) -> Result<PlanMoveRespo
 }
 
 fn topics(image: &ClusterImage, source: &Metadata) -> BTreeMap<String, Topic> {
-    let theirs = source.topics.iter().filter(|(_, topic)| !topic.is_internal);
+    let theirs = source.topics.iter().filter(|(name, topic)| !topic.is_internal && !is_reserved(name));
     let mut topics: BTreeMap<_, _> =
         theirs.map(|(name, _)| (name.clone(), Topic { name: name.clone(), ..Topic::default() })).collect();
     for topic in image.topics() {
@@ -63,7 +64,7 @@ fn topics(image: &ClusterImage, source: &Metadata) -> BTreeMap<String, Topic> {
         let name = topic.name.to_string();
         let is_of_source = match image.mirror_of(topic.id) {
             Some(mirror) => mirror.source_cluster_id == source.cluster_id,
-            None => topics.contains_key(&name) && is_of_other_wave(image, None, source, &name),
+            None => source.topics.contains_key(&name) && is_of_other_wave(image, None, source, &name),
         };
         if is_of_source {
             let moved = owner_of_topic(image, topic.id) == Some(Side::Here);

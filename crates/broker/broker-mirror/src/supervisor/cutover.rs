@@ -140,6 +140,9 @@ impl Shell for Supervisor {
                 let unmirrored = catalog::unmirrored_topics(&self.node, mirror);
                 evidence.quiet_ms = quiet.as_millis() as u32;
                 evidence.warnings.extend(warnings);
+                let text =
+                    "Applications will not find these schemas after the move, unless you register them again";
+                evidence.warnings.extend(evidence::warning(text, self.schemas.missed()));
                 if !evidence.rollback {
                     let text =
                         "These principals have rights on the topics here that they do not have at the source";

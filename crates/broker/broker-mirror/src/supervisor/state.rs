@@ -37,6 +37,8 @@ pub(super) struct Supervisor {
     pub(super) checkpointed_at: Duration,
     /// When the source was last searched for hanging transactions, and what was found.
     pub(super) hanging: Option<(Duration, Option<String>)>,
+    /// When purges were last copied back, and with what result.
+    pub(super) purged: Option<(Duration, Result<(), String>)>,
     /// The principals that have rights on the mirrored topics only in this cluster.
     pub(super) only_allowed_here: Vec<String>,
 }
@@ -54,6 +56,7 @@ impl Supervisor {
             missing_since: BTreeMap::new(),
             failing_since: None,
             hanging: None,
+            purged: None,
             only_allowed_here: Vec::new(),
         }
     }

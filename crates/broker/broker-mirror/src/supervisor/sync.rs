@@ -51,6 +51,7 @@ impl Supervisor {
                     problems.extend(
                         self.raise(mirror, proof::alarm(&image, &self.name, &BTreeMap::new())).await.err(),
                     );
+                    problems.extend(self.copy_purges(&image, &reports).await.err());
                 }
                 match self.sync_topics(mirror).await {
                     Ok(of_topics) => problems

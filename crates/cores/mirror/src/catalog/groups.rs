@@ -5,18 +5,58 @@ use std::collections::{BTreeMap, BTreeSet};
 use semel_metadata::ClusterImage;
 use semel_model::{Offset, TopicPartition};
 
-use super::{offsets::Committed, owners::Sums};
+use super::{
+    Side,
+    offsets::Committed,
+    owners::{Owner, Sums, copies, siblings, sums},
+};
 use crate::Report;
 
 /// End offsets, by topic and partition.
 pub type Ends = BTreeMap<(String, i32), Offset>;
 /// A group's offsets, by topic and partition.
 pub type Offsets = BTreeMap<(String, i32), Committed>;
+/// Topics and partitions.
+pub type Partitions = BTreeSet<(String, i32)>;
+
+/// One group in one cluster.
+#[derive(Clone, Copy, Debug)]
+pub struct Group<'a> {
+    /// On all topics.
+    pub offsets: &'a Offsets,
+    /// Where the offset has the mark of a copy.
+    pub marked: &'a Partitions,
+    /// Whether it runs in that cluster.
+    pub has_members: bool,
+    /// Whether it is a share group.
+    pub is_share: bool,
+}
+
+/// The topics on which a mirror reads offsets.
+#[derive(Debug)]
+pub struct Topics<'a> {
+    /// Those that tie a group to its move.
+    pub own: BTreeSet<&'a str>,
+    /// Those of all mirrors of its source.
+    pub shared: BTreeSet<&'a str>,
+}
+
+impl<'a> Topics<'a> {
+    /// For the mirror with this name.
+    #[must_use]
+    pub fn of(image: &'a ClusterImage, name: &'a str) -> Self {
+        let names = |mirror| image.topics_of_mirror(mirror).map(|(topic, _)| topic.name.as_str());
+        Self {
+            own: names(name).collect(),
+            shared: siblings(image, name).chain([name]).flat_map(names).collect(),
+        }
+    }
+}
 
 /// The selected groups of one side that have offsets on the topics of any mirror of the source.
 #[derive(Clone, Debug, Default)]
 pub struct Groups {
-    /// Their offsets on those topics, by group id.
+    /// Their offsets on those topics, by group id. In this cluster, a bystander has only those that it has committed itself.
     pub offsets: BTreeMap<String, Offsets>,
     /// Of their offsets on all topics.
     pub sums: BTreeMap<String, Sums>,
@@ -33,6 +73,39 @@ pub struct Groups {
 }
 
 impl Groups {
+    /// Adds a group of `side`, unless it has nothing to do with the topics. `unreadable` are those with an offset that could not be read.
+    pub fn add(
+        &mut self,
+        (side, topics): (Side, &Topics<'_>),
+        id: &str,
+        owner: Option<&Owner>,
+        group: Group<'_>,
+        unreadable: &[&str],
+    ) {
+        let mut read =
+            group.offsets.keys().map(|(topic, _)| topic.as_str()).chain(unreadable.iter().copied());
+        let is_elsewhere = side == Side::Here && matches!(owner, Some(Owner::Source(_)));
+        let is_bystander = is_elsewhere || !read.any(|topic| topics.own.contains(topic));
+        let is_unstable = unreadable.iter().any(|topic| topics.shared.contains(topic));
+        let mut offsets = group.offsets.clone();
+        offsets
+            .retain(|(topic, _), _| topics.shared.contains(topic.as_str()) && !(is_bystander && is_unstable));
+        if side == Side::Here && is_bystander {
+            // The source may have gone back since a copy was made. Those of a share group have no mark.
+            let copies = copies(owner, group.offsets, group.marked);
+            let is_unsure = group.is_share && !matches!(owner, Some(Owner::Here(_)));
+            offsets.retain(|partition, _| !is_unsure && !copies.contains(partition));
+        }
+        self.unstable.extend((is_unstable && !is_bystander).then(|| id.to_owned()));
+        if !offsets.is_empty() || is_bystander && is_unstable {
+            self.active.extend(group.has_members.then(|| id.to_owned()));
+            self.share_groups.extend(group.is_share.then(|| id.to_owned()));
+            self.bystanders.extend(is_bystander.then(|| id.to_owned()));
+            self.sums.insert(id.to_owned(), sums(group.offsets));
+            self.offsets.insert(id.to_owned(), offsets);
+        }
+    }
+
     /// The groups but bystanders whose offsets have changed, appeared or disappeared.
     #[must_use]
     pub fn moved_since(&self, earlier: &Self) -> Vec<String> {
@@ -64,7 +137,7 @@ pub struct GroupsCopied {
     pub warnings: Vec<String>,
     /// The groups that are behind at the destination, and have members there.
     pub blocked: Vec<String>,
-    /// The bystanders whose offsets were committed.
+    /// The bystanders of which an offset was changed.
     pub carried: Vec<String>,
 }
 

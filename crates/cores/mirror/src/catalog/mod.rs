@@ -1,6 +1,7 @@
 //! What a mirror copies besides records: which topics, with which settings, ACLs and group offsets.
 
 pub mod acls;
+pub mod commits;
 pub mod findings;
 pub mod groups;
 pub mod offsets;

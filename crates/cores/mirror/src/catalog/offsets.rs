@@ -2,6 +2,9 @@
 
 use semel_model::Offset;
 
+/// The leader epoch that marks an offset in this cluster as a copy. Clients get -1 instead.
+pub const COPIED_EPOCH: i32 = -2;
+
 /// A group's position in a partition. It has no leader epoch, because each cluster has its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
@@ -11,7 +14,7 @@ pub struct Committed {
     pub metadata: String,
 }
 
-/// What a copier remembers of one group and partition. Without it no offset is moved back.
+/// What a copier remembers of one group and partition, for copies without a mark: those of share groups, and during an upgrade.
 #[derive(Clone, Debug, Default)]
 pub struct Seen {
     /// The destination's value, while it is known to be a copy.
@@ -27,6 +30,8 @@ pub struct Facts<'a> {
     pub origin: &'a Committed,
     /// In the cluster that is copied to.
     pub destination: Option<&'a Committed>,
+    /// Whether that one is among the [`copies`](super::owners::copies).
+    pub is_copy: bool,
     /// The end of the partition at the destination.
     pub end: Offset,
     /// Whether the group has members at the destination.
@@ -61,10 +66,10 @@ pub enum Step {
 
 /// Decides about one offset. A write that fails is returned again by the next call.
 pub fn decide(rule: Rule, facts: Facts<'_>, seen: &mut Seen) -> Step {
-    let Facts { origin, destination, end, has_members } = facts;
+    let Facts { origin, destination, is_copy, end, has_members } = facts;
     let wanted = Committed { offset: origin.offset.min(end), metadata: origin.metadata.clone() };
-    let is_copy =
-        [Some(&wanted), Some(origin), seen.copied.as_ref(), seen.sent.as_ref()].contains(&destination);
+    let is_copy = is_copy
+        || [Some(&wanted), Some(origin), seen.copied.as_ref(), seen.sent.as_ref()].contains(&destination);
     seen.copied = destination.filter(|_| is_copy).cloned();
     seen.sent.take_if(|sent| Some(&*sent) == destination);
     let at = destination.map_or(Offset::ZERO, |committed| committed.offset);

@@ -8,7 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use semel_metadata::{ClusterImage, config::group::SEMEL_MIRROR_OWNER, mirror::Phase};
 use semel_model::TopicId;
 
-use super::{Side, groups::Offsets};
+use super::{
+    Side,
+    groups::{Group, Groups, Offsets, Partitions},
+};
 
 /// For each topic, the sum of a group's offsets. Any commit but a contrived one changes it.
 pub type Sums = BTreeMap<String, i64>;
@@ -16,23 +19,29 @@ pub type Sums = BTreeMap<String, i64>;
 /// Where a group runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Owner {
-    /// Its offsets here are copies.
-    Source,
+    /// A rollback has copied these offsets from here.
+    Source(Sums),
     /// It has left these offsets behind at the source.
     Here(Sums),
 }
 
 /// One look at a group that the source has.
 #[derive(Clone, Copy, Debug)]
-pub struct Sighting<'a> {
+struct Sighting<'a> {
     /// Of all its offsets at the source.
-    pub source: &'a Sums,
-    /// Whether it has members there.
-    pub runs_at_source: bool,
+    source: &'a Sums,
+    /// Whether it has members at the source.
+    runs_at_source: bool,
     /// Whether it has members here, if it exists here.
-    pub runs_here: Option<bool>,
+    runs_here: Option<bool>,
+    /// Whether it has [`moved_on_here`].
+    has_moved_on_here: bool,
+    /// Whether it has read further at the source. Members here may then be ones that have not timed out yet.
+    is_behind_here: bool,
     /// Whether the mirror's topics have been cut over.
-    pub is_promoted: bool,
+    is_promoted: bool,
+    /// Whether any topics have. Before that, what reads here is a trial.
+    has_any_topic_moved: bool,
 }
 
 /// What a sighting means for a group's owner.
@@ -46,7 +55,76 @@ pub enum Verdict {
     Split,
 }
 
+/// What applies to all sightings of one round.
+#[derive(Clone, Copy, Debug)]
+pub struct Survey<'a> {
+    /// The source's.
+    groups: &'a Groups,
+    is_promoted: bool,
+    has_any_topic_moved: bool,
+    marks: bool,
+}
+
+impl<'a> Survey<'a> {
+    /// `groups` are the source's, read after `image` was taken.
+    #[must_use]
+    pub fn new(image: &ClusterImage, groups: &'a Groups, is_promoted: bool) -> Self {
+        let has_any_topic_moved = !topics_owned_by(image, Side::Here).is_empty();
+        Self { groups, is_promoted, has_any_topic_moved, marks: marks_copies(image) }
+    }
+
+    /// Whether a group is worth a look in this cluster. An offset in an open transaction would be missing from its sums.
+    #[must_use]
+    pub fn may_change(self, id: &str, stored: Option<&Owner>) -> bool {
+        !self.groups.unstable.iter().any(|one| one == id)
+            && stored.map_or(self.has_any_topic_moved, |owner| !owner.is_still_here(&self.groups.sums[id]))
+    }
+
+    /// `here` is the group in this cluster, if it exists.
+    #[must_use]
+    pub fn review(self, id: &str, stored: Option<&Owner>, here: Option<Group<'_>>) -> Verdict {
+        let Self { groups, is_promoted, has_any_topic_moved, marks } = self;
+        let source = &groups.offsets[id];
+        let has_moved_on_here = here.filter(|here| marks && !here.is_share).is_some_and(|here| {
+            moved_on_here(source, here.offsets, &copies(stored, here.offsets, here.marked))
+        });
+        let is_behind = |here: Group<'_>| {
+            source.iter().any(|(partition, theirs)| {
+                here.offsets.get(partition).is_none_or(|own| own.offset < theirs.offset)
+            })
+        };
+        let seen = Sighting {
+            source: &groups.sums[id],
+            runs_at_source: groups.active.iter().any(|one| one == id),
+            runs_here: here.map(|here| here.has_members),
+            has_moved_on_here,
+            is_behind_here: here.is_none_or(is_behind),
+            is_promoted,
+            has_any_topic_moved,
+        };
+        review(stored, seen)
+    }
+}
+
 impl Owner {
+    /// For a group whose offsets a move has copied `to` one side, where it now has `there`. A bystander stays where it is, and what
+    /// was copied back for it must pass neither for commits at the source nor for progress here.
+    #[must_use]
+    pub fn after_move(
+        to: Side,
+        groups: &Groups,
+        id: &str,
+        stored: Option<&Self>,
+        there: &Offsets,
+    ) -> Option<Self> {
+        match (to, groups.bystanders.contains(id), stored) {
+            (Side::Here, true, _) => None,
+            (Side::Here, false, _) => Some(Self::Here(groups.sums[id].clone())),
+            (Side::Source, true, Some(Self::Here(_))) => Some(Self::Here(sums(there))),
+            (Side::Source, ..) => Some(Self::Source(groups.sums[id].clone())),
+        }
+    }
+
     /// As stored for the source with this cluster id.
     #[must_use]
     pub fn of(image: &ClusterImage, source: &str, group: &str) -> Option<Self> {
@@ -58,7 +136,7 @@ impl Owner {
             word.split_once('=').and_then(|(topic, sum)| Some((topic.to_owned(), sum.parse().ok()?)))
         };
         match words.next()? {
-            "source" => Some(Self::Source),
+            "source" => words.map(sum).collect::<Option<_>>().map(Self::Source),
             "here" => words.map(sum).collect::<Option<_>>().map(Self::Here),
             _ => None,
         }
@@ -68,14 +146,12 @@ impl Owner {
     #[must_use]
     pub fn setting(&self, image: &ClusterImage, source: &str, group: &str) -> String {
         let prefix = word(source) + " ";
-        let mut words = vec![word(source)];
-        match self {
-            Self::Source => words.push("source".to_owned()),
-            Self::Here(sums) => {
-                words.push("here".to_owned());
-                words.extend(sums.iter().map(|(topic, sum)| format!("{topic}={sum}")));
-            }
-        }
+        let (side, sums) = match self {
+            Self::Source(sums) => ("source", sums),
+            Self::Here(sums) => ("here", sums),
+        };
+        let mut words = vec![word(source), side.to_owned()];
+        words.extend(sums.iter().map(|(topic, sum)| format!("{topic}={sum}")));
         let (own, others) =
             (words.join(" "), entries(image, group).filter(|entry| !entry.starts_with(&prefix)));
         others.chain([&*own]).collect::<Vec<_>>().join(";")
@@ -89,18 +165,42 @@ impl Owner {
 }
 
 /// Follows a group that moves by itself. One without an owner is the source's, unless a release without owners has cut it over.
-#[must_use]
-pub fn review(stored: Option<&Owner>, seen: Sighting<'_>) -> Verdict {
+fn review(stored: Option<&Owner>, seen: Sighting<'_>) -> Verdict {
     let here = || Verdict::Store(Owner::Here(seen.source.clone()));
-    match (stored, seen.runs_here) {
-        (Some(owner), _) if owner.is_still_here(seen.source) => Verdict::Keep,
-        (Some(Owner::Here(_)), Some(true)) if seen.runs_at_source => Verdict::Split,
-        (_, Some(true)) if !seen.runs_at_source => here(),
-        (Some(Owner::Here(_)), _) => Verdict::Store(Owner::Source),
-        (None, Some(_)) if seen.is_promoted && !seen.runs_at_source => here(),
-        (None, _) if seen.is_promoted => Verdict::Store(Owner::Source),
-        _ => Verdict::Keep,
+    let has_members = seen.runs_here == Some(true);
+    let is_running = has_members && !seen.is_behind_here;
+    match stored {
+        Some(owner) if owner.is_still_here(seen.source) => Verdict::Keep,
+        Some(Owner::Here(_)) if has_members && seen.runs_at_source => Verdict::Split,
+        Some(Owner::Here(_)) if is_running => here(),
+        Some(Owner::Here(_)) => Verdict::Store(Owner::Source(Sums::new())),
+        _ if !seen.has_any_topic_moved => Verdict::Keep,
+        _ if !seen.runs_at_source && (is_running || seen.has_moved_on_here) => here(),
+        _ if !seen.is_promoted => Verdict::Keep,
+        _ if seen.has_moved_on_here => Verdict::Split,
+        None if seen.runs_here.is_some() && !seen.runs_at_source => here(),
+        None => Verdict::Store(Owner::Source(Sums::new())),
+        Some(Owner::Source(_)) => Verdict::Keep,
     }
+}
+
+/// The partitions in which a group's offset here is no commit of its own: the `marked` copies, and what a rollback has copied back.
+pub(super) fn copies(stored: Option<&Owner>, here: &Offsets, marked: &Partitions) -> Partitions {
+    let now = sums(here);
+    let is_left = |topic| matches!(stored, Some(Owner::Source(left)) if left.get(topic) == now.get(topic));
+    here.keys().filter(|one| marked.contains(*one) || is_left(&one.0)).cloned().collect()
+}
+
+/// Whether a group has committed here beyond its offset at the source.
+fn moved_on_here(source: &Offsets, here: &Offsets, copies: &Partitions) -> bool {
+    let mut own = here.iter().filter(|(partition, _)| !copies.contains(*partition));
+    own.any(|(partition, own)| source.get(partition).is_some_and(|theirs| own.offset > theirs.offset))
+}
+
+/// Whether copied offsets are marked as such. Nodes of these releases would show the mark to clients.
+#[must_use]
+pub fn marks_copies(image: &ClusterImage) -> bool {
+    !image.node_versions().any(|(_, version)| ["", "0.1.0", "0.1.1", "0.1.2"].contains(&&*version.release))
 }
 
 /// The [`Sums`] of a group's offsets.
@@ -157,46 +257,79 @@ fn word(cluster_id: &str) -> String {
 #[cfg(test)]
 mod tests {
     use semel_metadata::{ConfigResource, Record};
-    use semel_model::MetadataIndex;
+    use semel_model::{MetadataIndex, Offset};
 
     use super::*;
+    use crate::catalog::offsets::Committed;
 
     #[test]
     fn each_source_has_its_own_entry() {
         let (mut image, here) =
             (ClusterImage::new(), Owner::Here([("a".into(), 7), ("b.c".into(), 0)].into()));
-        for (source, owner) in
-            [("one", &Owner::Source), ("on e;", &Owner::Source), ("", &Owner::Source), ("one", &here)]
-        {
+        let (back, never) = (Owner::Source([("a".into(), 3)].into()), Owner::Source(Sums::new()));
+        for (source, owner) in [("one", &back), ("on e;", &back), ("", &never), ("one", &here)] {
             let (key, value) =
                 (SEMEL_MIRROR_OWNER.name().into(), Some(owner.setting(&image, source, "g").into()));
             let resource = ConfigResource::Group("g".into());
             image.apply(MetadataIndex(1), &Record::ConfigChange { resource, key, value });
         }
         let owners = ["one", "on e;", "", "on"].map(|source| Owner::of(&image, source, "g"));
-        assert_eq!(owners, [Some(here), Some(Owner::Source), Some(Owner::Source), None]);
+        assert_eq!(owners, [Some(here), Some(back), Some(never), None]);
     }
 
     #[test]
     fn a_group_belongs_to_the_cluster_in_which_it_runs() {
         use Verdict::{Keep, Split, Store};
         let at = |sum| Sums::from([("a".to_owned(), sum)]);
-        let (source, here) = (Owner::Source, |sum| Owner::Here(at(sum)));
-        for (stored, now, runs_at_source, runs_here, is_promoted, verdict) in [
-            (None, at(5), true, Some(false), false, Keep),
-            (None, at(5), false, Some(true), false, Store(here(5))),
-            (None, at(5), false, Some(false), true, Store(here(5))),
-            (None, at(5), false, None, true, Store(source.clone())),
-            (Some(source.clone()), at(5), false, Some(false), true, Keep),
-            (Some(source.clone()), at(5), true, Some(true), true, Keep),
-            (Some(here(5)), at(5), true, Some(false), true, Keep),
-            (Some(here(5)), Sums::new(), false, Some(false), true, Keep),
-            (Some(here(5)), at(6), true, Some(false), true, Store(source.clone())),
-            (Some(here(5)), at(6), true, Some(true), true, Split),
-            (Some(here(5)), at(6), false, Some(true), true, Store(here(6))),
+        let (source, here) = (|sum| Owner::Source(at(sum)), |sum| Owner::Here(at(sum)));
+        for (stored, now, facts, verdict) in [
+            (None, at(5), "there idle", Keep),
+            (None, at(5), "members ahead", Keep),
+            (None, at(5), "members wave", Store(here(5))),
+            (None, at(5), "idle ahead wave", Store(here(5))),
+            (None, at(5), "there idle ahead wave", Keep),
+            (None, at(5), "idle promoted wave", Store(here(5))),
+            (None, at(5), "promoted wave", Store(Owner::Source(Sums::new()))),
+            (Some(source(1)), at(5), "idle promoted wave", Keep),
+            (Some(source(1)), at(5), "idle ahead promoted wave", Store(here(5))),
+            (Some(source(1)), at(5), "there idle ahead promoted wave", Split),
+            (Some(source(1)), at(5), "there members promoted wave", Keep),
+            (Some(here(5)), at(5), "there idle promoted wave", Keep),
+            (Some(here(5)), Sums::new(), "idle promoted wave", Keep),
+            (Some(here(5)), at(6), "there idle promoted wave", Store(Owner::Source(Sums::new()))),
+            (Some(here(5)), at(6), "there members promoted wave", Split),
+            (Some(here(5)), at(6), "members promoted wave", Store(here(6))),
+            (Some(here(5)), at(6), "members behind wave", Store(Owner::Source(Sums::new()))),
+            (Some(source(1)), at(6), "members behind wave", Keep),
         ] {
-            let seen = Sighting { source: &now, runs_at_source, runs_here, is_promoted };
-            assert_eq!(review(stored.as_ref(), seen), verdict, "{stored:?} {seen:?}");
+            let has = |word| facts.split(' ').any(|one| one == word);
+            let seen = Sighting {
+                source: &now,
+                runs_at_source: has("there"),
+                runs_here: (has("idle") || has("members")).then(|| has("members")),
+                has_moved_on_here: has("ahead"),
+                is_behind_here: has("behind"),
+                is_promoted: has("promoted"),
+                has_any_topic_moved: has("wave"),
+            };
+            assert_eq!(review(stored.as_ref(), seen), verdict, "{stored:?} {facts}");
         }
+    }
+
+    #[test]
+    fn neither_a_copy_nor_what_was_copied_back_is_progress() {
+        let at = |offset| {
+            Offsets::from([(
+                ("a".to_owned(), 0),
+                Committed { offset: Offset(offset), metadata: String::new() },
+            )])
+        };
+        let (left, all) = (Owner::Source(sums(&at(7))), Partitions::from_iter(at(0).into_keys()));
+        let has_moved = |stored, here, marked: &Partitions| {
+            moved_on_here(&at(5), &at(here), &copies(stored, &at(here), marked))
+        };
+        let none = &Partitions::new();
+        assert!(has_moved(None, 7, none) && !has_moved(None, 7, &all) && !has_moved(None, 2, none));
+        assert!(has_moved(Some(&left), 8, none) && !has_moved(Some(&left), 7, none));
     }
 }

@@ -48,8 +48,7 @@ impl Selection {
     /// Whether a topic is copied. One with a reserved name must be spelled out.
     #[must_use]
     pub fn has_topic(&self, name: &str) -> bool {
-        let is_reserved = RESERVED_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
-        self.matches_topic(name) && (!is_reserved || self.named.contains(name))
+        self.matches_topic(name) && (!is_reserved(name) || self.named.contains(name))
     }
 
     /// Whether the pattern matches a topic that is not internal, even one with a reserved name.
@@ -71,6 +70,12 @@ impl Selection {
     pub fn has_groups_under(&self, prefix: &str) -> bool {
         ["a", "~ 0/Z.-_é"].iter().all(|rest| self.has_group(&format!("{prefix}{rest}")))
     }
+}
+
+/// Whether a topic's name is of the kind that a cluster's own services use.
+#[must_use]
+pub fn is_reserved(name: &str) -> bool {
+    RESERVED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
 }
 
 /// Errors: the first setting that is not valid. A value that may hold a password is not repeated.

@@ -197,6 +197,7 @@ fn an_offset_goes_back_only_if_it_is_an_untouched_copy() {
                 Facts {
                     origin: &at(origin),
                     destination: destination.as_ref(),
+                    is_copy: false,
                     end: Offset(end),
                     has_members,
                 },

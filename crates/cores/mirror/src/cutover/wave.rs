@@ -4,7 +4,7 @@
 //! writes to this one's looks like any other reader of that topic. So every such group that has stopped is taken along. That harms none
 //! that stays: a group's owner changes only if it commits in the other cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use semel_metadata::{ClusterImage, mirror::Phase};
 
@@ -13,7 +13,7 @@ use crate::catalog::{
     Side,
     groups::{Ends, Groups},
     offsets::Committed,
-    owners::siblings,
+    owners::{Owner, siblings, topics_owned_by},
     some_of,
 };
 
@@ -24,18 +24,33 @@ pub(super) fn select(
     (first, mut later): (&Groups, Groups),
     ends: &Ends,
 ) -> Result<(Groups, Vec<String>), Error> {
-    let (mut shared, mut arriving) = (BTreeSet::new(), BTreeSet::new());
-    for sibling in siblings(image, name) {
-        let copies = image.mirror(sibling).is_some_and(|mirror| match mirror.phase {
+    let (mut shared, mut arriving) = (BTreeMap::new(), BTreeSet::new());
+    for (sibling, mirror) in siblings(image, name).filter_map(|name| Some((name, image.mirror(name)?))) {
+        let copies = match mirror.phase {
             Phase::Copying | Phase::Promoting => to == Side::Here,
             Phase::CopyingBack | Phase::RollingBack => to == Side::Source,
             Phase::Forcing | Phase::Promoted | Phase::RolledBack => false,
-        });
-        for (topic, _) in image.topics_of_mirror(sibling) {
-            shared.insert(topic.name.as_str());
+        };
+        for (topic, mirrored) in image.topics_of_mirror(sibling) {
+            let state = match mirror.phase {
+                _ if mirrored.stopped.is_some() => "has stopped that topic".to_owned(),
+                _ if mirror.is_forced => "was forced, and copies no more".to_owned(),
+                _ if mirror.spec.paused => format!("is paused: `semel mirror resume {sibling}`"),
+                _ if copies => "is copying".to_owned(),
+                Phase::Promoted if to == Side::Source => {
+                    format!("is not copying back: `semel mirror copy-back {sibling}`")
+                }
+                _ => format!("does not copy them, so they will not be {to}"),
+            };
+            shared.insert(topic.name.as_str(), format!("mirror {sibling} {state}"));
             arriving.extend(copies.then_some(topic.name.as_str()));
         }
     }
+    let mut finished = topics_owned_by(image, Side::Here);
+    finished
+        .retain(|topic| image.topic_by_name(topic).is_some_and(|topic| image.mirror_of(topic.id).is_none()));
+    let source = image.mirror(name).map_or("", |mirror| &mirror.source_cluster_id);
+    let (mut whole, mut partial) = (Vec::new(), Vec::new());
     let (mut waiting, mut running, mut stranded) = (Vec::new(), Vec::new(), Vec::new());
     later.offsets.retain(|id, offsets| {
         let is_bystander = later.bystanders.contains(id);
@@ -44,7 +59,8 @@ pub(super) fn select(
             return false;
         }
         let is_beyond = |(partition, at): &(&(String, i32), &Committed)| {
-            shared.contains(partition.0.as_str()) && ends.get(*partition).is_none_or(|end| at.offset > *end)
+            shared.contains_key(partition.0.as_str())
+                && ends.get(*partition).is_none_or(|end| at.offset > *end)
         };
         let beyond: BTreeSet<_> =
             offsets.iter().filter(is_beyond).map(|((topic, _), _)| topic.as_str()).collect();
@@ -52,18 +68,33 @@ pub(super) fn select(
             stranded.push(format!("{id} in {topic}"));
             return false;
         }
-        waiting.extend(beyond.first().map(|topic| format!("{id} in {topic}")));
+        waiting.extend(beyond.first().map(|topic| format!("{id} in {topic} ({})", shared[topic])));
+        if !is_bystander && offsets.keys().any(|(topic, _)| shared.contains_key(topic.as_str())) {
+            whole.push(id.clone());
+        }
+        let Some(sums) = later.sums.get(id) else { return true };
+        let is_current =
+            to == Side::Here && Owner::of(image, source, id).is_some_and(|owner| owner.is_still_here(sums));
+        let topic = sums.keys().find(|topic| !is_current && finished.contains(topic.as_str()));
+        partial.extend(topic.map(|topic| format!("{id} in {topic}")));
         true
     });
     if !waiting.is_empty() {
         return Err(Error::waiting_for(format!(
-            "other mirrors to copy the records that these groups have read, unless you leave the groups out with --groups: {}",
+            "other mirrors to copy the records that these groups have read, unless you leave the groups out with `semel mirror alter {name} --groups`: {}",
             some_of(waiting)
         )));
     }
     let warnings = [
         ("These groups are still committing, and are not part of this move".to_owned(), running),
         (format!("These groups have read records that are not {to}, so do not start them there"), stranded),
+        ("These groups move with their offsets on other mirrors' topics too".to_owned(), whole),
+        (
+            format!(
+                "These groups also read topics whose mirror was deleted, so set those offsets {to} yourself"
+            ),
+            partial,
+        ),
     ];
     let warnings = warnings.into_iter().filter(|(_, ids)| !ids.is_empty());
     Ok((later, warnings.map(|(text, ids)| format!("{text}: {}.", some_of(ids))).collect()))
@@ -115,10 +146,16 @@ mod tests {
             (Phase::Copying, true, [9, 10], "0 These groups are still committing"),
             (Phase::CopyingBack, true, [11, 11], "waiting for other mirrors"),
             (Phase::Promoted, true, [11, 11], "0 These groups have read records that are not at the source"),
-            (Phase::Promoted, false, [11, 11], "waiting for other mirrors"),
+            (Phase::Promoted, false, [11, 11], "mirror other is not copying back"),
+            (
+                Phase::Copying,
+                false,
+                [10, 10],
+                "1 These groups move with their offsets on other mirrors' topics",
+            ),
         ] {
             let outcome = rollback(other, is_bystander, offsets);
-            assert!(outcome.starts_with(expected), "{other:?} {offsets:?}: {outcome}");
+            assert!(outcome.contains(expected), "{other:?} {offsets:?}: {outcome}");
         }
     }
 }

@@ -1,0 +1,114 @@
+//! Which of one group's offsets a round commits in the other cluster.
+
+use std::collections::BTreeMap;
+
+use super::{
+    Side,
+    groups::{Ends, Group, Groups, Partitions},
+    offsets::{Committed, Facts, Rule, Seen, Step, decide},
+    owners::{Owner, copies, sums},
+};
+
+/// A topic and partition, its offset, and whether that is marked as a copy.
+pub type Commit<'a> = (&'a (String, i32), Committed, bool);
+
+/// What a copier remembers of one group.
+#[derive(Clone, Debug, Default)]
+pub struct GroupMemory {
+    seen: BTreeMap<(String, i32), Seen>,
+}
+
+/// What applies to all groups in one round.
+#[derive(Clone, Copy, Debug)]
+pub struct Round<'a> {
+    /// The destination.
+    pub to: Side,
+    /// Those of the other cluster.
+    pub groups: &'a Groups,
+    /// Offsets are clamped to these, and skipped for a partition without one.
+    pub ends: &'a Ends,
+    /// See [`marks_copies`](super::owners::marks_copies).
+    pub marks: bool,
+}
+
+/// Where a group is after its commits, the least important first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Standing {
+    /// As far as it can be.
+    InSync,
+    /// It keeps its own offsets, because it has members at the destination.
+    HasMembers,
+    /// It will read some records again.
+    MovedBack,
+    /// Further at the destination.
+    Ahead,
+    /// Behind at the destination, where it has members.
+    Blocked,
+}
+
+/// The result of [`GroupMemory::plan`].
+#[derive(Debug)]
+pub struct Plan<'a> {
+    /// Sorted.
+    pub commits: Vec<Commit<'a>>,
+    /// Once they are made.
+    pub standing: Standing,
+    /// By which they were chosen.
+    pub rule: Rule,
+    /// Whether they include all unchanged offsets.
+    pub refreshes: bool,
+}
+
+impl GroupMemory {
+    /// `current` is the group at the destination. `is_due`: idle copies are to be committed again, so that they do not expire.
+    pub fn plan<'a>(
+        &mut self,
+        round: Round<'a>,
+        id: &str,
+        owner: Option<&Owner>,
+        current: Group<'_>,
+        is_due: bool,
+    ) -> Plan<'a> {
+        let (Round { to, groups, ends, marks }, has_members) = (round, current.has_members);
+        let rule = match (to, owner) {
+            (Side::Here, Some(owner)) if owner.is_still_here(&groups.sums[id]) => Rule::Fill,
+            (Side::Source, Some(owner)) if owner.is_still_here(&sums(current.offsets)) => Rule::Overwrite,
+            (Side::Source, None) if !groups.bystanders.contains(id) => Rule::Overwrite,
+            _ => Rule::Follow,
+        };
+        let copies =
+            if to == Side::Here { copies(owner, current.offsets, current.marked) } else { Partitions::new() };
+        let marks = marks && to == Side::Here && !current.is_share;
+        let is_idle_copy = (to, rule) == (Side::Here, Rule::Follow) && !current.is_share && !has_members;
+        let standing =
+            if has_members && rule != Rule::Fill { Standing::HasMembers } else { Standing::InSync };
+        let mut plan = Plan { commits: Vec::new(), standing, rule, refreshes: is_due && is_idle_copy };
+        for (partition, origin) in &groups.offsets[id] {
+            let Some(&end) = ends.get(partition) else { continue };
+            let seen = self.seen.entry(partition.clone()).or_default();
+            let (destination, is_copy) = (current.offsets.get(partition), copies.contains(partition));
+            match decide(rule, Facts { origin, destination, is_copy, end, has_members }, seen) {
+                Step::InSync | Step::Unchanged => {}
+                Step::Write(value) => {
+                    if rule == Rule::Overwrite && destination.is_some_and(|old| old.offset > value.offset) {
+                        plan.standing = plan.standing.max(Standing::MovedBack);
+                    }
+                    plan.commits.push((partition, value, marks));
+                    continue;
+                }
+                Step::Ahead => plan.standing = plan.standing.max(Standing::Ahead),
+                Step::Blocked => plan.standing = plan.standing.max(Standing::Blocked),
+            }
+            // Once the source has the same offset, it is no progress here any more.
+            let mark = marks && is_idle_copy && (is_copy || destination == Some(origin));
+            let is_due = plan.refreshes || mark && !current.marked.contains(partition);
+            plan.commits.extend(destination.filter(|_| is_due).map(|same| (partition, same.clone(), mark)));
+        }
+        // A bystander that belongs to the destination runs there, and holds nothing up.
+        let is_at_home = rule == if to == Side::Here { Rule::Fill } else { Rule::Follow };
+        if is_at_home && groups.bystanders.contains(id) {
+            plan.standing = plan.standing.min(Standing::HasMembers);
+        }
+        plan
+    }
+}

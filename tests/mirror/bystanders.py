@@ -1,0 +1,66 @@
+"""Groups that take no part in a wave keep their offsets at the source."""
+from dataclasses import replace
+
+from confluent_kafka import TopicPartition
+
+from tests.rig import clients
+from tests.rig.cluster import Cluster
+from tests.rig.wait import TIMEOUT_S, until
+from tests.rig.wire import raw
+
+from .command import Mirror
+from .copying import numbers
+
+
+def bystanders(mirror: Mirror) -> None:
+    """A trial here, and a rewind at the source, outlast restarts, rollbacks and the deletion of a mirror."""
+    source, target = mirror.source, mirror.target
+    stays, moves = (replace(mirror, name=f"{mirror.name}-{name}") for name in ("stays", "moves"))
+    topic = group = f"{stays.name}-orders"
+
+    def commit(cluster: Cluster, offset: int) -> None:
+        with clients.consumer(cluster, group, {}) as reader:
+            reader.commit(offsets=[TopicPartition(topic, 0, offset)], asynchronous=False)
+
+    def expect(cluster: Cluster, offset: int) -> None:
+        until(f"offset {offset} in {cluster.folder.name}", lambda: clients.committed(cluster, group, topic) == [offset])
+
+    def create(one: Mirror) -> None:
+        one.run("create", f"--from={source.bootstrap}", f"--topics={one.name}-orders", f"--groups={group}",
+                f"--replication-factor={target.replicas}")
+        one.await_same_ends(f"{one.name}-orders")
+
+    for one in (stays, moves):
+        clients.create(source, f"{one.name}-orders")
+        raw.produce(source, f"{one.name}-orders", numbers(0, 100))
+    commit(source, 40)
+    create(stays)
+    expect(target, 40)
+    with clients.consumer(target, group, {}) as reader:
+        assert reader.committed([TopicPartition(topic, 0)], TIMEOUT_S)[0].leader_epoch is None
+    clients.consume(target, group, topic, 50)
+    stays.run("delete", "--delete-topics", "--yes")
+    expect(source, 40)
+
+    create(stays)
+    create(moves)
+    expect(target, 40)
+    moves.move("cutover")
+    stays.run("pause")
+    commit(source, 30)
+    target.restart()
+    moves.move("rollback")
+    expect(source, 30)
+    stays.run("resume")
+    expect(target, 30)
+
+    moves.run("delete", "--delete-topics", "--yes")
+    create(moves)
+    moves.move("cutover")
+    stays.move("cutover")
+    commit(target, 70)
+    stays.move("rollback")
+    expect(source, 70)
+    commit(source, 20)
+    stays.run("delete", "--delete-topics", "--yes")
+    expect(source, 20)
