@@ -3,23 +3,17 @@
 use std::collections::BTreeSet;
 
 use semel_metadata::mirror::Phase;
-use semel_mirror::{
-    Fault,
-    catalog::{groups::Offsets, offsets::Committed},
-};
+use semel_mirror::{Fault, catalog};
 use semel_model::{MetadataIndex, Offset, TopicPartition};
 
 use super::{
-    ENDS_WITHIN, NAME,
+    ENDS_WITHIN,
     Side::{self, Source, Target},
     State,
 };
-use crate::{
-    cluster::SOURCE,
-    truth::{
-        Truth,
-        mirrored::{FullLog, Records, difference},
-    },
+use crate::truth::{
+    Truth,
+    mirrored::{FullLog, Records, difference},
 };
 
 const SAME_RECORDS: &str = "both clusters have the same committed records at a proven move";
@@ -38,14 +32,6 @@ impl State {
     pub(super) fn end(&self, side: Side, id: TopicPartition) -> Offset {
         let (truth, id) = self.truth(side, id);
         truth.end(id)
-    }
-
-    /// The workers' group offsets in the source.
-    pub(super) fn source_offsets(&self) -> Offsets {
-        let truth = &self.source.cluster.world.truth;
-        let committed = |id| Committed { offset: truth.consumed(id), metadata: String::new() };
-        let inputs = self.partitions.values().filter(|id| id.topic == truth.topics.source);
-        inputs.map(|id| ((SOURCE.to_owned(), id.partition.0), committed(*id))).collect()
     }
 
     fn truth(&self, side: Side, id: TopicPartition) -> (&Truth, TopicPartition) {
@@ -67,13 +53,20 @@ impl State {
 
     /// After every tick.
     pub(super) fn check(&mut self) {
-        let Some(mirror) = self.target.image.mirror(NAME).cloned() else { return };
-        let before = std::mem::replace(&mut self.phase, mirror.phase);
-        self.source.cluster.world.truth.has_foreign_records = mirror.phase > Phase::Promoted;
+        (0..self.waves.len()).for_each(|wave| self.check_wave(wave));
+    }
+
+    fn check_wave(&mut self, wave: usize) {
+        let name = self.waves[wave].name;
+        let Some(mirror) = self.target.image.mirror(name).cloned() else { return };
+        let before = std::mem::replace(&mut self.waves[wave].phase, mirror.phase);
+        self.source.cluster.world.truth.has_foreign_records |= mirror.phase > Phase::Promoted;
         if before.precedes_cutover() && !mirror.phase.precedes_cutover() {
-            self.promoted(mirror.is_forced);
+            self.promoted(wave, mirror.is_forced);
+        } else if wave == 0 && before != mirror.phase && mirror.phase == Phase::RolledBack {
+            self.check_job(catalog::Side::Source);
         }
-        for id in self.ids() {
+        for id in self.waves[wave].ids.clone() {
             if mirror.phase == Phase::Copying {
                 self.source_ends.insert(id, self.end(Source, id));
             } else if before != mirror.phase && mirror.phase == Phase::RolledBack {
@@ -81,49 +74,56 @@ impl State {
             }
             let stopped = self.target.image.mirrored(id.topic).and_then(|topic| topic.stopped.as_ref());
             if let Some(why) = stopped
-                .filter(|why| !self.has_stopped && why.starts_with(&format!("partition {}:", id.partition)))
+                .filter(|why| {
+                    !self.waves[wave].has_stopped && why.starts_with(&format!("partition {}:", id.partition))
+                })
                 .cloned()
             {
-                self.has_stopped = true;
+                self.waves[wave].has_stopped = true;
                 self.note(Some(id), || format!("stopped: {why}"));
                 self.forbid(STOPS_FOR_CAUSE, id, (!self.has_diverged(id)).then_some(why));
             }
         }
         if let Some(alarm) = mirror.alarm.as_ref().filter(|_| !mirror.is_forced)
-            && !self.has_source_grown()
+            && !self.waves[wave].ids.iter().any(|id| self.end(Source, *id) > self.cut[id])
         {
             self.fail("the alarm is raised only if the source has grown", None, alarm.clone());
         }
-        if self.now() > self.plan.faults_end_at + ENDS_WITHIN {
+        if self.now() > self.plan.faults_end_at + ENDS_WITHIN && self.waves[wave].ending.is_none()
+            || self.now() > self.plan.faults_end_at + 2 * ENDS_WITHIN
+        {
             let history = &self.target.cluster.world.history;
             let reports = self
-                .reports(MetadataIndex::ZERO)
+                .reports(name, MetadataIndex::ZERO)
                 .into_iter()
                 .map(|(id, report)| format!("{}: {report:?}", history.name(id)));
-            let seen =
-                format!("{:?}, {:?}\n{}", self.phase, self.ending, reports.collect::<Vec<_>>().join("\n"));
+            let seen = format!(
+                "{name}: {:?}, {:?}\n{}",
+                mirror.phase,
+                self.waves[wave].ending,
+                reports.collect::<Vec<_>>().join("\n")
+            );
             self.fail("the topics move when all faults are over", None, seen);
         }
     }
 
-    fn promoted(&mut self, is_forced: bool) {
-        let cut = |id: TopicPartition| Some((id, self.target.image.mirrored(id.topic)?.cut_of(id.partition)));
-        (self.cut, self.promoted_at) = (self.ids().into_iter().filter_map(cut).collect(), Some(self.now()));
-        self.ids().into_iter().for_each(|id| self.check_cutover(id, is_forced));
+    fn promoted(&mut self, wave: usize, is_forced: bool) {
+        let (ids, image) = (self.waves[wave].ids.clone(), &self.target.image);
+        self.cut
+            .extend(ids.iter().filter_map(|&id| Some((id, image.mirrored(id.topic)?.cut_of(id.partition)))));
+        self.waves[wave].promoted_at = Some(self.now());
+        ids.iter().for_each(|id| self.check_cutover(*id, is_forced));
         if is_forced {
             return;
         }
-        if let Some((id, end)) = self.source_ends.iter().find(|(id, end)| **end > self.cut[id]) {
+        if let Some((id, end)) =
+            self.source_ends.iter().find(|(id, end)| ids.contains(id) && **end > self.cut[id])
+        {
             self.fail(NOTHING_LEFT, Some(*id), format!("the cut is at {}, not at {end}", self.cut[id]));
         }
-        if !self.has_source_grown() && self.copied_offsets != self.source_offsets() {
-            let seen = format!("{:?} in place of {:?}", self.copied_offsets, self.source_offsets());
-            self.fail("group offsets move with their topics", None, seen);
+        if wave == 0 {
+            self.check_job(catalog::Side::Here);
         }
-    }
-
-    fn has_source_grown(&self) -> bool {
-        self.cut.iter().any(|(id, cut)| self.end(Source, *id) > *cut)
     }
 
     fn check_cutover(&mut self, id: TopicPartition, is_forced: bool) {
@@ -159,7 +159,9 @@ impl State {
 
     /// A worker's transaction with records before the cut here, and after it elsewhere. Its number begins each of its values.
     fn split_transaction(&self, id: TopicPartition) -> Option<String> {
-        if id.topic != self.target.cluster.world.truth.topics.sink || self.phase != Phase::Promoted {
+        if id.topic != self.target.cluster.world.truth.topics.sink
+            || self.wave_of(id).phase != Phase::Promoted
+        {
             return None;
         }
         let (offset, last) = self.log(Source, id).committed.range(..self.cut[&id]).next_back()?;
@@ -172,7 +174,7 @@ impl State {
 
     fn has_diverged(&self, id: TopicPartition) -> bool {
         let (source, target, end) = (self.log(Source, id), self.log(Target, id), self.end(Target, id));
-        if self.phase.precedes_cutover() {
+        if self.wave_of(id).phase.precedes_cutover() {
             let mut tombstones = source.committed.range(..end).filter(|(_, record)| record.value.is_none());
             let has_missed_one = tombstones.any(|(offset, _)| !target.committed.contains_key(offset));
             return self.is_source_replaced || self.plan.expires_early && has_missed_one;
@@ -189,7 +191,7 @@ impl State {
     }
 
     pub(super) fn check_visible(&mut self, id: TopicPartition, records: &Records) {
-        let cut = self.cut.get(&id).filter(|_| !self.phase.precedes_cutover());
+        let cut = self.cut.get(&id).filter(|_| !self.wave_of(id).phase.precedes_cutover());
         let (source, target) = (self.log(Source, id), self.log(Target, id));
         let is_copied = |offset: &Offset| !self.is_source_replaced && cut.is_none_or(|cut| offset < cut);
         let mut offsets = records.keys().filter(|offset| **offset >= target.start());
@@ -219,7 +221,8 @@ impl State {
         for &(id, offset, value) in written {
             let stored =
                 self.log(Target, id).committed.get(&offset).and_then(|record| record.value.as_deref());
-            let is_lost = stored != Some(&value.to_be_bytes()[..]) || self.phase.precedes_cutover();
+            let is_lost =
+                stored != Some(&value.to_be_bytes()[..]) || self.wave_of(id).phase.precedes_cutover();
             self.forbid(NO_COLLISION, id, is_lost.then(|| format!("{value} was acknowledged at {offset}")));
         }
     }

@@ -18,18 +18,19 @@ const WRITES_FOR: Duration = Duration::from_secs(25);
 
 impl Simulation {
     /// Writer 0 is idempotent. Writer 1 has transactions over two partitions, and writes their markers itself.
-    pub(super) async fn write(&self, writer: i64) {
+    pub(super) async fn write(&self, wave: usize, writer: i64) {
         // It comes over early, and is refused until the cutover.
         self.sleep(self.with(|state| state.plan.cutover_at.saturating_sub(state.now()))).await;
-        let (ids, is_transactional) = (self.with(|state| state.ids()), writer == 1);
+        let (ids, is_transactional) = (self.with(|state| state.waves[wave].ids.clone()), writer == 1);
         let mut producers: BTreeMap<TopicPartition, (ProducerId, i16)> = BTreeMap::new();
-        while let age = self.with(|state| state.promoted_at.map_or(Duration::ZERO, |at| state.now() - at))
+        while let age =
+            self.with(|state| state.waves[wave].promoted_at.map_or(Duration::ZERO, |at| state.now() - at))
             && age < WRITES_FOR
         {
             let (first, commits) = self
                 .with(|state| (state.random.index(ids.len()), !is_transactional || state.random.chance(600)));
             let mut written = Vec::new();
-            for id in [ids[first], ids[(first + 1) % ids.len()]] {
+            for id in [ids[first], ids[(first + 1) % ids.len()]].into_iter().take(ids.len()) {
                 let (producer, count) = *producers
                     .entry(id)
                     .or_insert_with(|| (self.with(|state| state.colliding_id(id, writer)), 0));
@@ -87,13 +88,13 @@ impl Simulation {
     }
 
     /// Checks what the cluster that has the topics in the end serves.
-    pub(super) async fn read_everything(&self) {
-        let side = if self.with(|state| state.ending) == Some(MirrorEnding::RolledBack) {
+    pub(super) async fn read_everything(&self, wave: usize) {
+        let side = if self.with(|state| state.waves[wave].ending) == Some(MirrorEnding::RolledBack) {
             Side::Source
         } else {
             Side::Target
         };
-        for id in self.with(|state| state.ids()) {
+        for id in self.with(|state| state.waves[wave].ids.clone()) {
             self.insist(side, id, |route| self.read_partition(route, side, id)).await;
         }
     }

@@ -14,7 +14,7 @@ use semel_partition::{
 use semel_record::Outcome;
 
 use super::{
-    IDLE, NAME, Side, Simulation, State, Task,
+    IDLE, Side, Simulation, State, Task,
     network::{Route, retry},
 };
 use crate::{Flaw, broker::Broker, message::Fetched, world::World};
@@ -35,6 +35,7 @@ pub(super) struct Leadership {
 
 pub(super) struct Leader {
     of: Leadership,
+    mirror_name: &'static str,
     mirror: RefCell<PartitionMirror>,
 }
 
@@ -59,16 +60,20 @@ impl State {
                 before.remove_entry(&of).or_else(|| {
                     let mirror =
                         RefCell::new(PartitionMirror::new(topic, id.partition, epoch, &broker.local(id)?));
-                    Some((of, Rc::new(Leader { of, mirror })))
+                    let mirror_name = self.waves.iter().find(|wave| wave.ids.contains(&id))?.name;
+                    Some((of, Rc::new(Leader { of, mirror_name, mirror })))
                 })
             }));
         }
         self.leaders.clone()
     }
 
-    /// From the leaders that can answer and have applied `revision`.
-    pub(super) fn reports(&self, revision: MetadataIndex) -> BTreeMap<TopicPartition, Report> {
-        let awake = self.leaders.iter().filter(|(of, _)| !self.is_paused(of.broker));
+    /// From a mirror's leaders that can answer and have applied `revision`.
+    pub(super) fn reports(&self, mirror: &str, revision: MetadataIndex) -> BTreeMap<TopicPartition, Report> {
+        let awake = self
+            .leaders
+            .iter()
+            .filter(|(of, leader)| leader.mirror_name == mirror && !self.is_paused(of.broker));
         let reports = awake.filter_map(|(of, leader)| {
             let broker = &self.target.cluster.brokers[of.broker];
             broker.image().filter(|image| {
@@ -124,7 +129,11 @@ impl Leader {
         }
         if let Some(why) = self.mirror.borrow().diverged() {
             sim.with(|state| {
-                state.change(Some(view.revision), MirrorChange::Stop(id, epoch, why.to_owned()))
+                state.change(
+                    self.mirror_name,
+                    Some(view.revision),
+                    MirrorChange::Stop(id, epoch, why.to_owned()),
+                )
             });
         }
         if !self.mirror.borrow().is_due(job, view.now.monotonic) {
@@ -259,7 +268,8 @@ impl Leader {
     fn view(&self, sim: &Simulation) -> Result<View, Fault> {
         let view = self.at_broker(sim, |broker, world| {
             let (image, now) = (broker.image()?, Now { monotonic: world.now, wall: world.wall(broker.me) });
-            let (mirror, topic) = (image.mirror(NAME)?, image.mirrored(self.of.id.topic)?.clone());
+            let (mirror, topic) =
+                (image.mirror(self.mirror_name)?, image.mirrored(self.of.id.topic)?.clone());
             Some(View {
                 phase: mirror.phase,
                 revision: mirror.revision,

@@ -1,11 +1,12 @@
-//! Two clusters, each with its own faults, and a mirror between them.
+//! Two clusters, each with its own faults, and one or several mirrors between them.
 //!
 //! Both advance by one tick in turn. Between ticks the mirror's tasks are polled in a fixed order: `leader` for each partition,
-//! the `operator`, who runs the product's cutover over a `shell`, and the `clients` of the second cluster. They reach brokers
-//! through a cluster's `network`.
+//! an `operator` for each mirror, who runs the product's cutover over a `shell`, and the `clients` and the `job` of the second cluster.
+//! They reach brokers through a cluster's `network`.
 
 mod checks;
 mod clients;
+mod job;
 mod leader;
 mod network;
 mod operator;
@@ -21,16 +22,15 @@ use std::{
 };
 
 use semel_metadata::{ClusterImage, mirror::Phase};
-use semel_mirror::catalog::groups::Offsets;
 use semel_model::{Offset, TopicPartition};
 
 use self::{
+    job::Job,
     leader::{Leader, Leadership},
     setup::Plan,
 };
 use crate::{Flaw, Outcome, cluster::Cluster, controller::Controller, random::Random, tasks::Task};
 
-const NAME: &str = "m";
 const TICK: Duration = Duration::from_millis(10);
 /// How long a task rests when it has nothing to do.
 const IDLE: Duration = Duration::from_millis(200);
@@ -64,6 +64,20 @@ struct Site {
     image: ClusterImage,
 }
 
+/// A mirror, and how far its move has come.
+struct Wave {
+    name: &'static str,
+    topics: &'static [&'static str],
+    ids: Vec<TopicPartition>,
+    /// From the plan's first attempt at a cutover to its own.
+    delay: Duration,
+    /// The phase up to which moves have been checked.
+    phase: Phase,
+    promoted_at: Option<Duration>,
+    has_stopped: bool,
+    ending: Option<MirrorEnding>,
+}
+
 struct State {
     source: Site,
     target: Site,
@@ -73,21 +87,17 @@ struct State {
     partitions: BTreeMap<TopicPartition, TopicPartition>,
     leaders: BTreeMap<Leadership, Rc<Leader>>,
     is_source_replaced: bool,
-    /// The phase up to which moves have been checked.
-    phase: Phase,
+    /// The first has the workers' output.
+    waves: Vec<Wave>,
     /// The source's ends when the target's logs were last open.
     source_ends: BTreeMap<TopicPartition, Offset>,
-    /// The workers' group offsets in the target.
-    copied_offsets: Offsets,
+    job: Job,
     /// The ends at the cutover.
     cut: BTreeMap<TopicPartition, Offset>,
-    promoted_at: Option<Duration>,
-    has_stopped: bool,
     /// Markers that were sent to the source and not acknowledged.
     markers_in_doubt: usize,
     /// The committed writes of the target's own clients, with their values.
     acknowledged: Vec<(TopicPartition, Offset, u64)>,
-    ending: Option<MirrorEnding>,
 }
 
 /// What the tasks share.
@@ -107,7 +117,7 @@ pub(crate) fn run(seed: u64, flaw: Option<Flaw>, history_lines: usize) -> Outcom
         events: source.events + target.events,
         acknowledged: state.acknowledged.len() as u64,
         committed: source.committed,
-        mirror: state.ending,
+        mirror: state.waves.iter().map(|wave| wave.ending).max().flatten(),
         ..if source.violation.is_some() { source } else { target }
     }
 }
@@ -118,12 +128,22 @@ impl Simulation {
         let mut context = Context::from_waker(Waker::noop());
         let mut is_pending = |task: &mut Task<'_>| task.as_mut().poll(&mut context).is_pending();
         let mut leaders: BTreeMap<Leadership, Vec<Task<'_>>> = BTreeMap::new();
-        let mut others: Vec<Task<'_>> =
-            vec![Box::pin(self.consume()), Box::pin(self.write(0)), Box::pin(self.write(1))];
-        let mut operator: Task<'_> = Box::pin(self.operate());
-        while self.with(State::tick) && is_pending(&mut operator) {
-            if self.with(|state| state.goes_wrong(1)) {
-                operator = Box::pin(self.operate());
+        let waves = 0..self.with(|state| state.waves.len());
+        let mut others: Vec<Task<'_>> = vec![Box::pin(self.consume()), Box::pin(self.work())];
+        for (wave, writer) in waves.clone().flat_map(|wave| [(wave, 0), (wave, 1)]) {
+            others.push(Box::pin(self.write(wave, writer)));
+        }
+        let operate = |wave| -> Task<'_> { Box::pin(self.operate(wave)) };
+        let mut operators: BTreeMap<_, _> = waves.map(|wave| (wave, operate(wave))).collect();
+        while self.with(State::tick) {
+            operators.retain(|_, operator| is_pending(operator));
+            if operators.is_empty() {
+                break;
+            }
+            for (wave, operator) in &mut operators {
+                if self.with(|state| state.goes_wrong(1)) {
+                    *operator = operate(*wave);
+                }
             }
             let current = self.with(State::update_leaders);
             leaders.retain(|leadership, _| current.contains_key(leadership));
@@ -165,7 +185,9 @@ impl State {
     fn tick(&mut self) -> bool {
         let (before, now) = (self.now(), self.now() + TICK);
         let is_due = |at: Duration| (before..now).contains(&at);
-        if self.plan.replaces_source_at.is_some_and(is_due) && self.phase == Phase::Copying {
+        if self.plan.replaces_source_at.is_some_and(is_due)
+            && self.waves.iter().all(|wave| wave.phase == Phase::Copying)
+        {
             self.replace_source();
         }
         if is_due(self.plan.writers_stop_at) {
@@ -207,6 +229,10 @@ impl State {
 
     fn ids(&self) -> Vec<TopicPartition> {
         self.partitions.keys().copied().collect()
+    }
+
+    fn wave_of(&self, id: TopicPartition) -> &Wave {
+        self.waves.iter().find(|wave| wave.ids.contains(&id)).expect("a mirror has each partition")
     }
 
     fn goes_wrong(&mut self, in_thousand: u64) -> bool {

@@ -8,7 +8,7 @@ use semel_metadata::{
 };
 use semel_partition::Durability;
 
-use super::{IDLE, NAME, Site, State};
+use super::{IDLE, Site, State, Wave, job::Job};
 use crate::{
     Flaw,
     client::{Delivery, Duty, Task},
@@ -65,6 +65,29 @@ impl Plan {
     }
 }
 
+impl Wave {
+    /// An even seed moves in three waves, of which one has the workers' input and another their output.
+    fn draw(seed: u64, flaw: Option<Flaw>) -> Vec<Self> {
+        let is_split = flaw.is_none() && seed.is_multiple_of(2);
+        let waves: &[(_, &[_])] = match is_split {
+            true => &[("output", &[SINK, TABLE]), ("input", &[SOURCE]), ("orders", &[ORDERS])],
+            false => &[("all", &TOPICS)],
+        };
+        let mut random = Random::new(seed.rotate_left(16));
+        let wave = |&(name, topics)| Self {
+            name,
+            topics,
+            ids: Vec::new(),
+            delay: Duration::from_secs(if is_split { random.pick(&[0, 10, 40]) } else { 0 }),
+            phase: Phase::Copying,
+            promoted_at: None,
+            has_stopped: false,
+            ending: None,
+        };
+        waves.iter().map(wave).collect()
+    }
+}
+
 impl State {
     pub(super) fn new(seed: u64, flaw: Option<Flaw>, keeps_history: bool) -> Self {
         let (source, mut random) = (Site::source(seed, keeps_history), Random::new(!seed));
@@ -82,32 +105,33 @@ impl State {
             partitions: BTreeMap::new(),
             leaders: BTreeMap::new(),
             is_source_replaced: false,
-            phase: Phase::Copying,
+            waves: Wave::draw(seed, flaw),
             source_ends: BTreeMap::new(),
-            copied_offsets: BTreeMap::new(),
+            job: Job::new(seed),
             cut: BTreeMap::new(),
-            promoted_at: None,
-            has_stopped: false,
             markers_in_doubt: 0,
             acknowledged: Vec::new(),
-            ending: None,
         }
     }
 
-    /// Starts both clusters, and creates the mirror with its topics.
+    /// Starts both clusters, and creates the mirrors with their topics.
     pub(super) fn start(&mut self) {
         self.source.start_as_source();
         self.target.cluster.start_servers();
         self.target.cluster.begin_clients(&[]);
         self.target.retire_clients();
-        let topics = self.source_topics();
-        while self.target.image.topics_of_mirror(NAME).count() < TOPICS.len() {
+        while let Some(wave) = self
+            .waves
+            .iter()
+            .position(|wave| self.target.image.topics_of_mirror(wave.name).count() < wave.topics.len())
+        {
             assert!(self.now() < Duration::from_secs(300), "the mirror's topics are not created");
             if self.target.cluster.world.truth.violation().is_some() {
                 return;
             }
-            self.change(None, MirrorChange::Create(MirrorSpec::default(), "source".to_owned()));
-            self.change(None, MirrorChange::SyncTopics(topics.clone()));
+            let name = self.waves[wave].name;
+            self.change(name, None, MirrorChange::Create(MirrorSpec::default(), "source".to_owned()));
+            self.change(name, None, MirrorChange::SyncTopics(self.source_topics(wave)));
             self.target.run_until(self.now() + IDLE);
         }
         self.target.run_until(self.source.cluster.world.now);
@@ -118,6 +142,13 @@ impl State {
             let [ours, theirs] = [&self.target, &self.source]
                 .map(|site| site.image.topic_by_name(name).expect("it was created"));
             self.partitions.extend(ours.iter().zip(theirs.iter()).map(|(ours, theirs)| (ours.0, theirs.0)));
+            let wave = self
+                .waves
+                .iter_mut()
+                .find(|wave| wave.topics.contains(&name))
+                .expect("a mirror has each topic");
+            wave.ids.extend(ours.iter().map(|(id, _)| id));
+            wave.ids.sort();
         }
         let mut plan = Plan::draw(self.plan.seed, self.plan.keeps_history, self.now());
         if self.has(Flaw::ComparisonSkipped) || self.has(Flaw::GapsUnsearched) {
@@ -132,9 +163,9 @@ impl State {
         self.note(None, || format!("{plan:?}"));
     }
 
-    fn source_topics(&self) -> Vec<SourceTopic> {
+    fn source_topics(&self, wave: usize) -> Vec<SourceTopic> {
         let (image, settings) = (&self.source.image, &self.target.cluster.world.settings);
-        let topics = TOPICS.into_iter().filter_map(|name| image.topic_by_name(name));
+        let topics = self.waves[wave].topics.iter().filter_map(|name| image.topic_by_name(name));
         let topics = topics.map(|topic| SourceTopic {
             name: topic.name.as_str().to_owned(),
             id: topic.id,

@@ -10,6 +10,7 @@ use semel_mirror::{
     Now, Report,
     catalog::{
         Side,
+        commits::GroupMemory,
         groups::{CopyMode, Ends, Groups, GroupsCopied},
     },
     cutover::{Basis, CallResult, Shell},
@@ -18,7 +19,7 @@ use semel_mirror::{
 use semel_model::{MetadataIndex, Offset, TopicPartition};
 use semel_partition::Isolation::{LogEnd, ReadCommitted, ReadUncommitted};
 
-use super::{NAME, Side::Source, Simulation};
+use super::{Side::Source, Simulation, job::GROUP};
 use crate::Flaw;
 
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -29,22 +30,32 @@ const COPY_TIME: Duration = Duration::from_millis(500);
 /// The shell of one attempt.
 pub(super) struct SimShell<'a> {
     sim: &'a Simulation,
+    wave: usize,
+    memory: &'a mut GroupMemory,
     last: RefCell<Observation>,
 }
 
 impl<'a> SimShell<'a> {
-    pub(super) fn new(sim: &'a Simulation) -> Self {
-        Self { sim, last: RefCell::default() }
+    pub(super) fn new(sim: &'a Simulation, wave: usize, memory: &'a mut GroupMemory) -> Self {
+        Self { sim, wave, memory, last: RefCell::default() }
+    }
+
+    fn phase(&self) -> Phase {
+        self.sim.with(|state| state.waves[self.wave].phase)
+    }
+
+    fn ids(&self) -> Vec<TopicPartition> {
+        self.sim.with(|state| state.waves[self.wave].ids.clone())
     }
 
     fn repeats_last_observation(&self) -> bool {
-        self.sim.with(|state| state.has(Flaw::LastObservationSkipped) && state.phase == Phase::RollingBack)
+        self.sim.with(|state| state.has(Flaw::LastObservationSkipped)) && self.phase() == Phase::RollingBack
     }
 }
 
 impl Shell for SimShell<'_> {
     fn name(&self) -> &str {
-        NAME
+        self.sim.with(|state| state.waves[self.wave].name)
     }
 
     fn image(&self) -> Arc<ClusterImage> {
@@ -61,7 +72,7 @@ impl Shell for SimShell<'_> {
 
     /// The controller's response is read from the metadata.
     async fn change(&self, revision: MetadataIndex, change: MirrorChange) -> CallResult<MetadataIndex> {
-        let sim = self.sim;
+        let (sim, name) = (self.sim, self.name());
         let phase = match &change {
             MirrorChange::Enter(phase) => *phase,
             // The forced cutover then counts as a proven one.
@@ -69,12 +80,13 @@ impl Shell for SimShell<'_> {
                 return Ok(revision);
             }
             MirrorChange::Force(_) => Phase::Forcing,
-            _ if sim.with(|state| state.phase.precedes_cutover()) => Phase::Promoted,
+            _ if self.phase().precedes_cutover() => Phase::Promoted,
             _ => Phase::RolledBack,
         };
-        sim.with(|state| state.change(Some(revision), change));
-        let revised =
-            sim.wait(CONTROLLER_TIMEOUT, |state| Some(state.mirror()).filter(|now| now.revision != revision));
+        sim.with(|state| state.change(name, Some(revision), change));
+        let revised = sim.wait(CONTROLLER_TIMEOUT, |state| {
+            Some(state.mirror(self.wave)).filter(|now| now.revision != revision)
+        });
         match revised.await {
             Some(now) if now.phase == phase && !sim.with(|state| state.goes_wrong(100)) => Ok(now.revision),
             _ => Err("refused, or no response".to_owned()),
@@ -85,27 +97,26 @@ impl Shell for SimShell<'_> {
         if !self.repeats_last_observation() {
             let complete = self.sim.wait(REPORTS_TIMEOUT, |state| {
                 let reports = &mut self.last.borrow_mut().reports;
-                *reports = state.reports(image.index());
-                (reports.len() == state.partitions.len()).then_some(())
+                *reports = state.reports(state.waves[self.wave].name, image.index());
+                (reports.len() == state.waves[self.wave].ids.len()).then_some(())
             });
             complete.await;
         }
         self.last.borrow().reports.clone()
     }
 
-    /// It runs one mirror.
-    async fn reports_of(&self, _: &ClusterImage, _: &str) -> BTreeMap<TopicPartition, Report> {
-        BTreeMap::new()
+    async fn reports_of(&self, image: &ClusterImage, mirror: &str) -> BTreeMap<TopicPartition, Report> {
+        self.sim.with(|state| state.reports(mirror, image.index()))
     }
 
     async fn source_ends(&self, _: &ClusterImage) -> CallResult<BTreeMap<TopicPartition, SourceEnd>> {
         if self.repeats_last_observation()
-            || self.sim.with(|state| state.has(Flaw::SourceUnobserved) && state.phase.precedes_cutover())
+            || self.sim.with(|state| state.has(Flaw::SourceUnobserved)) && self.phase().precedes_cutover()
         {
             return Ok(self.last.borrow().source.clone());
         }
         let (mut ends, which) = (BTreeMap::new(), [Some(ReadCommitted), Some(ReadUncommitted)]);
-        for id in self.sim.with(|state| state.ids()) {
+        for id in self.ids() {
             let Ok(route) = self.sim.route(Source, id) else { break };
             let Ok((stable, replicated)) = self.sim.list_offsets(route, which).await else { break };
             let Ok((_, end)) = self.sim.list_offsets(route, [None, Some(LogEnd)]).await else { break };
@@ -117,7 +128,7 @@ impl Shell for SimShell<'_> {
 
     async fn source_starts(&self, _: &ClusterImage) -> CallResult<BTreeMap<TopicPartition, Offset>> {
         self.sim.with(|state| {
-            Ok(state.partitions.keys().map(|&id| (id, state.log(Source, id).start())).collect())
+            Ok(state.waves[self.wave].ids.iter().map(|&id| (id, state.log(Source, id).start())).collect())
         })
     }
 
@@ -128,29 +139,23 @@ impl Shell for SimShell<'_> {
     }
 
     async fn groups(&self, side: Side, _: &Mirror) -> CallResult<Groups> {
-        let offsets = self.sim.with(|state| match side {
-            Side::Source => state.source_offsets(),
-            Side::Here => state.copied_offsets.clone(),
-        });
-        Ok(Groups { offsets: [("workers".to_owned(), offsets)].into(), ..Groups::default() })
+        Ok(self.sim.with(|state| state.groups(self.wave, side)))
     }
 
     async fn copy_groups(
         &mut self,
         to: Side,
         groups: &Groups,
-        _: &Ends,
-        mode: CopyMode,
+        ends: &Ends,
+        _: CopyMode,
     ) -> CallResult<GroupsCopied> {
         self.sleep(COPY_TIME).await;
-        if to == Side::Here && mode != CopyMode::DryRun {
-            self.sim
-                .with(|state| state.copied_offsets.extend(groups.offsets.values().flat_map(Clone::clone)));
-        }
-        Ok(GroupsCopied::default())
+        let blocked = self.sim.with(|state| state.copy_group(to, groups, ends, self.memory));
+        Ok(GroupsCopied { blocked, ..GroupsCopied::default() })
     }
 
-    async fn hand_over(&mut self, _: Side, _: &Groups) -> CallResult<()> {
+    async fn hand_over(&mut self, to: Side, groups: &Groups) -> CallResult<()> {
+        self.sim.with(|state| state.hand_over(to, groups));
         Ok(())
     }
 
@@ -162,7 +167,11 @@ impl Shell for SimShell<'_> {
         Ok(Vec::new())
     }
 
-    fn evidence(&self, _: &Mirror, _: &ClusterImage, _: &Observation, _: Basis) -> Vec<u8> {
+    fn evidence(&self, _: &Mirror, _: &ClusterImage, _: &Observation, basis: Basis) -> Vec<u8> {
+        if self.wave == 0 {
+            let is_left = !matches!(basis, Basis::Proven { warnings, .. } if !warnings.iter().any(|text| text.contains(GROUP) && !text.contains("move with")));
+            self.sim.with(|state| state.job.is_left_behind = is_left);
+        }
         Vec::new()
     }
 

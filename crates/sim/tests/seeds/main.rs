@@ -126,6 +126,13 @@ fn topics_move_to_a_second_cluster_and_back() {
 }
 
 #[test]
+fn three_mirrors_of_one_source_move_and_come_back() {
+    let outcome = run_mirror(2, None, 0);
+    assert_eq!(outcome.violation, None, "scripts/simulate --mirror --seed 2 --replay 200");
+    assert_eq!(outcome.mirror, Some(MirrorEnding::RolledBack));
+}
+
+#[test]
 fn long_mirror_flaws_are_found() {
     const SEEDS: u64 = 100;
     for (flaw, pinned, invariant) in [
