@@ -13,7 +13,7 @@ from .copying import numbers
 
 
 def bystanders(mirror: Mirror) -> None:
-    """A trial here, and a rewind at the source, outlast restarts, rollbacks and the deletion of a mirror."""
+    """Neither a trial here nor a stale copy changes a group at the source, unless it has lost its offsets."""
     source, target = mirror.source, mirror.target
     stays, moves = (replace(mirror, name=f"{mirror.name}-{name}") for name in ("stays", "moves"))
     topic = group = f"{stays.name}-orders"
@@ -63,4 +63,10 @@ def bystanders(mirror: Mirror) -> None:
     expect(source, 70)
     commit(source, 20)
     stays.run("delete", "--delete-topics", "--yes")
+    expect(source, 20)
+
+    create(stays)
+    expect(target, 20)
+    clients.administer(source, lambda admin: admin.delete_consumer_groups([group]))
+    assert group in " ".join(moves.move("rollback")["warnings"])
     expect(source, 20)

@@ -74,6 +74,24 @@ impl Admin {
         self.call_any(&format!("delete mirror {name}"), Safety::Once, call).await.map(drop).map_err(explained)
     }
 
+    /// What [`delete_mirror`](Self::delete_mirror) would mean for groups and other mirrors. Brokers before 0.1.3 tell nothing.
+    pub async fn check_mirror_deletion(&self, name: &str, delete_topics: bool) -> Result<Vec<String>, Error> {
+        let deletion = Some(pb::DeleteMirrorRequest { name: name.to_owned(), delete_topics });
+        let request = &pb::CheckDeletionRequest { deletion };
+        let call = |channel| async move {
+            match client(channel).check_deletion(request.clone()).await {
+                Err(status) if status.code() == tonic::Code::Unimplemented => {
+                    Ok(Response::new(Default::default()))
+                }
+                result => result,
+            }
+        };
+        Ok(self
+            .call_slow(&format!("delete mirror {name}"), Safety::Read, self.source_limits(), call)
+            .await?
+            .effects)
+    }
+
     /// What has moved from a source, and the applications that tie its topics together. It may take longer than the operation timeout.
     pub async fn plan_move(&self, request: &pb::PlanMoveRequest) -> Result<pb::PlanMoveResponse, Error> {
         let call = |channel| async move { client(channel).plan_move(request.clone()).await };

@@ -45,5 +45,10 @@ fn schemas_keep_their_ids_both_ways_and_a_conflict_holds_the_cutover_up() -> Res
     run("rollback", "60")?.ok()?;
     assert_eq!(theirs.get(ALL)?, ours.get(ALL)?);
     assert_eq!(theirs.get("/mode")?["mode"], "READONLY");
+    theirs.ok("PUT", "/mode", &json!({"mode": "READWRITE"}))?;
+    assert!(
+        ours.register("ours", "AVRO", r#""bytes""#)?
+            > theirs.register("theirs", "AVRO", r#""float""#)? + 9_000
+    );
     Ok(())
 }

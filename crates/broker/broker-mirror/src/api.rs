@@ -9,7 +9,8 @@ use semel_broker_ops::{Failure, RequestContext};
 use semel_budget::Budget;
 use semel_kafka_client::Cluster;
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::mirror::{ChangeMirror, Mirror, MirrorChange, MirrorSpec, Phase};
+use semel_metadata::mirror::{ChangeMirror, MirrorChange, MirrorSpec, Phase};
+use semel_mirror::catalog::{groups::CopyMode, some_of};
 use semel_model::MetadataIndex;
 use semel_proto::{
     internal::v1::{
@@ -102,15 +103,35 @@ impl Operator {
         checked.map_err(|_| invalid("the source did not answer in time"))?.map_err(invalid)
     }
 
-    async fn keep_positions(&self, name: &str, mirror: &Mirror) -> Result<(), Failure> {
+    /// Does what has to precede a deletion. Returns its effects on groups and other mirrors.
+    async fn prepare_deletion(
+        &self,
+        request: &pb::DeleteMirrorRequest,
+        mode: CopyMode,
+    ) -> Result<Vec<String>, Failure> {
+        let (name, mirror) = (&request.name, &self.node.mirror(&request.name)?);
         let cluster = &Cluster::new(self.node.endpoint(&mirror.spec, Some(&mirror.source_cluster_id)));
-        let source = Coordinators { node: &self.node, cluster, side: Side::Source };
-        let kept = timeout(POSITIONS_WITHIN, Box::pin(source.keep_positions(name, mirror))).await;
-        kept.unwrap_or_else(|_| Err("it did not answer in time".to_owned())).map_err(|why| {
-            invalid(format!(
-                "cannot tell the source how far groups have read these topics here: {why}; to delete them anyway, pause the mirror first"
-            ))
-        })
+        let (source, mut effects) =
+            (Coordinators { node: &self.node, cluster, side: Side::Source }, Vec::new());
+        if request.delete_topics {
+            let kept = timeout(POSITIONS_WITHIN, Box::pin(source.keep_positions(name, mirror, mode))).await;
+            let kept = kept.unwrap_or_else(|_| Err("it did not answer in time".to_owned())).map_err(|why| {
+                invalid(format!(
+                    "cannot tell the source how far groups have read these topics here: {why}; to delete them anyway, pause the mirror first"
+                ))
+            })?;
+            effects.extend(
+                (!kept.is_empty())
+                    .then(|| format!("copy the offsets of these groups to the source: {}", some_of(kept))),
+            );
+        }
+        if mode == CopyMode::DryRun {
+            let others = Box::pin(source.side_effects(name, mirror, request.delete_topics)).await;
+            effects.extend(
+                others.unwrap_or_else(|why| vec![format!("affect groups that could not be read: {why}")]),
+            );
+        }
+        Ok(effects)
     }
 
     async fn alter(&self, request: pb::AlterMirrorRequest) -> Result<(), Failure> {
@@ -277,12 +298,15 @@ service!(
             Ok(Response::new(plan.map_err(|_| invalid("the source did not answer in time"))?.map_err(invalid)?))
         }
 
+        async fn check_deletion(&self, request: Request<pb::CheckDeletionRequest>) -> Result<Response<pb::CheckDeletionResponse>, Status> {
+            let (operator, request) = self.operator(request).await?;
+            let effects = operator.prepare_deletion(&request.deletion.unwrap_or_default(), CopyMode::DryRun).await?;
+            Ok(Response::new(pb::CheckDeletionResponse { effects }))
+        }
+
         async fn delete_mirror(&self, request: Request<pb::DeleteMirrorRequest>) -> Result<Response<pb::DeleteMirrorResponse>, Status> {
             let (operator, request) = self.operator(request).await?;
-            let mirror = operator.node.mirror(&request.name)?;
-            if request.delete_topics && !mirror.spec.paused && matches!(mirror.phase, Phase::Copying | Phase::RolledBack) {
-                operator.keep_positions(&request.name, &mirror).await?;
-            }
+            operator.prepare_deletion(&request, CopyMode::Follow).await?;
             let window = request.delete_topics.then(|| operator.node.ops.admin.restore_window()).transpose()?;
             operator.change(&request.name, None, MirrorChange::Delete(window)).await?;
             Ok(Response::new(pb::DeleteMirrorResponse {}))

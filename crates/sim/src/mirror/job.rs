@@ -17,7 +17,7 @@ use semel_model::MetadataIndex;
 use super::{IDLE, Side::Target, Simulation, State};
 use crate::{cluster::SOURCE, random::Random};
 
-pub(super) const GROUP: &str = "workers";
+const GROUP: &str = "workers";
 const MOVES_WHOLE: &str = "a job's offsets move with its output";
 /// After the cutover of its output, if its input has another mirror.
 const RUNS_FOR: Duration = Duration::from_secs(30);
@@ -146,7 +146,7 @@ impl State {
         }
         let (image, name, stored) = (&self.target.image, self.waves[wave].name, self.job.owner.as_ref());
         let (survey, ends) = (
-            Survey::new(image, &groups, !phase.precedes_cutover()),
+            Survey::new(image, name, &groups, !phase.precedes_cutover()),
             common_ends(image, name, &self.reports(name, MetadataIndex::ZERO)),
         );
         let review = |here: Group<'_>| {

@@ -19,7 +19,7 @@ use semel_mirror::{
 use semel_model::{MetadataIndex, Offset, TopicPartition};
 use semel_partition::Isolation::{LogEnd, ReadCommitted, ReadUncommitted};
 
-use super::{Side::Source, Simulation, job::GROUP};
+use super::{Side::Source, Simulation};
 use crate::Flaw;
 
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -169,7 +169,7 @@ impl Shell for SimShell<'_> {
 
     fn evidence(&self, _: &Mirror, _: &ClusterImage, _: &Observation, basis: Basis) -> Vec<u8> {
         if self.wave == 0 {
-            let is_left = !matches!(basis, Basis::Proven { warnings, .. } if !warnings.iter().any(|text| text.contains(GROUP) && !text.contains("move with")));
+            let is_left = !matches!(basis, Basis::Proven { warnings, .. } if !warnings.iter().any(|text| text.contains("do not start") || text.contains("still committing")));
             self.sim.with(|state| state.job.is_left_behind = is_left);
         }
         Vec::new()

@@ -10,7 +10,7 @@ use semel_kafka_wire::{
 };
 use semel_metadata::{config::broker::ALLOW_EVERYONE_IF_NO_ACL_FOUND, mirror::Mirror};
 use semel_mirror::catalog::{
-    acls::{Moved, Scope, select},
+    acls::{Moved, Scope, select, unknown_at_source},
     owners::{Owner, siblings, topics_owned_by},
     selection::Selection,
 };
@@ -23,6 +23,20 @@ use crate::node::Node;
 
 /// In a filter.
 const ANY: i8 = 1;
+
+/// The principals that a rollback would lock out of the mirror's topics, as after their ACLs were tidied away.
+pub(crate) async fn locked_out(
+    node: &Node,
+    cluster: &Cluster,
+    name: &str,
+    mirror: &Mirror,
+) -> Result<Vec<String>, String> {
+    if mirror.spec.skip_acls || mirror.acls.is_empty() {
+        return Ok(Vec::new());
+    }
+    let (source, image) = (read(cluster).await?, node.image());
+    Ok(unknown_at_source(&Vec::from_iter(image.acls().iter()), &source, &mirrored_names(&image, name)))
+}
 
 /// The ACLs that should exist here, sorted, and the principals with further rights on the mirror's topics. With `skip_acls`, those that
 /// were copied earlier stay.

@@ -65,7 +65,7 @@ impl GroupCopier {
             (Side::Here, _) => None,
         };
         let copier = scratch.as_mut().unwrap_or(self);
-        let (mut outcomes, written) = if groups.offsets.is_empty() {
+        let (mut outcomes, carried) = if groups.offsets.is_empty() {
             Default::default()
         } else {
             Box::pin(copier.write(destination, groups, ends, mode)).await?
@@ -79,21 +79,23 @@ impl GroupCopier {
         }
         outcomes.retain(|id, outcome| {
             !groups.bystanders.contains(*id)
-                || matches!(outcome, Outcome::Copied(Standing::Blocked) | Outcome::Failed(_))
+                || matches!(
+                    outcome,
+                    Outcome::Copied(Standing::Returned | Standing::Blocked) | Outcome::Failed(_)
+                )
         });
-        let carried =
-            written.into_iter().filter(|id| groups.bystanders.contains(*id)).map(str::to_owned).collect();
-        Ok(GroupsCopied { carried, ..report(to, outcomes)? })
+        let copied = report(to, outcomes)?;
+        Ok(GroupsCopied { in_sync: copied.in_sync + carried.len(), carried, ..copied })
     }
 
-    /// Also returns the groups of which an offset has changed.
+    /// Also returns the bystanders that move along.
     async fn write<'a>(
         &mut self,
         to: Coordinators<'_>,
         groups: &'a Groups,
         ends: &Ends,
         mode: CopyMode,
-    ) -> Result<(BTreeMap<&'a str, Outcome>, Vec<&'a str>), String> {
+    ) -> Result<(BTreeMap<&'a str, Outcome>, Vec<String>), String> {
         let wanted =
             Vec::from_iter(groups.offsets.keys().map(|id| (id.as_str(), groups.share_groups.contains(id))));
         let listed = to.list_groups().await?;
@@ -102,7 +104,7 @@ impl GroupCopier {
         let round = Round { to: to.side, groups, ends, marks: marks_copies(&image) };
         let retention = Duration::from_mins(broker_settings(to.node).size(OFFSETS_RETENTION_MINUTES) as u64);
         let (now, interval) = (to.node.clock.monotonic(), (retention / 4).min(Duration::from_hours(1)));
-        let (mut outcomes, mut commits, mut written) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let (mut outcomes, mut commits, mut carried) = (BTreeMap::new(), Vec::new(), Vec::new());
         for (id, is_share) in wanted {
             let (origin, there) = (&groups.offsets[id], listed.get(id));
             let current = current[id].as_ref().and_then(|group| {
@@ -117,16 +119,9 @@ impl GroupCopier {
                     let owner = Owner::of(&image, to.source_id(), id);
                     let (memory, refreshed) = self.groups.entry(id.to_owned()).or_default();
                     let is_due = refreshed.is_none_or(|at| now >= at + interval);
-                    let Plan { commits: writes, standing, rule, refreshes: refresh } = memory.plan(
-                        round,
-                        id,
-                        owner.as_ref(),
-                        Group { is_share, ..current.of(there) },
-                        is_due,
-                    );
-                    let is_new =
-                        |(partition, value, _): &Commit<'_>| current.offsets.get(*partition) != Some(value);
-                    written.extend(writes.iter().any(is_new).then_some(id));
+                    let Plan { commits: writes, standing, rule, is_carried, refreshes: refresh } = memory
+                        .plan(round, id, owner.as_ref(), Group { is_share, ..current.of(there) }, is_due);
+                    carried.extend(is_carried.then(|| id.to_owned()));
                     // A group that is in sync now needs a commit once it has read on.
                     let is_probed = mode == CopyMode::DryRun && to.side == Side::Source && !is_share;
                     let probed = origin
@@ -154,7 +149,7 @@ impl GroupCopier {
                 *refreshed = refresh.then_some(now).or(*refreshed);
             }
         }
-        Ok((outcomes, written))
+        Ok((outcomes, carried))
     }
 }
 
@@ -297,6 +292,10 @@ fn report(to: Side, outcomes: BTreeMap<&str, Outcome>) -> Result<GroupsCopied, S
             }
             Outcome::Copied(Standing::Blocked) => {
                 format!("these groups are behind {to}, and cannot be moved while they have members there")
+            }
+            Outcome::Copied(Standing::Returned) => {
+                "these groups have read further here, but belong to the source and keep their offsets there"
+                    .to_owned()
             }
             Outcome::Denied => {
                 "the mirror's user lacks DESCRIBE on these groups, so their offsets are not copied".to_owned()

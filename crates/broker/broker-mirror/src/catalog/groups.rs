@@ -1,6 +1,6 @@
 //! Reads the groups of either cluster, with their offsets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use semel_kafka_client::Target;
 use semel_kafka_wire::{
@@ -17,7 +17,7 @@ use semel_metadata::{CoordinatorKind, mirror::Mirror};
 use semel_mirror::catalog::{
     groups::{Group, Groups, Offsets, Partitions, Topics},
     offsets::{COPIED_EPOCH, Committed},
-    owners::Owner,
+    owners::{Owner, sums},
     selection::Selection,
 };
 use semel_model::Offset;
@@ -61,15 +61,15 @@ type Fetched = BTreeMap<String, Result<GroupOffsets, ErrorCode>>;
 impl Coordinators<'_> {
     /// Errors: the list of groups may be incomplete.
     pub(crate) async fn read_groups(self, name: &str, mirror: &Mirror) -> Result<Groups, String> {
-        self.read(name, mirror, true).await
-    }
-
-    /// The same, as if no group were tied to the mirror's topics.
-    pub(super) async fn read_bystanders(self, name: &str, mirror: &Mirror) -> Result<Groups, String> {
         self.read(name, mirror, false).await
     }
 
-    async fn read(self, name: &str, mirror: &Mirror, can_be_tied: bool) -> Result<Groups, String> {
+    /// All groups that read the mirror's topics, whether it selects them or not, and as if none were tied to them.
+    pub(super) async fn read_bystanders(self, name: &str, mirror: &Mirror) -> Result<Groups, String> {
+        self.read(name, mirror, true).await
+    }
+
+    async fn read(self, name: &str, mirror: &Mirror, is_all: bool) -> Result<Groups, String> {
         let (selection, leaders) = (Selection::of(&mirror.spec)?, self.offsets_leaders().await?);
         let listed = self.list_groups().await?;
         if leaders.is_some() && leaders != self.offsets_leaders().await? {
@@ -81,21 +81,35 @@ impl Coordinators<'_> {
             known = Coordinators { side: Side::Here, ..self }.list_groups().await?;
             known.retain(|id, group| !group.is_share && !listed.contains_key(id));
         }
-        let wanted = listed.iter().chain(&known).filter(|(id, _)| selection.has_group(id));
+        // One that has moved with another mirror needs its offsets when these topics are copied anew.
+        let image = self.node.image();
+        let is_guest = |id| {
+            self.side == Side::Source
+                && matches!(Owner::of(&image, self.source_id(), id), Some(Owner::Here(_)))
+        };
+        let wanted =
+            listed.iter().chain(&known).filter(|(id, _)| is_all || selection.has_group(id) || is_guest(id));
         let wanted = Vec::from_iter(wanted.map(|(id, group)| (id.as_str(), group.is_share)));
         let fetched = self.fetch_offsets(&wanted, true).await?;
         let (image, mut groups) = (self.node.image(), Groups::default());
-        let mut topics = Topics::of(&image, name);
-        topics.own.retain(|_| can_be_tied);
+        let topics = Topics::of(&image, name);
+        let untied = Topics { own: BTreeSet::new(), shared: topics.own.clone(), finished: BTreeSet::new() };
         for (id, result) in fetched {
-            let group = listed.get(&id);
+            let (group, is_selected) = (listed.get(&id), !is_all && selection.has_group(&id));
             match result {
+                Err(_) if !is_selected && !is_all => {}
                 Err(ErrorCode::GroupAuthorizationFailed) => groups.denied.extend(group.map(|_| id)),
                 Err(_) => groups.unstable.push(id),
                 Ok(found) => {
                     let owner = Owner::of(&image, self.source_id(), &id);
                     let unreadable = Vec::from_iter(found.failed.keys().map(String::as_str));
-                    groups.add((self.side, &topics), &id, owner.as_ref(), found.of(group), &unreadable);
+                    if is_selected
+                        || is_all
+                        || owner.as_ref().is_some_and(|owner| owner.is_still_here(&sums(&found.offsets)))
+                    {
+                        let topics = if is_selected { &topics } else { &untied };
+                        groups.add((self.side, topics), &id, owner.as_ref(), found.of(group), &unreadable);
+                    }
                 }
             }
         }

@@ -3,6 +3,7 @@
 mod acls;
 mod check;
 mod coordinators;
+mod deletion;
 mod group_copier;
 mod groups;
 mod owners;
@@ -22,7 +23,7 @@ use semel_metadata::{
 pub(crate) use semel_mirror::catalog::{Side, selection::validate};
 
 pub(crate) use self::{
-    acls::acls,
+    acls::{acls, locked_out},
     check::check,
     coordinators::Coordinators,
     group_copier::GroupCopier,
@@ -73,7 +74,7 @@ async fn together<F: Future>(limit: usize, calls: Vec<F>) -> Vec<F::Output> {
     stream::iter(calls).buffered(limit).collect().await
 }
 
-fn mirrored_names<'a>(image: &'a ClusterImage, mirror: &'a str) -> BTreeSet<&'a str> {
+pub(crate) fn mirrored_names<'a>(image: &'a ClusterImage, mirror: &'a str) -> BTreeSet<&'a str> {
     image.topics_of_mirror(mirror).map(|(topic, _)| topic.name.as_str()).collect()
 }
 

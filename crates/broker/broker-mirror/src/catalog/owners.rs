@@ -3,15 +3,10 @@
 use std::time::Duration;
 
 use semel_broker_ops::RequestContext;
-use semel_metadata::{
-    ClusterImage,
-    config::group::SEMEL_MIRROR_OWNER,
-    mirror::{Mirror, Phase},
-};
+use semel_metadata::{ClusterImage, config::group::SEMEL_MIRROR_OWNER};
 use semel_mirror::catalog::{
-    groups::{CopyMode, Groups, GroupsCopied, Offsets, common_ends},
-    owners::{Owner, Survey, Verdict, topics_owned_by},
-    some_of,
+    groups::{Groups, Offsets},
+    owners::{Owner, Survey, Verdict},
 };
 use semel_proto::{
     internal::v1::alter_configs_request::Resource,
@@ -21,8 +16,7 @@ use semel_proto::{
     },
 };
 
-use super::{BATCH, Coordinators, GroupCopier, Side, mirrored_names};
-use crate::reports::Reports;
+use super::{BATCH, Coordinators, Side};
 
 const WITHIN: Duration = Duration::from_secs(15);
 
@@ -33,11 +27,12 @@ impl Coordinators<'_> {
     pub(crate) async fn review_owners(
         self,
         image: &ClusterImage,
+        name: &str,
         groups: &Groups,
         is_promoted: bool,
     ) -> Result<Vec<String>, String> {
         let (survey, owner) =
-            (Survey::new(image, groups, is_promoted), |id| Owner::of(image, self.source_id(), id));
+            (Survey::new(image, name, groups, is_promoted), |id| Owner::of(image, self.source_id(), id));
         let ids = groups.tied().map(String::as_str).filter(|id| survey.may_change(id, owner(id).as_ref()));
         let ids = Vec::from_iter(ids.map(|id| (id, groups.share_groups.contains(id))));
         if ids.is_empty() {
@@ -81,42 +76,6 @@ impl Coordinators<'_> {
             changes.extend(owner.map(|owner| (id.as_str(), owner)));
         }
         self.store_owners(&changes).await
-    }
-
-    /// Copies to the source how far groups have read here, before the mirror's topics are deleted with their offsets. Otherwise the next
-    /// mirror of those topics would set the groups back.
-    pub(crate) async fn keep_positions(self, name: &str, mirror: &Mirror) -> Result<(), String> {
-        let image = self.node.image();
-        // No application can stay here without a topic to write to.
-        if topics_owned_by(&image, Side::Here).is_empty() {
-            return Ok(());
-        }
-        let mut groups = Coordinators { side: Side::Here, ..self }.read_bystanders(name, mirror).await?;
-        let own = mirrored_names(&image, name);
-        groups.offsets.retain(|id, offsets| {
-            offsets.retain(|(topic, _), _| own.contains(topic.as_str()));
-            // After a rollback, no review finds the groups that stay here.
-            let has_moved = match Owner::of(&image, self.source_id(), id) {
-                Some(Owner::Here(_)) => true,
-                Some(Owner::Source(_)) => mirror.phase == Phase::RolledBack,
-                None => false,
-            };
-            has_moved && !offsets.is_empty()
-        });
-        let ends = common_ends(&image, name, &Reports::gather(self.node, &image, name).await.partitions);
-        let GroupsCopied { carried, blocked, .. } =
-            GroupCopier::default().copy(self, &groups, &ends, CopyMode::Follow).await?;
-        if !blocked.is_empty() {
-            return Err(format!("these have members there: {}", some_of(blocked)));
-        }
-        if !carried.is_empty() {
-            tracing::info!(
-                mirror = name,
-                groups = some_of(carried),
-                "copied offsets to the source before deleting their topics"
-            );
-        }
-        self.hand_over(&groups).await
     }
 
     async fn store_owners(self, owners: &[(&str, Owner)]) -> Result<(), String> {

@@ -9,7 +9,7 @@ use semel_registry_client::{
 use serde_json::{Map, Value};
 
 /// Ids above the source's that are left to it. It may assign some unseen before a forced cutover, or to applications that stay there.
-const RESERVED_IDS: i32 = 10_000;
+pub(super) const RESERVED_IDS: i32 = 10_000;
 
 pub(super) enum Change {
     ReserveIds(i32),

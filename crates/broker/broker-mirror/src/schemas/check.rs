@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout_at};
 use super::{
     changes::Change,
     connect::{Addresses, explain},
+    owners::Owners,
     session::{Session, describe_conflicts},
 };
 use crate::{catalog::Side, node::Node};
@@ -40,6 +41,7 @@ pub(crate) async fn check(
 async fn compare(node: &Node, cluster: &Cluster, spec: &MirrorSpec) -> Result<Vec<Finding>, String> {
     let deadline = Instant::now() + TIME_LIMIT;
     let mut session = Session::new(&Addresses::read(node, cluster, spec).await?, Side::Here)?;
+    session.owners = Owners::of(&node.image());
     let read = async {
         session.read_versions().await?;
         // This changes nothing, and needs the right to import.

@@ -1,6 +1,6 @@
 //! Which registry has the original of a subject: that of the cluster that has its topic.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use semel_metadata::ClusterImage;
 use semel_mirror::catalog::{Side, owners::topics_owned_by};
@@ -43,6 +43,7 @@ impl Owners {
         from.configs.retain(|(scope, _), _| !is_kept(scope));
         let own_configs = to.configs.iter().filter(|((scope, _), _)| is_kept(scope));
         from.configs.extend(own_configs.map(|(key, value)| (key.clone(), value.clone())));
+        let latest: BTreeMap<_, _> = to.versions.keys().map(|name| (&*name.subject, name.version)).collect();
         let mut missed = Vec::new();
         from.versions.retain(|name, stored| {
             let (id, is_theirs) = (stored.version.id, theirs.contains(&*name.subject));
@@ -59,8 +60,10 @@ impl Owners {
                     }
                     true
                 }
-                // Records of a later wave may have its id.
-                None if destination == Side::Here => true,
+                // Records of a later wave may have its id. A gap among the versions here is a permanent deletion.
+                None if destination == Side::Here => {
+                    !is_theirs || latest.get(&*name.subject) < Some(&name.version)
+                }
                 _ => {
                     missed.extend((is_theirs && !stored.deleted).then(|| {
                         format!("{name} (id {id}, registered in the cluster that does not own its topic)")

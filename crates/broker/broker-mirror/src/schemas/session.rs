@@ -7,7 +7,7 @@ use semel_registry_client::Error;
 use tokio::{task::spawn_blocking, time::Instant};
 
 use super::{
-    changes::{Change, Changes},
+    changes::{Change, Changes, RESERVED_IDS},
     connect::{Addresses, explain},
     owners::Owners,
     view::RegistryView,
@@ -141,6 +141,20 @@ impl Session {
             write::apply(&mut self.here, writes).await.map_err(failed)?;
             self.here.refresh_versions().await.map_err(failed)?;
             return self.here.refresh_configs(false).await.map_err(failed);
+        }
+        // The source continues after the highest id that it gets.
+        let in_use = [&self.here, &self.source]
+            .map(|view| view.snapshot.highest_id_in_use())
+            .into_iter()
+            .max()
+            .flatten();
+        if let Some(reserved) = in_use
+            .and_then(|id| id.checked_add(RESERVED_IDS))
+            .filter(|id| Some(*id) > self.here.snapshot.highest_id)
+        {
+            write::apply(&mut self.here, vec![Change::ReserveIds(reserved)])
+                .await
+                .map_err(|error| explain(Side::Here, &error))?;
         }
         if let Err(error) = write::apply(&mut self.source, writes).await {
             self.are_modes_restored = false;

@@ -119,6 +119,11 @@ impl Shell for Supervisor {
 
     async fn copy_acls_and_schemas(&mut self, mirror: &Mirror) -> CallResult<()> {
         self.sync_acls(mirror).await?;
+        if !mirror.phase.precedes_cutover() {
+            // Only for a warning, which must not keep the topics here.
+            self.only_allowed_here =
+                catalog::locked_out(&self.node, &self.source, &self.name, mirror).await.unwrap_or_default();
+        }
         self.sync_schemas(mirror, true).await
     }
 
@@ -143,11 +148,9 @@ impl Shell for Supervisor {
                 let text =
                     "Applications will not find these schemas after the move, unless you register them again";
                 evidence.warnings.extend(evidence::warning(text, self.schemas.missed()));
-                if !evidence.rollback {
-                    let text =
-                        "These principals have rights on the topics here that they do not have at the source";
-                    evidence.warnings.extend(evidence::warning(text, &self.only_allowed_here));
-                }
+                let text =
+                    "These principals have rights on the topics here that they do not have at the source";
+                evidence.warnings.extend(evidence::warning(text, &self.only_allowed_here));
                 evidence.warnings.extend(evidence::left_behind(
                     &active_groups,
                     &unmirrored,

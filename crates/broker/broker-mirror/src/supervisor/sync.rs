@@ -164,8 +164,9 @@ impl Supervisor {
     ) -> Result<(), String> {
         let (source, is_promoted) = (self.coordinators(Side::Source), !mirror.phase.precedes_cutover());
         let mut groups = source.read_groups(&self.name, mirror).await?;
-        let split = source.review_owners(image, &groups, is_promoted).await?;
-        groups.offsets.retain(|id, _| !groups.bystanders.contains(id));
+        let split = source.review_owners(image, &self.name, &groups, is_promoted).await?;
+        let own = catalog::mirrored_names(image, &self.name);
+        groups.offsets.retain(|_, offsets| offsets.keys().any(|(topic, _)| own.contains(topic.as_str())));
         let here = Coordinators { node: &self.node, cluster: &self.source, side: Side::Here };
         let ends = common_ends(image, &self.name, &reports.partitions);
         let copied = self.groups.copy(here, &groups, &ends, CopyMode::Follow).await?;

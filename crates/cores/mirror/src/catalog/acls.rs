@@ -142,6 +142,24 @@ impl Moved<'_> {
     }
 }
 
+/// The principals that an ACL `here` allows one of the `topics`, and none at the `source`.
+#[must_use]
+pub fn unknown_at_source(here: &[Acl], source: &[Acl], topics: &BTreeSet<&str>) -> Vec<String> {
+    let allowed = |acls: &[Acl]| {
+        let on_topics = acls.iter().filter(|acl| {
+            (acl.pattern.kind, acl.entry.permission) == (ResourceType::Topic, Permission::Allow)
+        });
+        let pairs = on_topics.flat_map(|acl| {
+            covered(&acl.pattern, topics).map(|topic| (acl.entry.principal.to_string(), topic.to_owned()))
+        });
+        pairs.collect::<BTreeSet<_>>()
+    };
+    let (here, source) = (allowed(here), allowed(source));
+    let lacking =
+        here.difference(&source).filter(|(_, topic)| !source.contains(&(EVERYONE.to_owned(), topic.clone())));
+    Vec::from_iter(lacking.map(|(principal, _)| principal.clone()).collect::<BTreeSet<_>>())
+}
+
 /// One ACL for each of `names` that `acl` covers.
 fn literals<'a>(acl: &'a Acl, names: &'a BTreeSet<&'a str>) -> impl Iterator<Item = Acl> {
     covered(&acl.pattern, names).filter(|name| !["", ANY].contains(name)).map(|name| Acl {

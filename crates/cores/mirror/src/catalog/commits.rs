@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use super::{
     Side,
-    groups::{Ends, Group, Groups, Partitions},
+    groups::{Ends, Group, Groups},
     offsets::{Committed, Facts, Rule, Seen, Step, decide},
-    owners::{Owner, copies, sums},
+    owners::{Owner, sums},
 };
 
 /// A topic and partition, its offset, and whether that is marked as a copy.
@@ -42,6 +42,8 @@ pub enum Standing {
     MovedBack,
     /// Further at the destination.
     Ahead,
+    /// Further here, by commits that the source's outrank.
+    Returned,
     /// Behind at the destination, where it has members.
     Blocked,
 }
@@ -55,6 +57,8 @@ pub struct Plan<'a> {
     pub standing: Standing,
     /// By which they were chosen.
     pub rule: Rule,
+    /// Whether it is a bystander that moves along. An earlier attempt may have made the commits.
+    pub is_carried: bool,
     /// Whether they include all unchanged offsets.
     pub refreshes: bool,
 }
@@ -76,23 +80,38 @@ impl GroupMemory {
             (Side::Source, None) if !groups.bystanders.contains(id) => Rule::Overwrite,
             _ => Rule::Follow,
         };
-        let copies =
-            if to == Side::Here { copies(owner, current.offsets, current.marked) } else { Partitions::new() };
+        let (is_bystander, copies) = (groups.bystanders.contains(id), groups.copies.get(id));
         let marks = marks && to == Side::Here && !current.is_share;
         let is_idle_copy = (to, rule) == (Side::Here, Rule::Follow) && !current.is_share && !has_members;
         let standing =
             if has_members && rule != Rule::Fill { Standing::HasMembers } else { Standing::InSync };
-        let mut plan = Plan { commits: Vec::new(), standing, rule, refreshes: is_due && is_idle_copy };
+        let is_carried = is_bystander && rule == Rule::Overwrite;
+        let mut plan =
+            Plan { commits: Vec::new(), standing, rule, is_carried, refreshes: is_due && is_idle_copy };
         for (partition, origin) in &groups.offsets[id] {
             let Some(&end) = ends.get(partition) else { continue };
             let seen = self.seen.entry(partition.clone()).or_default();
-            let (destination, is_copy) = (current.offsets.get(partition), copies.contains(partition));
+            let (destination, is_copy) =
+                (current.offsets.get(partition), to == Side::Here && current.marked.contains(partition));
+            if copies.is_some_and(|copies| copies.contains(partition)) {
+                // It only replaces what has expired or was deleted at the source.
+                let is_lost = rule == Rule::Overwrite && destination.is_none()
+                    || current.offsets.is_empty() && !has_members;
+                if !is_lost {
+                    let is_further = destination.is_some_and(|theirs| theirs.offset < origin.offset);
+                    if is_further && groups.returned.contains(id) && !has_members {
+                        plan.standing = plan.standing.max(Standing::Returned);
+                    }
+                    continue;
+                }
+            }
             match decide(rule, Facts { origin, destination, is_copy, end, has_members }, seen) {
                 Step::InSync | Step::Unchanged => {}
                 Step::Write(value) => {
                     if rule == Rule::Overwrite && destination.is_some_and(|old| old.offset > value.offset) {
                         plan.standing = plan.standing.max(Standing::MovedBack);
                     }
+                    plan.is_carried |= is_bystander;
                     plan.commits.push((partition, value, marks));
                     continue;
                 }
@@ -106,8 +125,8 @@ impl GroupMemory {
         }
         // A bystander that belongs to the destination runs there, and holds nothing up.
         let is_at_home = rule == if to == Side::Here { Rule::Fill } else { Rule::Follow };
-        if is_at_home && groups.bystanders.contains(id) {
-            plan.standing = plan.standing.min(Standing::HasMembers);
+        if is_at_home && is_bystander && plan.standing == Standing::Blocked {
+            plan.standing = Standing::HasMembers;
         }
         plan
     }

@@ -8,7 +8,7 @@ use semel_model::{Offset, TopicPartition};
 use super::{
     Side,
     offsets::Committed,
-    owners::{Owner, Sums, copies, siblings, sums},
+    owners::{Owner, Sums, copies, siblings, sums, topics_owned_by},
 };
 use crate::Report;
 
@@ -39,6 +39,8 @@ pub struct Topics<'a> {
     pub own: BTreeSet<&'a str>,
     /// Those of all mirrors of its source.
     pub shared: BTreeSet<&'a str>,
+    /// Those that have moved, and whose mirror was deleted.
+    pub finished: BTreeSet<&'a str>,
 }
 
 impl<'a> Topics<'a> {
@@ -46,7 +48,12 @@ impl<'a> Topics<'a> {
     #[must_use]
     pub fn of(image: &'a ClusterImage, name: &'a str) -> Self {
         let names = |mirror| image.topics_of_mirror(mirror).map(|(topic, _)| topic.name.as_str());
+        let mut finished = topics_owned_by(image, Side::Here);
+        finished.retain(|topic| {
+            image.topic_by_name(topic).is_some_and(|topic| image.mirror_of(topic.id).is_none())
+        });
         Self {
+            finished,
             own: names(name).collect(),
             shared: siblings(image, name).chain([name]).flat_map(names).collect(),
         }
@@ -56,8 +63,14 @@ impl<'a> Topics<'a> {
 /// The selected groups of one side that have offsets on the topics of any mirror of the source.
 #[derive(Clone, Debug, Default)]
 pub struct Groups {
-    /// Their offsets on those topics, by group id. In this cluster, a bystander has only those that it has committed itself.
+    /// Their offsets on those topics, by group id.
     pub offsets: BTreeMap<String, Offsets>,
+    /// In this cluster, those of the offsets that are no progress of their group. The source may have gone back since.
+    pub copies: BTreeMap<String, Partitions>,
+    /// In this cluster, the groups that have committed here, and that the source has had since.
+    pub returned: BTreeSet<String>,
+    /// Groups with offsets that no mirror copies any more, each with such a topic.
+    pub unlinked: BTreeMap<String, String>,
     /// Of their offsets on all topics.
     pub sums: BTreeMap<String, Sums>,
     /// Those that nothing ties to this mirror's move: they read only other mirrors' topics, or run in the other cluster.
@@ -90,18 +103,29 @@ impl Groups {
         let mut offsets = group.offsets.clone();
         offsets
             .retain(|(topic, _), _| topics.shared.contains(topic.as_str()) && !(is_bystander && is_unstable));
-        if side == Side::Here && is_bystander {
-            // The source may have gone back since a copy was made. Those of a share group have no mark.
-            let copies = copies(owner, group.offsets, group.marked);
-            let is_unsure = group.is_share && !matches!(owner, Some(Owner::Here(_)));
-            offsets.retain(|partition, _| !is_unsure && !copies.contains(partition));
+        let all = sums(group.offsets);
+        let needs_link = if side == Side::Source {
+            !owner.is_some_and(|owner| owner.is_still_here(&all))
+        } else {
+            !offsets.is_empty()
+        };
+        let unlinked = all.keys().find(|topic| needs_link && topics.finished.contains(topic.as_str()));
+        self.unlinked.extend(unlinked.map(|topic| (id.to_owned(), topic.clone())));
+        if side == Side::Here && !offsets.is_empty() {
+            let mut copies = copies(owner, group.offsets, group.marked);
+            self.returned.extend((!copies.is_subset(group.marked)).then(|| id.to_owned()));
+            // Those of a share group have no mark.
+            if group.is_share && is_bystander && !matches!(owner, Some(Owner::Here(_))) {
+                copies.extend(offsets.keys().cloned());
+            }
+            self.copies.insert(id.to_owned(), copies);
         }
         self.unstable.extend((is_unstable && !is_bystander).then(|| id.to_owned()));
         if !offsets.is_empty() || is_bystander && is_unstable {
             self.active.extend(group.has_members.then(|| id.to_owned()));
             self.share_groups.extend(group.is_share.then(|| id.to_owned()));
             self.bystanders.extend(is_bystander.then(|| id.to_owned()));
-            self.sums.insert(id.to_owned(), sums(group.offsets));
+            self.sums.insert(id.to_owned(), all);
             self.offsets.insert(id.to_owned(), offsets);
         }
     }
@@ -111,6 +135,16 @@ impl Groups {
     pub fn moved_since(&self, earlier: &Self) -> Vec<String> {
         let ids: BTreeSet<_> = self.tied().chain(earlier.tied()).collect();
         ids.into_iter().filter(|&id| self.offsets.get(id) != earlier.offsets.get(id)).cloned().collect()
+    }
+
+    /// A group's offsets but the [`copies`](Self::copies).
+    pub fn progress(&self, id: &str) -> impl Iterator<Item = (&(String, i32), &Committed)> {
+        let copies = self.copies.get(id);
+        self.offsets
+            .get(id)
+            .into_iter()
+            .flatten()
+            .filter(move |(partition, _)| copies.is_none_or(|copies| !copies.contains(*partition)))
     }
 
     /// The groups that are not bystanders.
@@ -137,7 +171,7 @@ pub struct GroupsCopied {
     pub warnings: Vec<String>,
     /// The groups that are behind at the destination, and have members there.
     pub blocked: Vec<String>,
-    /// The bystanders of which an offset was changed.
+    /// The bystanders that move along.
     pub carried: Vec<String>,
 }
 

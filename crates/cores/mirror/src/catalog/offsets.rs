@@ -30,7 +30,7 @@ pub struct Facts<'a> {
     pub origin: &'a Committed,
     /// In the cluster that is copied to.
     pub destination: Option<&'a Committed>,
-    /// Whether that one is among the [`copies`](super::owners::copies).
+    /// Whether that one is marked as a copy.
     pub is_copy: bool,
     /// The end of the partition at the destination.
     pub end: Offset,

@@ -19,17 +19,19 @@ pub type Sums = BTreeMap<String, i64>;
 /// Where a group runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Owner {
-    /// A rollback has copied these offsets from here.
+    /// What it has committed here up to these offsets is no progress: a rollback has copied it, or it was a trial.
     Source(Sums),
     /// It has left these offsets behind at the source.
     Here(Sums),
 }
 
 /// One look at a group that the source has.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct Sighting<'a> {
     /// Of all its offsets at the source.
     source: &'a Sums,
+    /// Of all its offsets here.
+    here: Sums,
     /// Whether it has members at the source.
     runs_at_source: bool,
     /// Whether it has members here, if it exists here.
@@ -62,28 +64,32 @@ pub struct Survey<'a> {
     groups: &'a Groups,
     is_promoted: bool,
     has_any_topic_moved: bool,
+    has_siblings: bool,
     marks: bool,
 }
 
 impl<'a> Survey<'a> {
     /// `groups` are the source's, read after `image` was taken.
     #[must_use]
-    pub fn new(image: &ClusterImage, groups: &'a Groups, is_promoted: bool) -> Self {
+    pub fn new(image: &ClusterImage, name: &str, groups: &'a Groups, is_promoted: bool) -> Self {
         let has_any_topic_moved = !topics_owned_by(image, Side::Here).is_empty();
-        Self { groups, is_promoted, has_any_topic_moved, marks: marks_copies(image) }
+        let has_siblings = siblings(image, name).next().is_some();
+        Self { groups, is_promoted, has_any_topic_moved, has_siblings, marks: marks_copies(image) }
     }
 
     /// Whether a group is worth a look in this cluster. An offset in an open transaction would be missing from its sums.
     #[must_use]
     pub fn may_change(self, id: &str, stored: Option<&Owner>) -> bool {
         !self.groups.unstable.iter().any(|one| one == id)
-            && stored.map_or(self.has_any_topic_moved, |owner| !owner.is_still_here(&self.groups.sums[id]))
+            && stored.map_or(self.has_any_topic_moved || self.has_siblings, |owner| {
+                !owner.is_still_here(&self.groups.sums[id])
+            })
     }
 
     /// `here` is the group in this cluster, if it exists.
     #[must_use]
     pub fn review(self, id: &str, stored: Option<&Owner>, here: Option<Group<'_>>) -> Verdict {
-        let Self { groups, is_promoted, has_any_topic_moved, marks } = self;
+        let Self { groups, is_promoted, has_any_topic_moved, marks, .. } = self;
         let source = &groups.offsets[id];
         let has_moved_on_here = here.filter(|here| marks && !here.is_share).is_some_and(|here| {
             moved_on_here(source, here.offsets, &copies(stored, here.offsets, here.marked))
@@ -95,6 +101,7 @@ impl<'a> Survey<'a> {
         };
         let seen = Sighting {
             source: &groups.sums[id],
+            here: here.map(|here| sums(here.offsets)).unwrap_or_default(),
             runs_at_source: groups.active.iter().any(|one| one == id),
             runs_here: here.map(|here| here.has_members),
             has_moved_on_here,
@@ -102,7 +109,7 @@ impl<'a> Survey<'a> {
             is_promoted,
             has_any_topic_moved,
         };
-        review(stored, seen)
+        review(stored, &seen)
     }
 }
 
@@ -117,11 +124,17 @@ impl Owner {
         stored: Option<&Self>,
         there: &Offsets,
     ) -> Option<Self> {
-        match (to, groups.bystanders.contains(id), stored) {
-            (Side::Here, true, _) => None,
-            (Side::Here, false, _) => Some(Self::Here(groups.sums[id].clone())),
-            (Side::Source, true, Some(Self::Here(_))) => Some(Self::Here(sums(there))),
-            (Side::Source, ..) => Some(Self::Source(groups.sums[id].clone())),
+        let has_progress = groups.progress(id).next().is_some();
+        let has_arrived =
+            has_progress && groups.progress(id).all(|(partition, own)| there.get(partition) == Some(own));
+        match (to, groups.bystanders.contains(id)) {
+            (Side::Here, true) => None,
+            (Side::Here, false) => Some(Self::Here(groups.sums[id].clone())),
+            (Side::Source, true) if has_arrived || matches!(stored, Some(Self::Here(_))) => {
+                Some(Self::Here(sums(there)))
+            }
+            (Side::Source, true) if !has_progress => None,
+            (Side::Source, _) => Some(Self::Source(groups.sums[id].clone())),
         }
     }
 
@@ -165,15 +178,18 @@ impl Owner {
 }
 
 /// Follows a group that moves by itself. One without an owner is the source's, unless a release without owners has cut it over.
-fn review(stored: Option<&Owner>, seen: Sighting<'_>) -> Verdict {
+fn review(stored: Option<&Owner>, seen: &Sighting<'_>) -> Verdict {
     let here = || Verdict::Store(Owner::Here(seen.source.clone()));
     let has_members = seen.runs_here == Some(true);
+    let source = || Verdict::Store(Owner::Source(seen.here.clone()));
+    let is_trial = !seen.has_any_topic_moved || seen.runs_at_source && !seen.is_promoted;
     let is_running = has_members && !seen.is_behind_here;
     match stored {
         Some(owner) if owner.is_still_here(seen.source) => Verdict::Keep,
         Some(Owner::Here(_)) if has_members && seen.runs_at_source => Verdict::Split,
         Some(Owner::Here(_)) if is_running => here(),
-        Some(Owner::Here(_)) => Verdict::Store(Owner::Source(Sums::new())),
+        Some(Owner::Here(_)) => source(),
+        _ if is_trial && seen.has_moved_on_here && !has_members => source(),
         _ if !seen.has_any_topic_moved => Verdict::Keep,
         _ if !seen.runs_at_source && (is_running || seen.has_moved_on_here) => here(),
         _ if !seen.is_promoted => Verdict::Keep,
@@ -184,7 +200,7 @@ fn review(stored: Option<&Owner>, seen: Sighting<'_>) -> Verdict {
     }
 }
 
-/// The partitions in which a group's offset here is no commit of its own: the `marked` copies, and what a rollback has copied back.
+/// The partitions in which a group's offset here is no commit of its own: the `marked` copies, and those of [`Owner::Source`].
 pub(super) fn copies(stored: Option<&Owner>, here: &Offsets, marked: &Partitions) -> Partitions {
     let now = sums(here);
     let is_left = |topic| matches!(stored, Some(Owner::Source(left)) if left.get(topic) == now.get(topic));
@@ -287,7 +303,8 @@ mod tests {
             (None, at(5), "members ahead", Keep),
             (None, at(5), "members wave", Store(here(5))),
             (None, at(5), "idle ahead wave", Store(here(5))),
-            (None, at(5), "there idle ahead wave", Keep),
+            (None, at(5), "there idle ahead wave", Store(source(9))),
+            (None, at(5), "idle ahead", Store(source(9))),
             (None, at(5), "idle promoted wave", Store(here(5))),
             (None, at(5), "promoted wave", Store(Owner::Source(Sums::new()))),
             (Some(source(1)), at(5), "idle promoted wave", Keep),
@@ -296,15 +313,16 @@ mod tests {
             (Some(source(1)), at(5), "there members promoted wave", Keep),
             (Some(here(5)), at(5), "there idle promoted wave", Keep),
             (Some(here(5)), Sums::new(), "idle promoted wave", Keep),
-            (Some(here(5)), at(6), "there idle promoted wave", Store(Owner::Source(Sums::new()))),
+            (Some(here(5)), at(6), "there idle promoted wave", Store(source(9))),
             (Some(here(5)), at(6), "there members promoted wave", Split),
             (Some(here(5)), at(6), "members promoted wave", Store(here(6))),
-            (Some(here(5)), at(6), "members behind wave", Store(Owner::Source(Sums::new()))),
+            (Some(here(5)), at(6), "members behind wave", Store(source(9))),
             (Some(source(1)), at(6), "members behind wave", Keep),
         ] {
             let has = |word| facts.split(' ').any(|one| one == word);
             let seen = Sighting {
                 source: &now,
+                here: at(9),
                 runs_at_source: has("there"),
                 runs_here: (has("idle") || has("members")).then(|| has("members")),
                 has_moved_on_here: has("ahead"),
@@ -312,7 +330,7 @@ mod tests {
                 is_promoted: has("promoted"),
                 has_any_topic_moved: has("wave"),
             };
-            assert_eq!(review(stored.as_ref(), seen), verdict, "{stored:?} {facts}");
+            assert_eq!(review(stored.as_ref(), &seen), verdict, "{stored:?} {facts}");
         }
     }
 

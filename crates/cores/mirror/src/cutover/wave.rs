@@ -13,7 +13,7 @@ use crate::catalog::{
     Side,
     groups::{Ends, Groups},
     offsets::Committed,
-    owners::{Owner, siblings, topics_owned_by},
+    owners::{siblings, topics_owned_by},
     some_of,
 };
 
@@ -46,11 +46,8 @@ pub(super) fn select(
             arriving.extend(copies.then_some(topic.name.as_str()));
         }
     }
-    let mut finished = topics_owned_by(image, Side::Here);
-    finished
-        .retain(|topic| image.topic_by_name(topic).is_some_and(|topic| image.mirror_of(topic.id).is_none()));
-    let source = image.mirror(name).map_or("", |mirror| &mirror.source_cluster_id);
-    let (mut whole, mut partial) = (Vec::new(), Vec::new());
+    let is_other_wave_here = topics_owned_by(image, Side::Here).len() > image.topics_of_mirror(name).count();
+    let (mut whole, mut cut_off) = (Vec::new(), Vec::new());
     let (mut waiting, mut running, mut stranded) = (Vec::new(), Vec::new(), Vec::new());
     later.offsets.retain(|id, offsets| {
         let is_bystander = later.bystanders.contains(id);
@@ -60,6 +57,7 @@ pub(super) fn select(
         }
         let is_beyond = |(partition, at): &(&(String, i32), &Committed)| {
             shared.contains_key(partition.0.as_str())
+                && later.copies.get(id).is_none_or(|copies| !copies.contains(*partition))
                 && ends.get(*partition).is_none_or(|end| at.offset > *end)
         };
         let beyond: BTreeSet<_> =
@@ -72,11 +70,7 @@ pub(super) fn select(
         if !is_bystander && offsets.keys().any(|(topic, _)| shared.contains_key(topic.as_str())) {
             whole.push(id.clone());
         }
-        let Some(sums) = later.sums.get(id) else { return true };
-        let is_current =
-            to == Side::Here && Owner::of(image, source, id).is_some_and(|owner| owner.is_still_here(sums));
-        let topic = sums.keys().find(|topic| !is_current && finished.contains(topic.as_str()));
-        partial.extend(topic.map(|topic| format!("{id} in {topic}")));
+        cut_off.extend((to == Side::Source && is_other_wave_here && !is_bystander).then(|| id.clone()));
         true
     });
     if !waiting.is_empty() {
@@ -85,13 +79,18 @@ pub(super) fn select(
             some_of(waiting)
         )));
     }
+    let partial = Vec::from_iter(later.unlinked.iter().map(|(id, topic)| format!("{id} in {topic}")));
     let warnings = [
+        (
+            "These groups read the topics, and get no new records of them if they stay here".to_owned(),
+            cut_off,
+        ),
         ("These groups are still committing, and are not part of this move".to_owned(), running),
         (format!("These groups have read records that are not {to}, so do not start them there"), stranded),
         ("These groups move with their offsets on other mirrors' topics too".to_owned(), whole),
         (
             format!(
-                "These groups also read topics whose mirror was deleted, so set those offsets {to} yourself"
+                "These groups read topics whose mirror was deleted, so set those offsets {to} before they move"
             ),
             partial,
         ),

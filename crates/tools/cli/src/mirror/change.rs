@@ -96,10 +96,16 @@ pub(super) async fn delete(
     actions.extend(
         topics.iter().map(|topic| format!("delete topic {topic} and all its records in this cluster")),
     );
+    let effects = admin.check_mirror_deletion(name, delete_topics).await?;
+    actions.extend_from_slice(&effects);
     if io.options.dry_run {
         return print_dry_run(&actions, io);
     }
     io.confirm(&actions)?;
+    // With --yes, the actions were not shown.
+    for effect in effects {
+        io.tell_line(&format!("note: this will {effect}"));
+    }
     admin.delete_mirror(name, delete_topics).await?;
     let outcome = if delete_topics { "deleted" } else { "kept" };
     let message = format!("mirror {name} deleted; {} {outcome}", many(mirror.topics.len() as i64, "topic"));

@@ -23,7 +23,7 @@ export function wavesView(view, id) {
       const plan = await get("/api/mirror/plan", { id, ...paging(), applications: numberParameter("applications") }, signal);
       return [
         plan.unknown.length > 0 && notice("warn", "These could not be read.", bullets(plan.unknown)),
-        figures({ "Topics moved": count(plan.moved), "Topics at the source": count(plan.topicPage.total - plan.moved) }),
+        figures({ "Topics moved": count(plan.moved), "Topics still to move": count(plan.topicPage.total - plan.moved) }),
         topics(plan),
         applications(plan),
       ];

@@ -112,6 +112,12 @@ pub(super) async fn run(
             "note: the registry is read-only; to allow new schemas: semel schema mode --set readwrite",
         );
     }
+    if args.from.is_some() && args.highest_id.is_none() && !plan.is_left_read_only() {
+        io.tell_line(&format!(
+            "note: both registries would give their next schemas the same ids; if the source stays in use, repeat this with --highest-id {}",
+            source.highest_id_in_use().unwrap_or(0).saturating_add(10_000)
+        ));
+    }
     (result["imported"], result["verified"]) = (plan.versions.len().into(), true.into());
     let (imported, total) = (plan.versions.len(), many(source.versions.len() as i64, "version"));
     let message = format!(
