@@ -10,7 +10,7 @@ use semel_budget::Budget;
 use semel_kafka_client::Cluster;
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::mirror::{ChangeMirror, MirrorChange, MirrorSpec, Phase};
-use semel_mirror::catalog::{groups::CopyMode, some_of};
+use semel_mirror::catalog::groups::CopyMode;
 use semel_model::MetadataIndex;
 use semel_proto::{
     internal::v1::{
@@ -115,15 +115,11 @@ impl Operator {
             (Coordinators { node: &self.node, cluster, side: Side::Source }, Vec::new());
         if request.delete_topics {
             let kept = timeout(POSITIONS_WITHIN, Box::pin(source.keep_positions(name, mirror, mode))).await;
-            let kept = kept.unwrap_or_else(|_| Err("it did not answer in time".to_owned())).map_err(|why| {
+            effects = kept.unwrap_or_else(|_| Err("it did not answer in time".to_owned())).map_err(|why| {
                 invalid(format!(
                     "cannot tell the source how far groups have read these topics here: {why}; to delete them anyway, pause the mirror first"
                 ))
             })?;
-            effects.extend(
-                (!kept.is_empty())
-                    .then(|| format!("copy the offsets of these groups to the source: {}", some_of(kept))),
-            );
         }
         if mode == CopyMode::DryRun {
             let others = Box::pin(source.side_effects(name, mirror, request.delete_topics)).await;

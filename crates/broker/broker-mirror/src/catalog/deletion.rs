@@ -13,7 +13,7 @@ use crate::reports::Reports;
 
 impl Coordinators<'_> {
     /// Copies to the source how far groups have read here, before the mirror's topics are deleted with their offsets. Otherwise the next
-    /// mirror of those topics would set the groups back. Returns those groups.
+    /// mirror of those topics would set the groups back. Returns what it does, as [`Self::side_effects`].
     pub(crate) async fn keep_positions(
         self,
         name: &str,
@@ -25,7 +25,7 @@ impl Coordinators<'_> {
         }
         let (groups, image) = (self.readers(name, mirror).await?, self.node.image());
         let ends = common_ends(&image, name, &Reports::gather(self.node, &image, name).await.partitions);
-        let GroupsCopied { carried, blocked, .. } =
+        let GroupsCopied { carried, blocked, returned, .. } =
             GroupCopier::default().copy(self, &groups, &ends, mode).await?;
         if !blocked.is_empty() {
             return Err(format!("these have members there: {}", some_of(blocked)));
@@ -33,7 +33,12 @@ impl Coordinators<'_> {
         if mode != CopyMode::DryRun {
             self.hand_over(&groups).await?;
         }
-        Ok(carried)
+        let effects = [
+            ("copy the offsets of these groups to the source", carried),
+            ("lose how far these groups have read here, because they belong to the source", returned),
+        ];
+        let effects = effects.into_iter().filter(|(_, ids)| !ids.is_empty());
+        Ok(effects.map(|(text, ids)| format!("{text}: {}", some_of(ids))).collect())
     }
 
     /// What the deletion does besides copying offsets. Each completes "this will …". It does not need the source.

@@ -276,11 +276,12 @@ fn report(to: Side, outcomes: BTreeMap<&str, Outcome>) -> Result<GroupsCopied, S
     for (id, outcome) in outcomes {
         copied.in_sync += usize::from(outcome <= Outcome::Copied(Standing::MovedBack));
         copied.blocked.extend((outcome == Outcome::Copied(Standing::Blocked)).then(|| id.to_owned()));
+        copied.returned.extend((outcome == Outcome::Copied(Standing::Returned)).then(|| id.to_owned()));
         by_outcome.entry(outcome).or_default().push(id);
     }
     for (outcome, ids) in by_outcome {
         let text = match outcome {
-            Outcome::Copied(Standing::InSync) => continue,
+            Outcome::Copied(Standing::InSync | Standing::Behind) => continue,
             Outcome::Copied(Standing::HasMembers) => {
                 format!("these groups have members {to}, and keep their own offsets")
             }

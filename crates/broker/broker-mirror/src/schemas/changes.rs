@@ -19,6 +19,12 @@ pub(super) enum Change {
     SetConfig(Scope, Map<String, Value>),
 }
 
+impl Change {
+    pub(super) fn version(&self) -> Option<&StoredVersion> {
+        if let Self::Import(stored) = self { Some(stored) } else { None }
+    }
+}
+
 pub(super) struct Changes {
     /// In the order in which to make them.
     pub(super) writes: Vec<Change>,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use semel_mirror::catalog::some_of;
-use semel_registry_client::Error;
+use semel_registry_client::{Error, StoredVersion};
 use tokio::{task::spawn_blocking, time::Instant};
 
 use super::{
@@ -19,8 +19,8 @@ use crate::catalog::Side;
 const PAUSE_FACTOR: u32 = 30;
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 const PAUSE_MAX: Duration = Duration::from_secs(300);
-/// Versions, then settings that only showed once their subjects existed, then a comparison that finds nothing.
-const ROUNDS_MAX: usize = 3;
+/// A gap in the ids, then versions, then settings that only showed once their subjects existed, then a comparison that finds nothing.
+const ROUNDS_MAX: usize = 4;
 const WITHOUT_SCHEMAS: &str = "to go on without schemas, run `semel mirror alter NAME --schema-registry ''`";
 
 pub(super) struct Session {
@@ -142,20 +142,7 @@ impl Session {
             self.here.refresh_versions().await.map_err(failed)?;
             return self.here.refresh_configs(false).await.map_err(failed);
         }
-        // The source continues after the highest id that it gets.
-        let in_use = [&self.here, &self.source]
-            .map(|view| view.snapshot.highest_id_in_use())
-            .into_iter()
-            .max()
-            .flatten();
-        if let Some(reserved) = in_use
-            .and_then(|id| id.checked_add(RESERVED_IDS))
-            .filter(|id| Some(*id) > self.here.snapshot.highest_id)
-        {
-            write::apply(&mut self.here, vec![Change::ReserveIds(reserved)])
-                .await
-                .map_err(|error| explain(Side::Here, &error))?;
-        }
+        let writes = self.keep_ids_apart(writes).await.map_err(|error| explain(Side::Here, &error))?;
         if let Err(error) = write::apply(&mut self.source, writes).await {
             self.are_modes_restored = false;
             return Err(format!(
@@ -164,6 +151,27 @@ impl Session {
             ));
         }
         self.source.refresh_versions().await.map_err(|error| explain(Side::Source, &error))
+    }
+
+    /// The source continues after the highest id that it gets. So a version goes there only once this registry has left a gap after it,
+    /// and the last before the gap goes first.
+    async fn keep_ids_apart(&mut self, mut writes: Vec<Change>) -> Result<Vec<Change>, Error> {
+        let here = &self.here.snapshot;
+        let settled = here.highest_id.unwrap_or(0) - RESERVED_IDS / 2;
+        let reserved = here.highest_id_in_use().and_then(|id| id.checked_add(RESERVED_IDS));
+        let count = writes.len();
+        writes.retain(|change| {
+            reserved.is_none() || change.version().is_none_or(|stored| stored.version.id <= settled)
+        });
+        let last = writes.iter().filter_map(Change::version).max_by_key(|stored| stored.version.id);
+        let first = here.with_references(Vec::from_iter(last.map(StoredVersion::name)));
+        writes.sort_by_key(|change| change.version().is_some_and(|stored| !first.contains(&stored.name())));
+        if let Some(reserved) = reserved.filter(|_| writes.len() < count) {
+            write::apply(&mut self.here, vec![Change::ReserveIds(reserved)]).await?;
+            self.here.refresh_versions().await?;
+            self.here.refresh_configs(false).await?;
+        }
+        Ok(writes)
     }
 }
 

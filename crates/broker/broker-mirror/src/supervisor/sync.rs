@@ -167,6 +167,7 @@ impl Supervisor {
         let split = source.review_owners(image, &self.name, &groups, is_promoted).await?;
         let own = catalog::mirrored_names(image, &self.name);
         groups.offsets.retain(|_, offsets| offsets.keys().any(|(topic, _)| own.contains(topic.as_str())));
+        groups.bystanders.clear();
         let here = Coordinators { node: &self.node, cluster: &self.source, side: Side::Here };
         let ends = common_ends(image, &self.name, &reports.partitions);
         let copied = self.groups.copy(here, &groups, &ends, CopyMode::Follow).await?;

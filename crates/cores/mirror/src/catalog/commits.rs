@@ -40,6 +40,8 @@ pub enum Standing {
     HasMembers,
     /// It will read some records again.
     MovedBack,
+    /// The destination lacks records that it has read, and so its offset.
+    Behind,
     /// Further at the destination.
     Ahead,
     /// Further here, by commits that the source's outrank.
@@ -89,6 +91,13 @@ impl GroupMemory {
         let mut plan =
             Plan { commits: Vec::new(), standing, rule, is_carried, refreshes: is_due && is_idle_copy };
         for (partition, origin) in &groups.offsets[id] {
+            let is_kept = current
+                .offsets
+                .get(partition)
+                .is_some_and(|there| rule == Rule::Fill || there.offset >= origin.offset);
+            if to == Side::Here && !is_kept && ends.get(partition).is_none_or(|end| *end < origin.offset) {
+                plan.standing = plan.standing.max(Standing::Behind);
+            }
             let Some(&end) = ends.get(partition) else { continue };
             let seen = self.seen.entry(partition.clone()).or_default();
             let (destination, is_copy) =
@@ -99,7 +108,7 @@ impl GroupMemory {
                     || current.offsets.is_empty() && !has_members;
                 if !is_lost {
                     let is_further = destination.is_some_and(|theirs| theirs.offset < origin.offset);
-                    if is_further && groups.returned.contains(id) && !has_members {
+                    if is_further && groups.returned.contains(id) {
                         plan.standing = plan.standing.max(Standing::Returned);
                     }
                     continue;
@@ -123,11 +132,47 @@ impl GroupMemory {
             let is_due = plan.refreshes || mark && !current.marked.contains(partition);
             plan.commits.extend(destination.filter(|_| is_due).map(|same| (partition, same.clone(), mark)));
         }
-        // A bystander that belongs to the destination runs there, and holds nothing up.
-        let is_at_home = rule == if to == Side::Here { Rule::Fill } else { Rule::Follow };
-        if is_at_home && is_bystander && plan.standing == Standing::Blocked {
+        // A bystander that has moved here earlier holds nothing up.
+        if rule == Rule::Fill && is_bystander && plan.standing == Standing::Blocked {
             plan.standing = Standing::HasMembers;
         }
         plan
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use semel_model::Offset;
+
+    use super::*;
+    use crate::catalog::groups::{Offsets, Partitions, Topics};
+
+    /// For a group that has read 5 records of another mirror's topic, and has no offset at the destination.
+    fn standing(to: Side, owner: Option<&Owner>, end: i64, has_members: bool) -> Standing {
+        let partition = ("a".to_owned(), 0);
+        let offsets = &[(partition.clone(), Committed { offset: Offset(5), metadata: String::new() })].into();
+        let origin = Group { offsets, marked: &Partitions::new(), has_members: false, is_share: false };
+        let topics = Topics { own: [].into(), shared: ["a"].into(), finished: [].into() };
+        let (mut groups, from) =
+            (Groups::default(), if to == Side::Here { Side::Source } else { Side::Here });
+        groups.add((from, &topics), "g", owner, origin, &[]);
+        let round = Round { to, groups: &groups, ends: &[(partition, Offset(end))].into(), marks: true };
+        let current = Group { offsets: &Offsets::new(), has_members, ..origin };
+        GroupMemory::default().plan(round, "g", owner, current, false).standing
+    }
+
+    #[test]
+    fn a_group_is_in_sync_only_with_its_whole_offset() {
+        for owner in [None, Some(&Owner::Here([("a".to_owned(), 5)].into()))] {
+            assert_eq!(
+                [4, 5].map(|end| standing(Side::Here, owner, end, false)),
+                [Standing::Behind, Standing::InSync]
+            );
+        }
+    }
+
+    #[test]
+    fn a_member_at_the_source_does_not_hide_progress_here() {
+        assert_eq!(standing(Side::Source, None, 5, true), Standing::Blocked);
     }
 }

@@ -171,6 +171,8 @@ pub struct GroupsCopied {
     pub warnings: Vec<String>,
     /// The groups that are behind at the destination, and have members there.
     pub blocked: Vec<String>,
+    /// The groups that have read further here, and keep their offsets at the source.
+    pub returned: Vec<String>,
     /// The bystanders that move along.
     pub carried: Vec<String>,
 }
