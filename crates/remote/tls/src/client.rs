@@ -36,13 +36,15 @@ impl ClientOptions {
     /// A configuration without ALPN. Errors: the identity's key or certificate is unusable, or they do not match.
     #[expect(clippy::disallowed_methods, reason = "this is the one builder")]
     pub fn build(self) -> Result<ClientConfig, rustls::Error> {
+        let is_legacy = matches!(self.verify, Verify::Legacy { .. });
         let builder = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&self.versions)?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(ServerVerifier::new(self.roots, self.verify)));
         let Some((chain, key)) = self.identity else { return Ok(builder.with_no_client_auth()) };
         // Whether version 1 will do is for the server to say. rustls cannot parse it to compare the keys.
-        let Some(old) = chain.first().and_then(|own| Certificate::of_version_1(own)) else {
+        let Some(old) = chain.first().filter(|_| is_legacy).and_then(|own| Certificate::of_version_1(own))
+        else {
             return builder.with_client_auth_cert(chain, key);
         };
         let key = provider().key_provider.load_private_key(key)?;
