@@ -104,6 +104,8 @@ pub use semel_proto::diagnosis_v1;
 pub use semel_proto::mirror_v1;
 pub use semel_proto::v1;
 #[doc(hidden)]
+pub use semel_proto::waves_v1;
+#[doc(hidden)]
 pub use semel_proto::{reassign_v1, storage_v1};
 pub use semel_record::Codec;
 pub use semel_sasl::Unacceptable;

@@ -1,10 +1,11 @@
-//! Mirrors of other clusters: the calls of `semel.mirror.v1`.
+//! Mirrors of other clusters: the calls of `semel.mirror.v1` and `semel.waves.v1`.
 
 use std::time::Duration;
 
 use semel_proto::{
     mirror_v1::{self as pb, mirror_service_client::MirrorServiceClient},
     v1::{self, ErrorCode},
+    waves_v1::{self as waves, wave_service_client::WaveServiceClient},
 };
 use tonic::{Response, Status};
 
@@ -77,9 +78,9 @@ impl Admin {
     /// What [`delete_mirror`](Self::delete_mirror) would mean for groups and other mirrors. Brokers before 0.1.3 tell nothing.
     pub async fn check_mirror_deletion(&self, name: &str, delete_topics: bool) -> Result<Vec<String>, Error> {
         let deletion = Some(pb::DeleteMirrorRequest { name: name.to_owned(), delete_topics });
-        let request = &pb::CheckDeletionRequest { deletion };
+        let request = &waves::CheckDeletionRequest { deletion };
         let call = |channel| async move {
-            match client(channel).check_deletion(request.clone()).await {
+            match wave_client(channel).check_deletion(request.clone()).await {
                 Err(status) if status.code() == tonic::Code::Unimplemented => {
                     Ok(Response::new(Default::default()))
                 }
@@ -93,8 +94,11 @@ impl Admin {
     }
 
     /// What has moved from a source, and the applications that tie its topics together. It may take longer than the operation timeout.
-    pub async fn plan_move(&self, request: &pb::PlanMoveRequest) -> Result<pb::PlanMoveResponse, Error> {
-        let call = |channel| async move { client(channel).plan_move(request.clone()).await };
+    pub async fn plan_move(
+        &self,
+        request: &waves::PlanMoveRequest,
+    ) -> Result<waves::PlanMoveResponse, Error> {
+        let call = |channel| async move { wave_client(channel).plan_move(request.clone()).await };
         self.call_slow("read the source", Safety::Read, self.source_limits(), call).await
     }
 
@@ -148,6 +152,11 @@ struct Limits {
 fn client(channel: Channel) -> MirrorServiceClient<Channel> {
     let bound = channel.cluster.config().message_bytes_max;
     MirrorServiceClient::new(channel).max_decoding_message_size(bound)
+}
+
+fn wave_client(channel: Channel) -> WaveServiceClient<Channel> {
+    let bound = channel.cluster.config().message_bytes_max;
+    WaveServiceClient::new(channel).max_decoding_message_size(bound)
 }
 
 /// A node that lacks the service gives no reason.

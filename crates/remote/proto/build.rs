@@ -18,6 +18,7 @@ const PUBLIC: &[&str] = &[
     "semel/keys/v1/keys.proto",
     "semel/queue/v1/queue.proto",
     "semel/mirror/v1/mirror.proto",
+    "semel/waves/v1/waves.proto",
     "semel/storage/v1/storage.proto",
     "semel/diagnosis/v1/diagnosis.proto",
 ];

@@ -30,6 +30,7 @@ fn public(method: &str) -> Option<&str> {
             "semel.reassign.v1.",
             "semel.recovery.v1.",
             "semel.storage.v1.",
+            "semel.waves.v1.",
         ]
         .iter()
         .any(|package| method.starts_with(package))

@@ -1,4 +1,4 @@
-//! `semel.mirror.v1.MirrorService`, and the brokers' own service behind it.
+//! `MirrorService` and `WaveService`, and the brokers' own service behind them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,6 +21,10 @@ use semel_proto::{
         self as pb,
         finding::Severity,
         mirror_service_server::{MirrorService, MirrorServiceServer},
+    },
+    waves_v1::{
+        self as waves,
+        wave_service_server::{WaveService, WaveServiceServer},
     },
 };
 use semel_runtime::audit;
@@ -188,6 +192,7 @@ impl MirrorApi {
     pub fn add_to(&self, server: Server) -> Server {
         server
             .add_service(MirrorServiceServer::new(self.clone()))
+            .add_service(WaveServiceServer::new(self.clone()))
             .add_service(MirrorPeerServiceServer::new(self.clone()))
     }
 
@@ -277,7 +282,19 @@ service!(
             Ok(Response::new(response))
         }
 
-        async fn plan_move(&self, request: Request<pb::PlanMoveRequest>) -> Result<Response<pb::PlanMoveResponse>, Status> {
+        async fn delete_mirror(&self, request: Request<pb::DeleteMirrorRequest>) -> Result<Response<pb::DeleteMirrorResponse>, Status> {
+            let (operator, request) = self.operator(request).await?;
+            operator.prepare_deletion(&request, CopyMode::Follow).await?;
+            let window = request.delete_topics.then(|| operator.node.ops.admin.restore_window()).transpose()?;
+            operator.change(&request.name, None, MirrorChange::Delete(window)).await?;
+            Ok(Response::new(pb::DeleteMirrorResponse {}))
+        }
+    }
+);
+
+service!(
+    impl WaveService for MirrorApi {
+        async fn plan_move(&self, request: Request<waves::PlanMoveRequest>) -> Result<Response<waves::PlanMoveResponse>, Status> {
             let (node, context, name) = (self.gate.get()?.node.clone(), context(&request), request.get_ref().name.clone());
             let endpoint = if name.is_empty() {
                 let spec = self.operator(request).await?.1.spec.unwrap_or_default();
@@ -294,18 +311,10 @@ service!(
             Ok(Response::new(plan.map_err(|_| invalid("the source did not answer in time"))?.map_err(invalid)?))
         }
 
-        async fn check_deletion(&self, request: Request<pb::CheckDeletionRequest>) -> Result<Response<pb::CheckDeletionResponse>, Status> {
+        async fn check_deletion(&self, request: Request<waves::CheckDeletionRequest>) -> Result<Response<waves::CheckDeletionResponse>, Status> {
             let (operator, request) = self.operator(request).await?;
             let effects = operator.prepare_deletion(&request.deletion.unwrap_or_default(), CopyMode::DryRun).await?;
-            Ok(Response::new(pb::CheckDeletionResponse { effects }))
-        }
-
-        async fn delete_mirror(&self, request: Request<pb::DeleteMirrorRequest>) -> Result<Response<pb::DeleteMirrorResponse>, Status> {
-            let (operator, request) = self.operator(request).await?;
-            operator.prepare_deletion(&request, CopyMode::Follow).await?;
-            let window = request.delete_topics.then(|| operator.node.ops.admin.restore_window()).transpose()?;
-            operator.change(&request.name, None, MirrorChange::Delete(window)).await?;
-            Ok(Response::new(pb::DeleteMirrorResponse {}))
+            Ok(Response::new(waves::CheckDeletionResponse { effects }))
         }
     }
 );

@@ -78,6 +78,11 @@ mod generated {
                 tonic::include_proto!("semel.storage.v1");
             }
         }
+        pub mod waves {
+            pub mod v1 {
+                tonic::include_proto!("semel.waves.v1");
+            }
+        }
         #[cfg(feature = "internal")]
         pub mod internal {
             pub mod availability {
@@ -118,6 +123,9 @@ pub use generated::semel::recovery::v1 as recovery_v1;
 #[doc(hidden)]
 pub use generated::semel::storage::v1 as storage_v1;
 pub use generated::semel::v1;
+/// The public package `semel.waves.v1`.
+#[doc(hidden)]
+pub use generated::semel::waves::v1 as waves_v1;
 
 /// Between Semel's own nodes. Like every released package, it grows only by a new package.
 #[cfg(feature = "internal")]

@@ -9,7 +9,7 @@ use semel_mirror::catalog::{
     selection::is_reserved,
     some_of,
 };
-use semel_proto::mirror_v1::{
+use semel_proto::waves_v1::{
     PlanMoveResponse,
     plan_move_response::{Application, Topic},
 };

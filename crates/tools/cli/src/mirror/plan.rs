@@ -3,7 +3,8 @@
 use clap::{ArgGroup, Args};
 use semel_client::{
     Admin,
-    mirror_v1::{MirrorSpec, PlanMoveRequest, PlanMoveResponse, plan_move_response::Application},
+    mirror_v1::MirrorSpec,
+    waves_v1::{PlanMoveRequest, PlanMoveResponse, plan_move_response::Application},
 };
 use serde_json::{Value, json};
 

@@ -1,8 +1,9 @@
 //! Mirrors of other clusters. The console only shows them.
 
 use axum::Json;
-use semel_client::mirror_v1::{
-    Copied, Evidence, MirrorStatus, PartitionStatus, PlanMoveRequest, TopicStatus,
+use semel_client::{
+    mirror_v1::{Copied, Evidence, MirrorStatus, PartitionStatus, TopicStatus},
+    waves_v1::PlanMoveRequest,
 };
 use semel_explain::mirror::{compared, is_writable, lag, phase_name, state, total};
 use serde::Deserialize;

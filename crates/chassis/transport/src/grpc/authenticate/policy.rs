@@ -30,6 +30,7 @@ impl Audience {
             "/semel.keys.v1.",
             "/semel.queue.v1.",
             "/semel.mirror.v1.",
+            "/semel.waves.v1.",
             "/semel.storage.v1.",
             "/semel.diagnosis.v1.",
         ]
