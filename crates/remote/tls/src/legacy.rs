@@ -190,10 +190,13 @@ mod tests {
                 assert_eq!(connects(options, &certificate, key), expected && is_legacy, "{case}");
             }
         }
-        let as_client = |key| ClientOptions {
+        let as_client = |(key, verify)| ClientOptions {
             identity: Some((vec![old.clone()], private(key))),
+            verify,
             ..ClientOptions::trusting(Roots::default())
         };
-        assert_eq!([&key, &other_key].map(|key| as_client(key).build().is_ok()), [true, false]);
+        let legacy = || Verify::Legacy { checks_name: true };
+        let clients = [(&key, legacy()), (&other_key, legacy()), (&key, Verify::Full)];
+        assert_eq!(clients.map(|client| as_client(client).build().is_ok()), [true, false, false]);
     }
 }
