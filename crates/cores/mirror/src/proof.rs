@@ -12,7 +12,11 @@ use semel_metadata::{
 };
 use semel_model::{LeaderEpoch, Offset, TopicPartition};
 
-use crate::{Report, catalog::some_of, fault::SOURCE_WRITTEN};
+use crate::{
+    Report,
+    catalog::{some_of, warning},
+    fault::SOURCE_WRITTEN,
+};
 
 /// A partition in the source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -159,11 +163,7 @@ pub fn compare_starts(
         ("The source still has records that were deleted here", only_there),
         ("The source has deleted records that are still here", only_here),
     ];
-    Ok(warnings
-        .iter()
-        .filter(|(_, list)| !list.is_empty())
-        .map(|(text, list)| format!("{text}: {}.", some_of(list)))
-        .collect())
+    Ok(warnings.iter().filter_map(|(text, list)| warning(text, list)).collect())
 }
 
 /// The positions for a forced cutover, which only needs the logs here to be replicated and, if `is_last`, without open transactions.

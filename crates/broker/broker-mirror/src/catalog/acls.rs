@@ -60,16 +60,14 @@ pub(crate) async fn acls(
     let wanted = copies(node, cluster, &source, &Selection::of(&mirror.spec)?, topics.clone()).await?;
     let is_here =
         |id: &&str| matches!(Owner::of(&image, &mirror.source_cluster_id, id), Some(Owner::Here(_)));
-    let promoted = siblings(&image, name)
-        .filter_map(|name| image.mirror(name))
-        .filter(|one| !one.phase.precedes_cutover());
+    let promoted = siblings(&image, name).filter(|(_, one)| !one.phase.precedes_cutover());
     let present = Vec::from_iter(image.acls().iter());
     let moved = Moved {
         topics: topics_owned_by(&image, Side::Here),
         groups: image.configured_groups().filter(is_here).collect(),
         present: present.iter().collect(),
         own: &mirror.acls,
-        inherited: promoted.flat_map(|one| &one.acls).collect(),
+        inherited: promoted.flat_map(|(_, one)| &one.acls).collect(),
     };
     let wanted = moved.adjust(wanted, &source, &topics);
     let others = moved.only_allowed_here(&wanted, &source, &topics);

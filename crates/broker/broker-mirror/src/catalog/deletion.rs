@@ -65,14 +65,13 @@ impl Coordinators<'_> {
         }
         if mirror.spec.paused {
             let groups = self.readers(name, mirror).await?;
-            let moved_on =
-                groups.offsets.keys().map(String::as_str).filter(|id| groups.progress(id).next().is_some());
+            let moved_on = groups.offsets.keys().map(String::as_str).filter(|id| groups.has_progress(id));
             add(
                 "lose how far these groups have read here, because the mirror is paused".to_owned(),
                 moved_on.collect(),
             );
         }
-        for (sibling, other) in siblings(&image, name).filter_map(|name| Some((name, image.mirror(name)?))) {
+        for (sibling, other) in siblings(&image, name) {
             let selection = Selection::of(&other.spec)?;
             let taken = mirrored_names(&image, name)
                 .into_iter()
@@ -97,9 +96,8 @@ impl Coordinators<'_> {
         if !groups.unstable.is_empty() || groups.offsets.values().any(Offsets::is_empty) {
             return Err("some are committing offsets at the moment".to_owned());
         }
-        let is_untouched = |id: &&String| {
-            groups.progress(id).next().is_none() && Owner::of(&image, self.source_id(), id).is_none()
-        };
+        let is_untouched =
+            |id: &&String| !groups.has_progress(id) && Owner::of(&image, self.source_id(), id).is_none();
         for id in Vec::from_iter(groups.offsets.keys().filter(is_untouched).cloned()) {
             groups.offsets.remove(&id);
         }

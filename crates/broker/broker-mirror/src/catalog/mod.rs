@@ -39,7 +39,7 @@ const BATCH: usize = 200;
 const SOURCE_REQUESTS_MAX: usize = 8;
 
 /// Sends the source a request that is the same in all `versions`.
-async fn ask<R>(
+pub(crate) async fn ask<R>(
     cluster: &Cluster,
     to: To,
     versions: RangeInclusive<i16>,

@@ -11,7 +11,10 @@ use semel_metadata::{
 };
 use semel_mirror::{
     Now, Report,
-    catalog::groups::{CopyMode, Ends, Groups, GroupsCopied},
+    catalog::{
+        groups::{CopyMode, Ends, Groups, GroupsCopied},
+        warning,
+    },
     cutover::{self, Basis, CallResult, Error, Outcome, Request, Shell},
     proof::{Observation, SourceEnd},
 };
@@ -147,10 +150,10 @@ impl Shell for Supervisor {
                 evidence.warnings.extend(warnings);
                 let text =
                     "Applications will not find these schemas after the move, unless you register them again";
-                evidence.warnings.extend(evidence::warning(text, self.schemas.missed()));
+                evidence.warnings.extend(warning(text, self.schemas.missed()));
                 let text =
                     "These principals have rights on the topics here that they do not have at the source";
-                evidence.warnings.extend(evidence::warning(text, &self.only_allowed_here));
+                evidence.warnings.extend(warning(text, &self.only_allowed_here));
                 evidence.warnings.extend(evidence::left_behind(
                     &active_groups,
                     &unmirrored,

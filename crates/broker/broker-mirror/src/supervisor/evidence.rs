@@ -1,7 +1,7 @@
 //! The evidence of a move, and its warnings.
 
 use semel_metadata::ClusterImage;
-use semel_mirror::{catalog::some_of, proof::Observation};
+use semel_mirror::{catalog::warning, proof::Observation};
 use semel_model::{Offset, Timestamp, TopicPartition};
 use semel_proto::mirror_v1::{Evidence, evidence::Topic};
 
@@ -121,8 +121,4 @@ pub(super) fn may_be_missing(
         Some(last.to_owned()),
     ];
     [first].into_iter().chain(listed).chain(rest.into_iter().flatten()).collect()
-}
-
-pub(super) fn warning(text: &str, about: &[String]) -> Option<String> {
-    (!about.is_empty()).then(|| format!("{text}: {}.", some_of(about)))
 }

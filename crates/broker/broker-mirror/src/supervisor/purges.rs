@@ -11,7 +11,7 @@ use semel_mirror::catalog::some_of;
 use semel_model::Offset;
 
 use super::state::Supervisor;
-use crate::reports::Reports;
+use crate::{catalog::ask, reports::Reports};
 
 const EVERY: Duration = Duration::from_secs(15);
 const TIMEOUT_MS: i32 = 5_000;
@@ -61,8 +61,7 @@ impl Supervisor {
                 .map(|(name, partitions)| DeleteRecordsTopic { name, partitions })
                 .collect();
             let request = DeleteRecordsRequest { topics, timeout_ms: TIMEOUT_MS };
-            let response = self.source.call(To::Broker(leader), 0..=2, |_| request.clone()).await;
-            for topic in response.map_err(|error| error.to_string())?.0.topics {
+            for topic in ask(&self.source, To::Broker(leader), 0..=2, request).await?.topics {
                 let code = topic.partitions.iter().map(|one| one.error_code).find(|code| !code.is_none());
                 refused.extend(code.map(|code| format!("{} ({})", topic.name, code.name())));
             }

@@ -55,7 +55,7 @@ impl<'a> Topics<'a> {
         Self {
             finished,
             own: names(name).collect(),
-            shared: siblings(image, name).chain([name]).flat_map(names).collect(),
+            shared: siblings(image, name).map(|(sibling, _)| sibling).chain([name]).flat_map(names).collect(),
         }
     }
 }
@@ -138,13 +138,19 @@ impl Groups {
     }
 
     /// A group's offsets but the [`copies`](Self::copies).
-    pub fn progress(&self, id: &str) -> impl Iterator<Item = (&(String, i32), &Committed)> {
+    pub(super) fn progress(&self, id: &str) -> impl Iterator<Item = (&(String, i32), &Committed)> {
         let copies = self.copies.get(id);
         self.offsets
             .get(id)
             .into_iter()
             .flatten()
             .filter(move |(partition, _)| copies.is_none_or(|copies| !copies.contains(*partition)))
+    }
+
+    /// Whether a group has an offset that is none of the [`copies`](Self::copies).
+    #[must_use]
+    pub fn has_progress(&self, id: &str) -> bool {
+        self.progress(id).next().is_some()
     }
 
     /// The groups that are not bystanders.

@@ -41,3 +41,9 @@ pub fn some_of(items: impl IntoIterator<Item = impl Display>) -> String {
         more => format!("{named} and {more} more"),
     }
 }
+
+/// A sentence of the evidence about these names, if there are any.
+#[must_use]
+pub fn warning(text: &str, about: &[String]) -> Option<String> {
+    (!about.is_empty()).then(|| format!("{text}: {}.", some_of(about)))
+}

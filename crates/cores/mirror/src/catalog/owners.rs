@@ -5,7 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use semel_metadata::{ClusterImage, config::group::SEMEL_MIRROR_OWNER, mirror::Phase};
+use semel_metadata::{
+    ClusterImage,
+    config::group::SEMEL_MIRROR_OWNER,
+    mirror::{Mirror, Phase},
+};
 use semel_model::TopicId;
 
 use super::{
@@ -124,7 +128,7 @@ impl Owner {
         stored: Option<&Self>,
         there: &Offsets,
     ) -> Option<Self> {
-        let has_progress = groups.progress(id).next().is_some();
+        let has_progress = groups.has_progress(id);
         let has_arrived =
             has_progress && groups.progress(id).all(|(partition, own)| there.get(partition) == Some(own));
         match (to, groups.bystanders.contains(id)) {
@@ -244,13 +248,13 @@ pub fn topics_owned_by(image: &ClusterImage, owner: Side) -> BTreeSet<&str> {
     owned.map(|topic| topic.name.as_str()).collect()
 }
 
-/// The other mirrors of the same source.
-pub fn siblings<'a>(image: &'a ClusterImage, name: &'a str) -> impl Iterator<Item = &'a str> {
+/// The other mirrors of the same source, with their names.
+pub fn siblings<'a>(image: &'a ClusterImage, name: &'a str) -> impl Iterator<Item = (&'a str, &'a Mirror)> {
     let source = image.mirror(name).map(|mirror| &mirror.source_cluster_id);
     let same = image
         .mirrors()
         .filter(move |(other, mirror)| &***other != name && Some(&mirror.source_cluster_id) == source);
-    same.map(|(other, _)| &**other)
+    same.map(|(other, mirror)| (&**other, &**mirror))
 }
 
 fn entries<'a>(image: &'a ClusterImage, group: &str) -> impl Iterator<Item = &'a str> {

@@ -25,7 +25,7 @@ use crate::{
         Side,
         groups::{CopyMode, Groups, common_ends},
         owners::siblings,
-        some_of,
+        some_of, warning,
     },
     proof::{self, Observation, Obstacles},
 };
@@ -109,7 +109,7 @@ async fn prove_and_move(
     shell.copy_acls_and_schemas(mirror).await?;
     let image = shell.image();
     let mut ends = common_ends(&image, shell.name(), &proven.reports);
-    for sibling in siblings(&image, shell.name()) {
+    for (sibling, _) in siblings(&image, shell.name()) {
         ends.extend(common_ends(&image, sibling, &shell.reports_of(&image, sibling).await));
     }
     let (moving, left_behind) = wave::select((&image, shell.name()), to, (&groups, later), &ends)?;
@@ -117,11 +117,8 @@ async fn prove_and_move(
     let copied = shell.copy_groups(to, &moving, &ends, mode).await?;
     none_of("groups to have no members in the cluster that they move to", &copied.blocked)?;
     warnings.extend(left_behind.into_iter().chain(copied.warnings));
-    if !copied.carried.is_empty() {
-        let text =
-            "These groups read other mirrors' topics and have stopped, so their offsets are copied too";
-        warnings.push(format!("{text}: {}.", some_of(&copied.carried)));
-    }
+    let text = "These groups read other mirrors' topics and have stopped, so their offsets are copied too";
+    warnings.extend(warning(text, &copied.carried));
     if !request.dry_run {
         shell.hand_over(to, &moving).await?;
     }

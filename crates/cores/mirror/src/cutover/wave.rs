@@ -14,7 +14,7 @@ use crate::catalog::{
     groups::{Ends, Groups},
     offsets::Committed,
     owners::{siblings, topics_owned_by},
-    some_of,
+    some_of, warning,
 };
 
 /// Of `later`, the groups to copy, and warnings about the rest. `first` was read before the quiet time.
@@ -25,7 +25,7 @@ pub(super) fn select(
     ends: &Ends,
 ) -> Result<(Groups, Vec<String>), Error> {
     let (mut shared, mut arriving) = (BTreeMap::new(), BTreeSet::new());
-    for (sibling, mirror) in siblings(image, name).filter_map(|name| Some((name, image.mirror(name)?))) {
+    for (sibling, mirror) in siblings(image, name) {
         let copies = match mirror.phase {
             Phase::Copying | Phase::Promoting => to == Side::Here,
             Phase::CopyingBack | Phase::RollingBack => to == Side::Source,
@@ -95,8 +95,7 @@ pub(super) fn select(
             partial,
         ),
     ];
-    let warnings = warnings.into_iter().filter(|(_, ids)| !ids.is_empty());
-    Ok((later, warnings.map(|(text, ids)| format!("{text}: {}.", some_of(ids))).collect()))
+    Ok((later, warnings.iter().filter_map(|(text, ids)| warning(text, ids)).collect()))
 }
 
 #[cfg(test)]
