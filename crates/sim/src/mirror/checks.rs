@@ -89,9 +89,8 @@ impl State {
         {
             self.fail("the alarm is raised only if the source has grown", None, alarm.clone());
         }
-        if self.now() > self.plan.faults_end_at + ENDS_WITHIN && self.waves[wave].ending.is_none()
-            || self.now() > self.plan.faults_end_at + 2 * ENDS_WITHIN
-        {
+        let is_late = self.waves[wave].ending.is_none() || self.waves.iter().all(|one| one.ending.is_some());
+        if is_late && self.now() > self.plan.faults_end_at + ENDS_WITHIN {
             let history = &self.target.cluster.world.history;
             let reports = self
                 .reports(name, MetadataIndex::ZERO)
