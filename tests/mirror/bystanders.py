@@ -39,7 +39,8 @@ def bystanders(mirror: Mirror) -> None:
     with clients.consumer(target, group, {}) as reader:
         assert reader.committed([TopicPartition(topic, 0)], TIMEOUT_S)[0].leader_epoch is None
     clients.consume(target, group, topic, 50)
-    stays.run("delete", "--delete-topics", "--yes")
+    assert group in target.run("topic", "delete", topic, "--yes").stderr
+    assert group in stays.attempt("delete", "--delete-topics", "--yes").stderr
     expect(source, 40)
 
     create(stays)
@@ -57,6 +58,15 @@ def bystanders(mirror: Mirror) -> None:
     moves.run("delete", "--delete-topics", "--yes")
     create(moves)
     moves.move("cutover")
+    commit(target, 50)
+    stays.run("pause")
+    assert group in stays.refusal("delete", "--delete-topics", "--yes")
+    assert group in target.run("topic", "delete", topic, "--yes").stderr
+    stays.run("resume")
+    until(f"the deletion of {topic}", lambda: target.run("topic", "delete", topic, "--yes").returncode == 0)
+    expect(source, 50)
+    stays.await_same_ends(topic)
+    expect(target, 50)
     stays.move("cutover")
     commit(target, 70)
     stays.move("rollback")

@@ -88,7 +88,8 @@ def moves(team: Team, goes_back: bool) -> Iterator[str]:
             mirror.move("rollback")
             team.home, team.is_linked = source, False
             yield "rollback"
-            mirror.run("delete", "--delete-topics", "--yes")
+            # The member of a stopped Streams application holds it up for a while.
+            until(f"the deletion of {mirror.name}", lambda: mirror.attempt("delete", "--delete-topics", "--yes").returncode == 0, 0.5)
             team.is_copied = False
             yield "delete"
     if isinstance(source, FarKafka):

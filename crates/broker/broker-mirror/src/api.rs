@@ -33,14 +33,13 @@ use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
 use crate::{
-    catalog::{self, Coordinators, Side},
+    catalog::{self, Coordinators, Doomed, Side},
     mirrors::Mirrors,
     node::{Node, invalid},
     reports, schemas, status,
 };
 
 const CHECK_WITHIN: Duration = Duration::from_secs(50);
-const POSITIONS_WITHIN: Duration = Duration::from_secs(20);
 /// How long a creation waits for the topics, so that its caller finds them.
 const TOPICS_WITHIN: Duration = Duration::from_secs(8);
 
@@ -114,18 +113,15 @@ impl Operator {
         mode: CopyMode,
     ) -> Result<Vec<String>, Failure> {
         let (name, mirror) = (&request.name, &self.node.mirror(&request.name)?);
-        let cluster = &Cluster::new(self.node.endpoint(&mirror.spec, Some(&mirror.source_cluster_id)));
-        let (source, mut effects) =
-            (Coordinators { node: &self.node, cluster, side: Side::Source }, Vec::new());
+        let mut effects = Vec::new();
         if request.delete_topics {
-            let kept = timeout(POSITIONS_WITHIN, Box::pin(source.keep_positions(name, mirror, mode))).await;
-            effects = kept.unwrap_or_else(|_| Err("it did not answer in time".to_owned())).map_err(|why| {
-                invalid(format!(
-                    "cannot tell the source how far groups have read these topics here: {why}; to delete them anyway, pause the mirror first"
-                ))
-            })?;
+            effects = catalog::keep_positions(&self.node, (name, mirror), Doomed::Mirror, mode)
+                .await
+                .map_err(invalid)?;
         }
         if mode == CopyMode::DryRun {
+            let cluster = &Cluster::new(self.node.endpoint(&mirror.spec, Some(&mirror.source_cluster_id)));
+            let source = Coordinators { node: &self.node, cluster, side: Side::Source };
             let others = Box::pin(source.side_effects(name, mirror, request.delete_topics)).await;
             effects.extend(
                 others.unwrap_or_else(|why| vec![format!("affect groups that could not be read: {why}")]),

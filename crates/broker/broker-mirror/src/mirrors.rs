@@ -9,10 +9,13 @@ use semel_broker_replicas::Partitions;
 use semel_env::Clock;
 use semel_kafka_client::Cluster;
 use semel_metrics::Registry;
+use semel_mirror::catalog::groups::CopyMode;
+use semel_model::TopicName;
 use semel_runtime::critical;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
+    catalog::{Doomed, keep_positions},
     metrics::Metrics,
     node::Node,
     supervisor::{self, Handle},
@@ -50,6 +53,18 @@ impl Mirrors {
             channels: Default::default(),
         };
         let mirrors = Arc::new(Self { node: Arc::new(node), running: Mutex::default() });
+        let node = Arc::downgrade(&mirrors.node);
+        mirrors.node.ops.admin.before_deleting_copies(Box::new(move |name, topics| {
+            let node = node.upgrade();
+            Box::pin(async move {
+                let node = node.ok_or("the broker is shutting down")?;
+                let mirror = node.mirror(&name).map_err(|failure| failure.message)?;
+                let topics = topics.iter().map(TopicName::as_str).collect();
+                keep_positions(&node, (&name, &mirror), Doomed::Topics(&topics), CopyMode::Follow)
+                    .await
+                    .map(drop)
+            })
+        }));
         let scraped = Arc::downgrade(&mirrors);
         registry.on_scrape(move || {
             let Some(mirrors) = scraped.upgrade() else { return };

@@ -1,38 +1,114 @@
-//! What the deletion of a mirror means for groups, and for the other mirrors of its source.
+//! What the deletion of a mirror or of its copies means for groups, and for the other mirrors of its source.
 
-use semel_metadata::mirror::{Mirror, Phase};
+use std::{collections::BTreeSet, time::Duration};
+
+use semel_kafka_client::Cluster;
+use semel_metadata::{
+    ClusterImage,
+    mirror::{Mirror, Phase},
+};
 use semel_mirror::catalog::{
+    deletion::Deletion,
     groups::{CopyMode, Groups, GroupsCopied, Offsets, common_ends},
-    owners::{Owner, siblings, topics_owned_by},
+    owners::{Owner, marks_copies, siblings, topics_owned_by},
     selection::Selection,
     some_of,
 };
+use tokio::time::timeout;
 
 use super::{Coordinators, GroupCopier, Side, mirrored_names};
-use crate::reports::Reports;
+use crate::{node::Node, reports::Reports};
+
+const WITHIN: Duration = Duration::from_secs(20);
+
+/// What is deleted.
+#[derive(Clone, Copy)]
+pub(crate) enum Doomed<'a> {
+    /// The mirror with all its copies. The operator is shown the [`Coordinators::side_effects`] first.
+    Mirror,
+    /// These copies, which the mirror then makes anew.
+    Topics(&'a BTreeSet<&'a str>),
+}
+
+/// Copies to the source how far groups have read here, before copies are deleted with their offsets. Returns what it does, as
+/// [`Coordinators::side_effects`]. Errors: a group would be set back.
+pub(crate) async fn keep_positions(
+    node: &Node,
+    (name, mirror): (&str, &Mirror),
+    doomed: Doomed<'_>,
+    mode: CopyMode,
+) -> Result<Vec<String>, String> {
+    let cluster = &Cluster::new(node.endpoint(&mirror.spec, Some(&mirror.source_cluster_id)));
+    let source = Coordinators { node, cluster, side: Side::Source };
+    let kept = timeout(WITHIN, Box::pin(source.keep_positions(name, mirror, doomed, mode))).await;
+    kept.unwrap_or_else(|_| Err("a cluster did not answer in time".to_owned())).map_err(|why| {
+        format!(
+            "groups would read records again, because the source cannot be told how far they are: {why}; \
+             to go on anyway, note their offsets on these topics and delete them, as with kafka-consumer-groups.sh --delete-offsets"
+        )
+    })
+}
+
+/// Before that, no application can have moved with its output, and what reads here may be a trial.
+fn has_any_topic_moved(image: &ClusterImage) -> bool {
+    !topics_owned_by(image, Side::Here).is_empty()
+}
 
 impl Coordinators<'_> {
-    /// Copies to the source how far groups have read here, before the mirror's topics are deleted with their offsets. Otherwise the next
-    /// mirror of those topics would set the groups back. Returns what it does, as [`Self::side_effects`].
-    pub(crate) async fn keep_positions(
+    async fn keep_positions(
         self,
         name: &str,
         mirror: &Mirror,
+        doomed: Doomed<'_>,
         mode: CopyMode,
     ) -> Result<Vec<String>, String> {
-        if mirror.spec.paused || !matches!(mirror.phase, Phase::Copying | Phase::RolledBack) {
-            return Ok(Vec::new());
+        let image = self.node.image();
+        let (all, is_wave) = (mirrored_names(&image, name), has_any_topic_moved(&image));
+        let topics = match doomed {
+            _ if mirror.phase.is_writable() => return Ok(Vec::new()),
+            Doomed::Topics(topics) if is_wave || marks_copies(&image) => topics,
+            Doomed::Mirror if is_wave => &all,
+            _ => return Ok(Vec::new()),
+        };
+        let mut groups = self.readers(name, mirror).await?;
+        groups.offsets.retain(|_, offsets| offsets.keys().any(|(topic, _)| topics.contains(topic.as_str())));
+        let is_here =
+            |id: &&str| is_wave && matches!(Owner::of(&image, self.source_id(), id), Some(Owner::Here(_)));
+        let moved = &groups.offsets.keys().map(String::as_str).filter(is_here).collect();
+        let deletion = Deletion { topics, groups: &groups, moved };
+        let readers = deletion.readers(!is_wave && mirror.phase.precedes_cutover());
+        let obstacle = match mirror.phase {
+            _ if !is_wave => Some("before the first cutover, these may be trials"),
+            _ if mirror.spec.paused => Some("the mirror is paused, and these have read here"),
+            Phase::Copying | Phase::RolledBack => None,
+            _ => Some("the mirror is moving its topics, and these have read here"),
+        };
+        match obstacle {
+            Some(_) if readers.is_empty() => return Ok(Vec::new()),
+            Some(why) => return Err(format!("{why}: {}", some_of(readers))),
+            None => {}
         }
-        let (groups, image) = (self.readers(name, mirror).await?, self.node.image());
         let ends = common_ends(&image, name, &Reports::gather(self.node, &image, name).await.partitions);
-        let GroupsCopied { carried, blocked, returned, .. } =
-            GroupCopier::default().copy(self, &groups, &ends, mode).await?;
-        if !blocked.is_empty() {
-            return Err(format!("these have members there: {}", some_of(blocked)));
-        }
-        if mode != CopyMode::DryRun {
-            self.hand_over(&groups).await?;
-        }
+        deletion.check(&ends)?;
+        let copied = async {
+            let copied = GroupCopier::default().copy(self, &groups, &ends, mode).await?;
+            if !copied.blocked.is_empty() {
+                return Err(format!("these have members there: {}", some_of(copied.blocked)));
+            }
+            if !copied.unsupported.is_empty() {
+                return Err(format!("it has no share groups for these: {}", some_of(copied.unsupported)));
+            }
+            if mode != CopyMode::DryRun {
+                self.hand_over(&groups).await?;
+            }
+            Ok(copied)
+        };
+        let GroupsCopied { carried, returned, .. } = match copied.await {
+            Ok(copied) => copied,
+            // The source may be gone for good.
+            Err(_) if readers.is_empty() => GroupsCopied::default(),
+            Err(why) => return Err(format!("{why} (these have read here: {})", some_of(readers))),
+        };
         let effects = [
             ("copy the offsets of these groups to the source", carried),
             ("lose how far these groups have read here, because they belong to the source", returned),
@@ -41,7 +117,7 @@ impl Coordinators<'_> {
         Ok(effects.map(|(text, ids)| format!("{text}: {}", some_of(ids))).collect())
     }
 
-    /// What the deletion does besides copying offsets. Each completes "this will …". It does not need the source.
+    /// What a mirror's deletion does besides copying offsets. Each completes "this will …". It does not need the source.
     pub(crate) async fn side_effects(
         self,
         name: &str,
@@ -52,8 +128,8 @@ impl Coordinators<'_> {
         let mut add = |text: String, names: Vec<&str>| {
             effects.extend((!names.is_empty()).then(|| format!("{text}: {}", some_of(names))))
         };
+        let groups = &Coordinators { side: Side::Here, ..self }.read_bystanders(name, mirror).await?;
         if !deletes_topics {
-            let groups = Coordinators { side: Side::Here, ..self }.read_bystanders(name, mirror).await?;
             let is_there =
                 |id: &&str| matches!(Owner::of(&image, self.source_id(), id), Some(Owner::Source(_)));
             let there = groups.offsets.keys().map(String::as_str).filter(is_there);
@@ -63,18 +139,18 @@ impl Coordinators<'_> {
             );
             return Ok(effects);
         }
-        if mirror.spec.paused {
-            let groups = self.readers(name, mirror).await?;
-            let moved_on = groups.offsets.keys().map(String::as_str).filter(|id| groups.has_progress(id));
+        let topics = &mirrored_names(&image, name);
+        if !has_any_topic_moved(&image) && marks_copies(&image) {
             add(
-                "lose how far these groups have read here, because the mirror is paused".to_owned(),
-                moved_on.collect(),
+                "lose how far these groups have read here, as their offsets at the source stay".to_owned(),
+                Deletion { topics, groups, moved: &BTreeSet::new() }.readers(mirror.phase.precedes_cutover()),
             );
         }
         for (sibling, other) in siblings(&image, name) {
             let selection = Selection::of(&other.spec)?;
-            let taken = mirrored_names(&image, name)
-                .into_iter()
+            let taken = topics
+                .iter()
+                .copied()
                 .filter(|topic| other.phase.precedes_cutover() && selection.has_topic(topic));
             add(
                 format!(
@@ -86,12 +162,9 @@ impl Coordinators<'_> {
         Ok(effects)
     }
 
-    /// The groups that may stay here while the topics are copied anew. None can without another wave's topics to write to.
+    /// The groups that may stay here while the topics are copied anew.
     async fn readers(self, name: &str, mirror: &Mirror) -> Result<Groups, String> {
         let image = self.node.image();
-        if topics_owned_by(&image, Side::Here).is_empty() {
-            return Ok(Groups::default());
-        }
         let mut groups = Coordinators { side: Side::Here, ..self }.read_bystanders(name, mirror).await?;
         if !groups.unstable.is_empty() || groups.offsets.values().any(Offsets::is_empty) {
             return Err("some are committing offsets at the moment".to_owned());

@@ -77,6 +77,8 @@ impl GroupCopier {
         for id in &groups.unstable {
             outcomes.entry(id).or_insert(Outcome::Unstable);
         }
+        let unsupported = outcomes.iter().filter(|(_, outcome)| **outcome == Outcome::NoShareGroups);
+        let unsupported = unsupported.map(|(id, _)| (*id).to_owned()).collect();
         outcomes.retain(|id, outcome| {
             !groups.bystanders.contains(*id)
                 || matches!(
@@ -85,7 +87,7 @@ impl GroupCopier {
                 )
         });
         let copied = report(to, outcomes)?;
-        Ok(GroupsCopied { in_sync: copied.in_sync + carried.len(), carried, ..copied })
+        Ok(GroupsCopied { in_sync: copied.in_sync + carried.len(), carried, unsupported, ..copied })
     }
 
     /// Also returns the bystanders that move along.

@@ -26,6 +26,7 @@ pub(crate) use self::{
     acls::{acls, locked_out},
     check::check,
     coordinators::Coordinators,
+    deletion::{Doomed, keep_positions},
     group_copier::GroupCopier,
     plan::plan,
     topics::{topics, unmirrored_topics},

@@ -10,7 +10,10 @@ pub(crate) mod replicas;
 pub(crate) mod topics;
 mod trash;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use semel_broker_membership::Membership;
 use semel_broker_replicas::Failure;
@@ -39,6 +42,7 @@ pub struct Admin {
     quotas: Arc<Quotas>,
     peers: Arc<Peers>,
     forwarded: Budget,
+    before_deleting_copies: OnceLock<mirrors::BeforeDeletion>,
 }
 
 impl Admin {
@@ -56,6 +60,7 @@ impl Admin {
             quotas,
             peers,
             forwarded: Budget::new("controller_requests", FORWARDED_MAX),
+            before_deleting_copies: OnceLock::new(),
         }
     }
 

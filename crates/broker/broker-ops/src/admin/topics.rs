@@ -171,13 +171,21 @@ impl Admin {
                 internal::DeleteTopicsRequest { topics, restore_window_ms: self.restore_window_ms() };
             let mut refused = Vec::new();
             let (image, rights) = (self.membership.metadata.image(), self.access.of(context));
+            let allowed = request.topics.iter().filter_map(|topic| {
+                let known = named(&image, topic.by.as_ref());
+                known.filter(|_| check_deletion(&rights, topic.by.as_ref(), known).is_ok())
+            });
+            let undeletable = self.undeletable_copies(context, &image, allowed.collect()).await;
             request.topics.retain(|topic| {
                 let (by, known) = (topic.by.as_ref(), named(&image, topic.by.as_ref()));
                 let admitted = check_deletion(&rights, by, known).and_then(|()| match known {
                     Some(known) if CoordinatorKind::of_topic(known.name.as_str()).is_some() => {
                         Err(not_by_clients(known.name.as_str()).into())
                     }
-                    Some(known) => self.quotas.admit_mutations(context, known.partition_count()),
+                    Some(known) => match undeletable.get(&known.id) {
+                        Some(failure) => Err(failure.clone()),
+                        None => self.quotas.admit_mutations(context, known.partition_count()),
+                    },
                     None => Ok(()),
                 });
                 let Err(failure) = admitted else { return true };

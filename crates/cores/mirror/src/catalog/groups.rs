@@ -179,6 +179,8 @@ pub struct GroupsCopied {
     pub blocked: Vec<String>,
     /// The groups that have read further here, and keep their offsets at the source.
     pub returned: Vec<String>,
+    /// The share groups that the destination cannot have.
+    pub unsupported: Vec<String>,
     /// The bystanders that move along.
     pub carried: Vec<String>,
 }

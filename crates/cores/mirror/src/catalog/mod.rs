@@ -2,6 +2,7 @@
 
 pub mod acls;
 pub mod commits;
+pub mod deletion;
 pub mod findings;
 pub mod groups;
 pub mod offsets;
