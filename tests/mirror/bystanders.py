@@ -80,3 +80,13 @@ def bystanders(mirror: Mirror) -> None:
     clients.administer(source, lambda admin: admin.delete_consumer_groups([group]))
     assert group in " ".join(moves.move("rollback")["warnings"])
     expect(source, 20)
+
+    stays.move("cutover")
+    stays.move("rollback")
+    commit(target, 90)
+    clients.delete(source, topic)
+    clients.create(source, topic)
+    raw.produce(source, topic, numbers(0, 100))
+    commit(source, 2)
+    assert "recreated" in stays.attempt("delete", "--delete-topics", "--yes").stderr
+    expect(source, 2)

@@ -18,7 +18,7 @@ use crate::{
     catalog::{Doomed, keep_positions},
     metrics::Metrics,
     node::Node,
-    supervisor::{self, Handle},
+    supervisor::{self, Handle, Turns},
     worker::Worker,
 };
 
@@ -30,6 +30,7 @@ pub struct Mirrors {
 
 struct Running {
     source: Arc<Cluster>,
+    turns: Turns,
     worker: (Arc<Worker>, AbortOnDropHandle<()>),
     supervisor: Option<(Handle, AbortOnDropHandle<()>)>,
 }
@@ -103,12 +104,17 @@ impl Mirrors {
                     let (source, worker) =
                         (Arc::new(Cluster::new(endpoint)), Arc::new(Worker::new(node.clone(), name.clone())));
                     let task = spawn("mirror worker", worker.clone().run(source.clone()));
-                    Running { source, worker: (worker, task), supervisor: None }
+                    let same =
+                        |other: &&Running| other.source.endpoint().cluster_id == source.endpoint().cluster_id;
+                    let turns =
+                        running.values().find(same).map(|other| other.turns.clone()).unwrap_or_default();
+                    Running { source, turns, worker: (worker, task), supervisor: None }
                 });
             if image.mirror_supervisor() != Some(node.membership.id) {
                 one.supervisor = None;
             } else if one.supervisor.is_none() {
-                let (handle, task) = supervisor::new(node.clone(), name.clone(), one.source.clone());
+                let (handle, task) =
+                    supervisor::new(node.clone(), name.clone(), one.source.clone(), one.turns.clone());
                 one.supervisor = Some((handle, spawn("mirror supervisor", task)));
             }
             running.insert(name.clone(), one);

@@ -154,6 +154,11 @@ impl Shell for SimShell<'_> {
         Ok(GroupsCopied { blocked, ..GroupsCopied::default() })
     }
 
+    /// The copy of the one simulated group is a single step.
+    async fn turn(&self) -> Box<dyn Send> {
+        Box::new(())
+    }
+
     async fn hand_over(&mut self, to: Side, groups: &Groups) -> CallResult<()> {
         self.sim.with(|state| state.hand_over(to, groups));
         Ok(())

@@ -50,8 +50,8 @@ pub(crate) async fn keep_positions(
 }
 
 /// Before that, no application can have moved with its output, and what reads here may be a trial.
-fn has_any_topic_moved(image: &ClusterImage) -> bool {
-    !topics_owned_by(image, Side::Here).is_empty()
+fn has_any_topic_moved(image: &ClusterImage, mirror: &Mirror) -> bool {
+    !mirror.phase.precedes_cutover() || !topics_owned_by(image, Side::Here).is_empty()
 }
 
 impl Coordinators<'_> {
@@ -63,7 +63,7 @@ impl Coordinators<'_> {
         mode: CopyMode,
     ) -> Result<Vec<String>, String> {
         let image = self.node.image();
-        let (all, is_wave) = (mirrored_names(&image, name), has_any_topic_moved(&image));
+        let (all, is_wave) = (mirrored_names(&image, name), has_any_topic_moved(&image, mirror));
         let topics = match doomed {
             _ if mirror.phase.is_writable() => return Ok(Vec::new()),
             Doomed::Topics(topics) if is_wave || marks_copies(&image) => topics,
@@ -72,13 +72,23 @@ impl Coordinators<'_> {
         };
         let mut groups = self.readers(name, mirror).await?;
         groups.offsets.retain(|_, offsets| offsets.keys().any(|(topic, _)| topics.contains(topic.as_str())));
+        let replaced = match groups.offsets.is_empty() {
+            true => BTreeSet::new(),
+            // A source that does not answer matters only if there are readers.
+            false => timeout(WITHIN / 4, self.replaced_topics(&groups))
+                .await
+                .ok()
+                .and_then(Result::ok)
+                .unwrap_or_default(),
+        };
+        let topics = &topics.iter().copied().filter(|topic| !replaced.contains(*topic)).collect();
         let is_here =
             |id: &&str| is_wave && matches!(Owner::of(&image, self.source_id(), id), Some(Owner::Here(_)));
         let moved = &groups.offsets.keys().map(String::as_str).filter(is_here).collect();
         let deletion = Deletion { topics, groups: &groups, moved };
-        let readers = deletion.readers(!is_wave && mirror.phase.precedes_cutover());
+        let readers = deletion.readers(!is_wave);
         let obstacle = match mirror.phase {
-            _ if !is_wave => Some("before the first cutover, these may be trials"),
+            _ if !is_wave => Some("no topic has moved here, so these may be trials"),
             _ if mirror.spec.paused => Some("the mirror is paused, and these have read here"),
             Phase::Copying | Phase::RolledBack => None,
             _ => Some("the mirror is moving its topics, and these have read here"),
@@ -103,7 +113,10 @@ impl Coordinators<'_> {
             }
             Ok(copied)
         };
-        let GroupsCopied { carried, returned, .. } = match copied.await {
+        let GroupsCopied { carried, returned, .. } = match timeout(WITHIN / 2, copied)
+            .await
+            .unwrap_or_else(|_| Err("it did not answer in time".to_owned()))
+        {
             Ok(copied) => copied,
             // The source may be gone for good.
             Err(_) if readers.is_empty() => GroupsCopied::default(),
@@ -111,6 +124,10 @@ impl Coordinators<'_> {
         };
         let effects = [
             ("copy the offsets of these groups to the source", carried),
+            (
+                "drop the groups' offsets on these topics, which the source has deleted or recreated",
+                Vec::from_iter(replaced),
+            ),
             ("lose how far these groups have read here, because they belong to the source", returned),
         ];
         let effects = effects.into_iter().filter(|(_, ids)| !ids.is_empty());
@@ -140,10 +157,10 @@ impl Coordinators<'_> {
             return Ok(effects);
         }
         let topics = &mirrored_names(&image, name);
-        if !has_any_topic_moved(&image) && marks_copies(&image) {
+        if !has_any_topic_moved(&image, mirror) && marks_copies(&image) {
             add(
                 "lose how far these groups have read here, as their offsets at the source stay".to_owned(),
-                Deletion { topics, groups, moved: &BTreeSet::new() }.readers(mirror.phase.precedes_cutover()),
+                Deletion { topics, groups, moved: &BTreeSet::new() }.readers(true),
             );
         }
         for (sibling, other) in siblings(&image, name) {

@@ -1,6 +1,6 @@
 //! Writes the offsets of one cluster's groups to the other.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{borrow::Cow, collections::BTreeMap, time::Duration};
 
 use semel_kafka_wire::{
     ErrorCode,
@@ -103,7 +103,12 @@ impl GroupCopier {
         let listed = to.list_groups().await?;
         let current = to.fetch_offsets(&wanted, false).await?;
         let image = to.node.image();
-        let round = Round { to: to.side, groups, ends, marks: marks_copies(&image) };
+        let mut ends = Cow::Borrowed(ends);
+        if to.side == Side::Source {
+            let replaced = to.replaced_topics(groups).await?;
+            ends.to_mut().retain(|(topic, _), _| !replaced.contains(topic));
+        }
+        let round = Round { to: to.side, groups, ends: &ends, marks: marks_copies(&image) };
         let retention = Duration::from_mins(broker_settings(to.node).size(OFFSETS_RETENTION_MINUTES) as u64);
         let (now, interval) = (to.node.clock.monotonic(), (retention / 4).min(Duration::from_hours(1)));
         let (mut outcomes, mut commits, mut carried) = (BTreeMap::new(), Vec::new(), Vec::new());

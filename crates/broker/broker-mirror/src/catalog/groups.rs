@@ -173,6 +173,21 @@ impl Coordinators<'_> {
         Ok(results)
     }
 
+    /// The topics of these groups that the source has deleted, or created again. Offsets from here mean nothing there.
+    pub(super) async fn replaced_topics(self, groups: &Groups) -> Result<BTreeSet<String>, String> {
+        let read = groups.offsets.values().flat_map(Offsets::keys).map(|(topic, _)| topic.clone());
+        let names = Vec::from_iter(BTreeSet::from_iter(read));
+        let (metadata, image) = (metadata_of(self.cluster, Some(&names)).await?, self.node.image());
+        let is_replaced = |name: &String| {
+            let copy = image.topic_by_name(name).and_then(|topic| image.mirrored(topic.id));
+            metadata.topics.get(name).zip(copy).is_some_and(|(there, copy)| {
+                there.error == ErrorCode::UnknownTopicOrPartition
+                    || !there.id.is_zero() && !copy.source_id.is_zero() && there.id != copy.source_id
+            })
+        };
+        Ok(names.into_iter().filter(is_replaced).collect())
+    }
+
     /// The partitions of the source's offsets topic, unless it is hidden. Errors: one is offline, so no broker lists its groups.
     async fn offsets_leaders(self) -> Result<Option<Vec<Target>>, String> {
         if self.side == Side::Here {

@@ -116,6 +116,10 @@ impl Shell for Supervisor {
         Ok(copied)
     }
 
+    async fn turn(&self) -> Box<dyn Send> {
+        Box::new(self.turns.clone().write_owned().await)
+    }
+
     async fn hand_over(&mut self, to: Side, groups: &Groups) -> CallResult<()> {
         self.coordinators(to).hand_over(groups).await
     }

@@ -14,7 +14,7 @@ use semel_broker_ops::Failure;
 use semel_kafka_client::Cluster;
 use semel_proto::mirror_v1::{CutoverRequest, CutoverResponse};
 use tokio::{
-    sync::{mpsc, oneshot},
+    sync::{RwLock, mpsc, oneshot},
     time::{Instant, timeout_at},
 };
 
@@ -22,6 +22,10 @@ use self::state::{Status, Supervisor};
 use crate::node::Node;
 
 const SYNC_EVERY: Duration = Duration::from_secs(2);
+
+/// Shared by the mirrors of one source, which copy the same groups. A round reads and writes offsets beside other rounds, and a move
+/// does so alone. Otherwise what one has read earlier could overwrite what another has just moved.
+pub(crate) type Turns = Arc<RwLock<()>>;
 
 type Call = (CutoverRequest, oneshot::Sender<Result<CutoverResponse, Failure>>);
 
@@ -45,8 +49,9 @@ pub(crate) fn new(
     node: Arc<Node>,
     name: Arc<str>,
     source: Arc<Cluster>,
+    turns: Turns,
 ) -> (Handle, impl Future<Output = ()> + Send) {
-    let ((calls, received), supervisor) = (mpsc::channel(4), Supervisor::new(node, name, source));
+    let ((calls, received), supervisor) = (mpsc::channel(4), Supervisor::new(node, name, source, turns));
     (Handle { calls, status: supervisor.status.clone() }, run(supervisor, received))
 }
 

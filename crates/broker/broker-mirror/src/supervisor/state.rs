@@ -27,6 +27,7 @@ pub(super) struct Supervisor {
     pub(super) node: Arc<Node>,
     pub(super) name: Arc<str>,
     pub(super) source: Arc<Cluster>,
+    pub(super) turns: super::Turns,
     pub(super) status: Arc<Mutex<Status>>,
     pub(super) groups: GroupCopier,
     pub(super) schemas: SchemaCopier,
@@ -44,12 +45,13 @@ pub(super) struct Supervisor {
 }
 
 impl Supervisor {
-    pub(super) fn new(node: Arc<Node>, name: Arc<str>, source: Arc<Cluster>) -> Self {
+    pub(super) fn new(node: Arc<Node>, name: Arc<str>, source: Arc<Cluster>, turns: super::Turns) -> Self {
         Self {
             checkpointed_at: node.clock.monotonic(),
             node,
             name,
             source,
+            turns,
             status: Arc::default(),
             groups: GroupCopier::default(),
             schemas: SchemaCopier::default(),

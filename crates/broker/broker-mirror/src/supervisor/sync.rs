@@ -163,8 +163,10 @@ impl Supervisor {
         reports: &Reports,
     ) -> Result<(), String> {
         let (source, is_promoted) = (self.coordinators(Side::Source), !mirror.phase.precedes_cutover());
+        let _turn = self.turns.clone().read_owned().await;
+        let owners = self.node.image();
         let mut groups = source.read_groups(&self.name, mirror).await?;
-        let split = source.review_owners(image, &self.name, &groups, is_promoted).await?;
+        let split = source.review_owners(&owners, &self.name, &groups, is_promoted).await?;
         let own = catalog::mirrored_names(image, &self.name);
         groups.offsets.retain(|_, offsets| offsets.keys().any(|(topic, _)| own.contains(topic.as_str())));
         groups.bystanders.clear();

@@ -104,10 +104,10 @@ impl Groups {
         offsets
             .retain(|(topic, _), _| topics.shared.contains(topic.as_str()) && !(is_bystander && is_unstable));
         let all = sums(group.offsets);
-        let needs_link = if side == Side::Source {
-            !owner.is_some_and(|owner| owner.is_still_here(&all))
-        } else {
-            !offsets.is_empty()
+        // Nothing shows where a group writes, so any that runs here may go back with these topics.
+        let needs_link = match side {
+            Side::Source => !owner.is_some_and(|owner| owner.is_still_here(&all)),
+            Side::Here => !offsets.is_empty() || !is_elsewhere,
         };
         let unlinked = all.keys().find(|topic| needs_link && topics.finished.contains(topic.as_str()));
         self.unlinked.extend(unlinked.map(|topic| (id.to_owned(), topic.clone())));

@@ -131,10 +131,23 @@ impl Owner {
         let has_progress = groups.has_progress(id);
         let has_arrived =
             has_progress && groups.progress(id).all(|(partition, own)| there.get(partition) == Some(own));
+        // Anything else at the source is the group's own commit, which must not pass for what it has left there.
+        let is_ours = |left: &Sums| {
+            let (own, now) = (&groups.offsets[id], sums(there));
+            there.iter().all(|(partition, theirs)| {
+                let topic = &partition.0;
+                left.get(topic) == now.get(topic)
+                    || own
+                        .get(partition)
+                        .map_or_else(|| own.keys().any(|(one, _)| one == topic), |own| own == theirs)
+            })
+        };
         match (to, groups.bystanders.contains(id)) {
             (Side::Here, true) => None,
             (Side::Here, false) => Some(Self::Here(groups.sums[id].clone())),
-            (Side::Source, true) if has_arrived || matches!(stored, Some(Self::Here(_))) => {
+            (Side::Source, true)
+                if has_arrived || matches!(stored, Some(Self::Here(left)) if is_ours(left)) =>
+            {
                 Some(Self::Here(sums(there)))
             }
             (Side::Source, true) if !has_progress => None,
@@ -336,6 +349,27 @@ mod tests {
             };
             assert_eq!(review(stored.as_ref(), &seen), verdict, "{stored:?} {facts}");
         }
+    }
+
+    #[test]
+    fn another_waves_rollback_does_not_claim_a_group_that_has_gone_on_at_the_source() {
+        let at = |offset| {
+            Offsets::from([(
+                ("a".to_owned(), 0),
+                Committed { offset: Offset(offset), metadata: String::new() },
+            )])
+        };
+        let groups = Groups {
+            offsets: [("g".into(), at(4))].into(),
+            sums: [("g".into(), sums(&at(4)))].into(),
+            bystanders: ["g".into()].into(),
+            ..Groups::default()
+        };
+        let after = |there| {
+            Owner::after_move(Side::Source, &groups, "g", Some(&Owner::Here(sums(&at(2)))), &at(there))
+        };
+        let (here, source) = (|sum| Some(Owner::Here(sums(&at(sum)))), Some(Owner::Source(sums(&at(4)))));
+        assert_eq!([2, 4, 6].map(after), [here(2), here(4), source]);
     }
 
     #[test]

@@ -102,7 +102,6 @@ async fn prove_and_move(
         }
     };
     none_of("groups' offsets to be stable", &groups.unstable)?;
-    let later = check_coordinators(shell, mirror, from, &groups).await?;
     let starts = shell.source_starts(&shell.image()).await?;
     let mut warnings = proof::compare_starts(&shell.image(), &proven, &starts)?;
 
@@ -112,6 +111,8 @@ async fn prove_and_move(
     for (sibling, _) in siblings(&image, shell.name()) {
         ends.extend(common_ends(&image, sibling, &shell.reports_of(&image, sibling).await));
     }
+    let turn = shell.turn().await;
+    let later = check_coordinators(shell, mirror, from, &groups).await?;
     let (moving, left_behind) = wave::select((&image, shell.name()), to, (&groups, later), &ends)?;
     let mode = if request.dry_run { CopyMode::DryRun } else { CopyMode::Follow };
     let copied = shell.copy_groups(to, &moving, &ends, mode).await?;
@@ -122,6 +123,7 @@ async fn prove_and_move(
     if !request.dry_run {
         shell.hand_over(to, &moving).await?;
     }
+    drop(turn);
     // A topic or a partition that this adds has no first observation, which fails the last look.
     none_of("these to be resolved", &shell.copy_topics(mirror).await?)?;
 

@@ -55,6 +55,8 @@ pub trait Shell {
         ends: &Ends,
         mode: CopyMode,
     ) -> CallResult<GroupsCopied>;
+    /// Waits until no other mirror of the source is copying groups' offsets. None begins to before the result is dropped.
+    async fn turn(&self) -> Box<dyn Send>;
     /// Stores the owners of the groups whose offsets were copied. If the move fails, they change again once a group runs.
     async fn hand_over(&mut self, to: Side, groups: &Groups) -> CallResult<()>;
     /// Copies the ACLs and schemas as they are at this call, or later.

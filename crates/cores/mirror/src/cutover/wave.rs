@@ -90,7 +90,7 @@ pub(super) fn select(
         ("These groups move with their offsets on other mirrors' topics too".to_owned(), whole),
         (
             format!(
-                "These groups read topics whose mirror was deleted, so set those offsets {to} before they move"
+                "These groups read topics whose mirror was deleted, so if they move, first set those offsets {to}"
             ),
             partial,
         ),
