@@ -33,3 +33,27 @@ fn a_group_has_one_owner_and_a_later_wave_takes_the_remaining_topics() -> Result
     );
     Ok(())
 }
+
+#[test]
+fn a_moved_group_keeps_its_position_through_a_new_copy_and_a_tidied_source() -> Result<()> {
+    let clusters = Clusters::start(&[], &[])?;
+    let Clusters { source, target } = &clusters;
+    for topic in ["orders", "invoices"] {
+        source.semel(&format!("topic create {topic} --partitions 1"))?.ok()?;
+        source.semel(&format!("bench produce {topic} --records 9"))?.ok()?;
+        source.semel(&format!("group reset-offsets biller --topic {topic} --to 2 --yes"))?.ok()?;
+        ensure!(clusters.create(topic, topic, &[])?["created"] == true);
+    }
+    json(target, &["mirror", "cutover", "invoices", "--quiet-for", "100ms"])?;
+    target.semel("group reset-offsets biller --topic orders --to 7 --yes")?.ok()?;
+    json(target, &["mirror", "delete", "orders", "--delete-topics", "--yes"])?;
+    let kept = || target.semel("config get semel.mirror.positions --group biller")?.ok();
+    ensure!(kept()?.contains(" 0=7"), "{}", kept()?);
+
+    source.semel("group delete biller --yes")?.ok()?;
+    ensure!(clusters.create("orders", "orders", &[])?["created"] == true);
+    wait::until("the positions to be forgotten", LIMIT, || Ok((!kept()?.contains(" 0=7")).then_some(())))?;
+    let group = json(target, &["group", "describe", "biller"])?;
+    ensure!(group.to_string().contains("\"committed\":7"), "{group}");
+    Ok(())
+}

@@ -82,8 +82,7 @@ impl Coordinators<'_> {
                 .unwrap_or_default(),
         };
         let topics = &topics.iter().copied().filter(|topic| !replaced.contains(*topic)).collect();
-        let is_here =
-            |id: &&str| is_wave && matches!(Owner::of(&image, self.source_id(), id), Some(Owner::Here(_)));
+        let is_here = |id: &&str| is_wave && self.is_here(&image, id);
         let moved = &groups.offsets.keys().map(String::as_str).filter(is_here).collect();
         let deletion = Deletion { topics, groups: &groups, moved };
         let readers = deletion.readers(!is_wave);
@@ -110,6 +109,7 @@ impl Coordinators<'_> {
             }
             if mode != CopyMode::DryRun {
                 self.hand_over(&groups).await?;
+                self.keep(&groups, &Vec::from_iter(topics.iter().copied())).await?;
             }
             Ok(copied)
         };

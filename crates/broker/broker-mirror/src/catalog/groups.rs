@@ -16,6 +16,7 @@ use semel_kafka_wire::{
 use semel_metadata::{CoordinatorKind, mirror::Mirror};
 use semel_mirror::catalog::{
     groups::{Group, Groups, Offsets, Partitions, Topics},
+    kept,
     offsets::{COPIED_EPOCH, Committed},
     owners::{Owner, sums},
     selection::Selection,
@@ -83,10 +84,7 @@ impl Coordinators<'_> {
         }
         // One that has moved with another mirror needs its offsets when these topics are copied anew.
         let image = self.node.image();
-        let is_guest = |id| {
-            self.side == Side::Source
-                && matches!(Owner::of(&image, self.source_id(), id), Some(Owner::Here(_)))
-        };
+        let is_guest = |id: &str| self.side == Side::Source && self.is_here(&image, id);
         let wanted =
             listed.iter().chain(&known).filter(|(id, _)| is_all || selection.has_group(id) || is_guest(id));
         let wanted = Vec::from_iter(wanted.map(|(id, group)| (id.as_str(), group.is_share)));
@@ -112,6 +110,10 @@ impl Coordinators<'_> {
                     }
                 }
             }
+        }
+        for id in image.configured_groups().filter(|id| self.side == Side::Source && self.is_here(&image, id))
+        {
+            groups.add_kept(id, &topics, kept::positions(&image, id));
         }
         Ok(groups)
     }

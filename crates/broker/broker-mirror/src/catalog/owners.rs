@@ -3,9 +3,13 @@
 use std::time::Duration;
 
 use semel_broker_ops::RequestContext;
-use semel_metadata::{ClusterImage, config::group::SEMEL_MIRROR_OWNER};
+use semel_metadata::{
+    ClusterImage,
+    config::group::{SEMEL_MIRROR_OWNER, SEMEL_MIRROR_POSITIONS},
+};
 use semel_mirror::catalog::{
     groups::{Groups, Offsets},
+    kept,
     owners::{Owner, Survey, Verdict},
 };
 use semel_proto::{
@@ -16,7 +20,7 @@ use semel_proto::{
     },
 };
 
-use super::{BATCH, Coordinators, Side};
+use super::{BATCH, Coordinators, Side, mirrored_names};
 
 const WITHIN: Duration = Duration::from_secs(15);
 
@@ -82,17 +86,63 @@ impl Coordinators<'_> {
         let (image, source) = (self.node.image(), self.source_id());
         let changed =
             owners.iter().filter(|(id, owner)| Owner::of(&image, source, id).as_ref() != Some(owner));
+        let values = changed.map(|(id, owner)| (*id, owner.setting(&image, source, id)));
+        self.store(SEMEL_MIRROR_OWNER.name(), values.collect()).await
+    }
+
+    /// Stores the offsets on `topics` of those of the groups that belong here, before the topics are deleted.
+    pub(super) async fn keep(self, groups: &Groups, topics: &[&str]) -> Result<(), String> {
+        let image = self.node.image();
+        let here = groups
+            .offsets
+            .iter()
+            .filter(|(id, _)| self.is_here(&image, id) && !groups.share_groups.contains(*id));
+        let values = here.map(|(id, offsets)| (id.as_str(), kept::setting(&image, id, topics, offsets)));
+        self.store(SEMEL_MIRROR_POSITIONS.name(), values.collect()).await
+    }
+
+    /// Forgets the positions that were [kept](Self::keep) for a mirror's topics, once they are offsets again or their group has left.
+    pub(crate) async fn forget_kept(self, name: &str) -> Result<(), String> {
+        let image = self.node.image();
+        let own = mirrored_names(&image, name);
+        let ids =
+            image.configured_groups().filter(|id| kept::topics(&image, id).any(|topic| own.contains(topic)));
+        let ids = Vec::from_iter(ids.map(|id| (id, false)));
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let (fetched, mut values) =
+            (Coordinators { side: Side::Here, ..self }.fetch_offsets(&ids, false).await?, Vec::new());
+        for (id, _) in ids {
+            let Ok(here) = &fetched[id] else { continue };
+            let mut missing = kept::positions(&image, id);
+            missing.retain(|partition, _| self.is_here(&image, id) && !here.offsets.contains_key(partition));
+            let done = Vec::from_iter(
+                kept::topics(&image, id)
+                    .filter(|topic| own.contains(topic) && missing.keys().all(|(one, _)| one != topic)),
+            );
+            values
+                .extend((!done.is_empty()).then(|| (id, kept::setting(&image, id, &done, &Offsets::new()))));
+        }
+        self.store(SEMEL_MIRROR_POSITIONS.name(), values).await
+    }
+
+    pub(super) fn is_here(self, image: &ClusterImage, id: &str) -> bool {
+        matches!(Owner::of(image, self.source_id(), id), Some(Owner::Here(_)))
+    }
+
+    /// Gives each group its value of a setting. An empty one removes it.
+    async fn store(self, setting: &str, values: Vec<(&str, String)>) -> Result<(), String> {
         // A group's id can be empty, and the name of a resource cannot.
         let resources =
-            Vec::from_iter(changed.filter(|(id, _)| !id.is_empty()).map(|(id, owner)| Resource {
-                r#type: ResourceType::Group.into(),
-                name: (*id).to_owned(),
-                changes: vec![Change {
-                    name: SEMEL_MIRROR_OWNER.name().to_owned(),
-                    value: owner.setting(&image, source, id),
-                    operation: Operation::Set.into(),
-                }],
-                ..Default::default()
+            Vec::from_iter(values.into_iter().filter(|(id, _)| !id.is_empty()).map(|(id, value)| {
+                let operation = if value.is_empty() { Operation::Delete } else { Operation::Set };
+                Resource {
+                    r#type: ResourceType::Group.into(),
+                    name: id.to_owned(),
+                    changes: vec![Change { name: setting.to_owned(), value, operation: operation.into() }],
+                    ..Default::default()
+                }
             }));
         for some in resources.chunks(BATCH) {
             let results = self
@@ -104,7 +154,7 @@ impl Coordinators<'_> {
             if let Some((resource, Err(failure))) =
                 some.iter().zip(results).find(|(_, result)| result.is_err())
             {
-                return Err(format!("cannot store where group {} runs: {failure}", resource.name));
+                return Err(format!("cannot set {setting} for group {}: {failure}", resource.name));
             }
         }
         Ok(())

@@ -245,6 +245,21 @@ fn a_node_that_knows_no_topics_yet_forgets_nothing() {
 
 /// An owner that lost the shard without knowing it has nothing open, and must not say that all is done: the log decides.
 #[test]
+fn a_mirrors_copy_lowers_only_another_copy() {
+    check(expect![[r#"
+        topics t
+        commit t-0=4 t-1=4
+          admin: ok ok
+        commit t-2=4 copy
+          admin: ok
+        commit t-0=2 t-1=6 t-2=2 copy
+          admin: ok ok ok
+        fetch
+          fetch: [t-0=4 t-1=6 t-2=2]
+    "#]]);
+}
+
+#[test]
 fn every_marker_goes_to_the_log() {
     let mut world = World::new(Config::default());
     world.run("commit-txn 7 e=3");

@@ -536,7 +536,8 @@ pub(crate) fn new_offsets(words: &[&str]) -> Vec<NewOffset> {
     let offsets = offsets.map(|(key, offset)| {
         let (topic, partition) = place(key);
         let offset = Offset(offset.parse().unwrap());
-        NewOffset { topic, partition, offset, leader_epoch: LeaderEpoch(0), metadata: "".into() }
+        let leader_epoch = LeaderEpoch(if words.contains(&"copy") { -2 } else { 0 });
+        NewOffset { topic, partition, offset, leader_epoch, metadata: "".into() }
     });
     offsets.collect()
 }

@@ -37,6 +37,8 @@ settings! {
     SEMEL_DEADLETTERQUEUE_OWNER: String = plain("semel.deadletterqueue.owner", UNSET).live();
     /// Whether the group runs in a mirror's source or here, by the source's cluster id. Mirrors set it, and copy offsets only from there.
     SEMEL_MIRROR_OWNER: String = plain("semel.mirror.owner", UNSET).live();
+    /// How far the group had read in mirrored topics that were deleted. Mirrors set it, and remove it when the next copy has these offsets.
+    SEMEL_MIRROR_POSITIONS: String = plain("semel.mirror.positions", UNSET).live();
     /// The shortest time between two assignments of a share group's member. Kafka's default is 1000.
     SHARE_ASSIGNMENT_INTERVAL_MS: i32 = millis("share.assignment.interval.ms", "0")
         .at_least(0)

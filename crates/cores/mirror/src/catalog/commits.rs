@@ -129,7 +129,8 @@ impl GroupMemory {
             }
             // Once the source has the same offset, it is no progress here any more.
             let mark = marks && is_idle_copy && (is_copy || destination == Some(origin));
-            let is_due = plan.refreshes || mark && !current.marked.contains(partition);
+            // Without the mark, the commit could undo the group's next one.
+            let is_due = plan.refreshes && (mark || !marks) || mark && !current.marked.contains(partition);
             plan.commits.extend(destination.filter(|_| is_due).map(|same| (partition, same.clone(), mark)));
         }
         // A bystander that has moved here earlier holds nothing up.

@@ -130,6 +130,17 @@ impl Groups {
         }
     }
 
+    /// Adds a moved group's [kept](super::kept) positions to those of the source, where that has lost them.
+    pub fn add_kept(&mut self, id: &str, topics: &Topics<'_>, mut kept: Offsets) {
+        kept.retain(|(topic, _), _| topics.own.contains(topic.as_str()));
+        if !kept.is_empty() && !self.unstable.iter().any(|one| one == id) {
+            let offsets = self.offsets.entry(id.to_owned()).or_default();
+            kept.append(offsets);
+            *offsets = kept;
+            self.sums.entry(id.to_owned()).or_default();
+        }
+    }
+
     /// The groups but bystanders whose offsets have changed, appeared or disappeared.
     #[must_use]
     pub fn moved_since(&self, earlier: &Self) -> Vec<String> {

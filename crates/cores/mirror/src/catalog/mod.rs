@@ -5,6 +5,7 @@ pub mod commits;
 pub mod deletion;
 pub mod findings;
 pub mod groups;
+pub mod kept;
 pub mod offsets;
 pub mod owners;
 pub mod selection;
