@@ -34,8 +34,8 @@ fn a_group_has_one_owner_and_a_later_wave_takes_the_remaining_topics() -> Result
     Ok(())
 }
 
-#[test]
-fn a_moved_group_keeps_its_position_through_a_new_copy_and_a_tidied_source() -> Result<()> {
+/// Group `biller` has moved with `invoices`, and has read `orders` up to 7 here. Then that copy and the source's group were deleted.
+fn with_a_deleted_copy() -> Result<Clusters> {
     let clusters = Clusters::start(&[], &[])?;
     let Clusters { source, target } = &clusters;
     for topic in ["orders", "invoices"] {
@@ -47,13 +47,30 @@ fn a_moved_group_keeps_its_position_through_a_new_copy_and_a_tidied_source() -> 
     json(target, &["mirror", "cutover", "invoices", "--quiet-for", "100ms"])?;
     target.semel("group reset-offsets biller --topic orders --to 7 --yes")?.ok()?;
     json(target, &["mirror", "delete", "orders", "--delete-topics", "--yes"])?;
+    source.semel("group delete biller --yes")?.ok()?;
+    Ok(clusters)
+}
+
+#[test]
+fn a_moved_group_keeps_its_position_through_a_new_copy_and_a_tidied_source() -> Result<()> {
+    let clusters = with_a_deleted_copy()?;
+    let target = &clusters.target;
     let kept = || target.semel("config get semel.mirror.positions --group biller")?.ok();
     ensure!(kept()?.contains(" 0=7"), "{}", kept()?);
-
-    source.semel("group delete biller --yes")?.ok()?;
     ensure!(clusters.create("orders", "orders", &[])?["created"] == true);
+    let status = json(target, &["mirror", "describe", "orders"])?;
+    ensure!(status["problems"].to_string().contains("biller") || !kept()?.contains(" 0=7"), "{status}");
     wait::until("the positions to be forgotten", LIMIT, || Ok((!kept()?.contains(" 0=7")).then_some(())))?;
     let group = json(target, &["group", "describe", "biller"])?;
+    ensure!(group.to_string().contains("\"committed\":7"), "{group}");
+    Ok(())
+}
+
+#[test]
+fn a_rollback_gives_a_tidied_source_the_positions_in_a_deleted_copy() -> Result<()> {
+    let clusters = with_a_deleted_copy()?;
+    json(&clusters.target, &["mirror", "rollback", "invoices", "--quiet-for", "100ms"])?;
+    let group = json(&clusters.source, &["group", "describe", "biller"])?;
     ensure!(group.to_string().contains("\"committed\":7"), "{group}");
     Ok(())
 }

@@ -106,6 +106,10 @@ impl GroupCopier {
         let mut ends = Cow::Borrowed(ends);
         if to.side == Side::Source {
             let replaced = to.replaced_topics(groups).await?;
+            for (partition, kept) in &groups.kept_ends {
+                let end = ends.to_mut().entry(partition.clone()).or_insert(*kept);
+                *end = (*kept).max(*end);
+            }
             ends.to_mut().retain(|(topic, _), _| !replaced.contains(topic));
         }
         let round = Round { to: to.side, groups, ends: &ends, marks: marks_copies(&image) };

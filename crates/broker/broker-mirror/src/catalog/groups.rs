@@ -111,9 +111,11 @@ impl Coordinators<'_> {
                 }
             }
         }
-        for id in image.configured_groups().filter(|id| self.side == Side::Source && self.is_here(&image, id))
-        {
-            groups.add_kept(id, &topics, kept::positions(&image, id));
+        for id in image.configured_groups().filter(|id| !is_all && self.is_here(&image, id)) {
+            match self.side {
+                Side::Source => groups.add_kept(id, &topics, kept::positions(&image, id)),
+                Side::Here => kept::of(&image, id).for_each(|kept| groups.add_kept_copies(id, kept)),
+            }
         }
         Ok(groups)
     }
@@ -182,9 +184,10 @@ impl Coordinators<'_> {
         let (metadata, image) = (metadata_of(self.cluster, Some(&names)).await?, self.node.image());
         let is_replaced = |name: &String| {
             let copy = image.topic_by_name(name).and_then(|topic| image.mirrored(topic.id));
-            metadata.topics.get(name).zip(copy).is_some_and(|(there, copy)| {
+            let original = groups.originals.get(name).copied().or(copy.map(|copy| copy.source_id));
+            metadata.topics.get(name).zip(original).is_some_and(|(there, original)| {
                 there.error == ErrorCode::UnknownTopicOrPartition
-                    || !there.id.is_zero() && !copy.source_id.is_zero() && there.id != copy.source_id
+                    || !there.id.is_zero() && !original.is_zero() && there.id != original
             })
         };
         Ok(names.into_iter().filter(is_replaced).collect())

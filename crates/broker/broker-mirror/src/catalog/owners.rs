@@ -105,9 +105,7 @@ impl Coordinators<'_> {
     pub(crate) async fn forget_kept(self, name: &str) -> Result<(), String> {
         let image = self.node.image();
         let own = mirrored_names(&image, name);
-        let ids =
-            image.configured_groups().filter(|id| kept::topics(&image, id).any(|topic| own.contains(topic)));
-        let ids = Vec::from_iter(ids.map(|id| (id, false)));
+        let ids = Vec::from_iter(kept::waiting(&image, name).map(|id| (id, false)));
         if ids.is_empty() {
             return Ok(());
         }
@@ -118,7 +116,8 @@ impl Coordinators<'_> {
             let mut missing = kept::positions(&image, id);
             missing.retain(|partition, _| self.is_here(&image, id) && !here.offsets.contains_key(partition));
             let done = Vec::from_iter(
-                kept::topics(&image, id)
+                kept::of(&image, id)
+                    .map(|kept| kept.topic)
                     .filter(|topic| own.contains(topic) && missing.keys().all(|(one, _)| one != topic)),
             );
             values

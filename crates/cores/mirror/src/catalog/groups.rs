@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use semel_metadata::ClusterImage;
-use semel_model::{Offset, TopicPartition};
+use semel_model::{Offset, TopicId, TopicPartition};
 
 use super::{
     Side,
+    kept::Kept,
     offsets::Committed,
     owners::{Owner, Sums, copies, siblings, sums, topics_owned_by},
 };
@@ -71,6 +72,10 @@ pub struct Groups {
     pub returned: BTreeSet<String>,
     /// Groups with offsets that no mirror copies any more, each with such a topic.
     pub unlinked: BTreeMap<String, String>,
+    /// In this cluster, the source's ids of the topics with [kept](super::kept) positions.
+    pub originals: BTreeMap<String, TopicId>,
+    /// The highest of those positions. The source has at least these records.
+    pub kept_ends: Ends,
     /// Of their offsets on all topics.
     pub sums: BTreeMap<String, Sums>,
     /// Those that nothing ties to this mirror's move: they read only other mirrors' topics, or run in the other cluster.
@@ -138,6 +143,26 @@ impl Groups {
             kept.append(offsets);
             *offsets = kept;
             self.sums.entry(id.to_owned()).or_default();
+        }
+    }
+
+    /// Adds a group's [kept](super::kept) positions to those of this cluster, as copies: they replace only what the source has lost.
+    pub fn add_kept_copies(&mut self, id: &str, kept: Kept<'_>) {
+        if self.unstable.iter().any(|one| one == id) || self.offsets.get(id).is_some_and(Offsets::is_empty) {
+            return;
+        }
+        self.bystanders.extend((!self.offsets.contains_key(id)).then(|| id.to_owned()));
+        self.sums.entry(id.to_owned()).or_default();
+        self.originals.insert(kept.topic.to_owned(), kept.original);
+        let (offsets, copies) =
+            (self.offsets.entry(id.to_owned()).or_default(), self.copies.entry(id.to_owned()).or_default());
+        for (partition, committed) in kept.offsets {
+            if !offsets.contains_key(&partition) {
+                let end = self.kept_ends.entry(partition.clone()).or_insert(committed.offset);
+                *end = committed.offset.max(*end);
+                copies.insert(partition.clone());
+                offsets.insert(partition, committed);
+            }
         }
     }
 
