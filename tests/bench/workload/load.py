@@ -1,6 +1,7 @@
 """One side's part in a measure: its topics, and a round of load with its figures."""
 import contextlib
 import time
+from collections import Counter
 
 from tests.rig import ROOT
 
@@ -10,6 +11,7 @@ from .sides import Side
 
 GO_LOAD = ROOT / ".tools/bin/semel-load-go"
 RECORD_BYTES = 1024
+LIMIT_BYTES_PER_S = 200_000_000
 
 Figures = dict[str, float]
 
@@ -20,7 +22,8 @@ def go_load(verb: str, side: Side, topic: str, *flags: object) -> list[object]:
 
 def topics(measure: Measure) -> dict[str, int]:
     """Names and numbers of partitions."""
-    return {measure.name: measure.partitions, **({cold.TOPIC: cold.PARTITIONS} if measure.cold_bytes else {})}
+    return {measure.name: measure.partitions, **({cold.TOPIC: cold.PARTITIONS} if measure.cold_bytes else {}),
+            **({f"{measure.name}-input": 1} if measure.transforms else {})}
 
 
 def create_topics(side: Side, measure: Measure) -> None:
@@ -38,6 +41,8 @@ def delete_topics(side: Side, measure: Measure) -> None:
 
 def bytes_written(measure: Measure, seconds: int) -> int:
     """About what a round adds to the page cache."""
+    if measure.is_limit:
+        return min(measure.bytes_max, seconds * LIMIT_BYTES_PER_S)
     return (measure.bytes_max or measure.rate * seconds * RECORD_BYTES) * measure.fleet.brokers
 
 
@@ -50,17 +55,39 @@ def one_round(side: Side, measure: Measure, seconds: int) -> Figures:
 
 
 def franz_round(side: Side, measure: Measure, seconds: int) -> Figures:
-    command = go_load("run", side, measure.name, "-partitions", measure.partitions, "-rate", measure.rate,
-                      "-duration", f"{seconds}s", "-bytes", measure.bytes_max, "-compression", measure.compression,
-                      "-commit-every", f"{measure.commit_every_ms}ms", "-timeout", f"{seconds + programs.TIMEOUT_S}s")
+    flags: list[object]
+    if measure.workers:
+        verb, flags = "commits", ["-workers", measure.workers, *(["-input", f"{measure.name}-input"] if measure.transforms else [])]
+    elif measure.batch_records:
+        verb, flags = "prebuilt", ["-records", measure.batch_records, "-bytes", measure.bytes_max]
+    else:
+        verb, flags = "run", ["-rate", measure.rate, "-bytes", measure.bytes_max, "-compression", measure.compression,
+                              "-commit-every", f"{measure.commit_every_ms}ms"]
+    command = go_load(verb, side, measure.name, "-partitions", measure.partitions, "-duration", f"{seconds}s",
+                      "-timeout", f"{seconds + programs.TIMEOUT_S}s", *flags)
     with programs.running(*command, seconds=seconds) as read:
         read()  # The lead-in is over.
-        before = side.server.cpu_s()
+        before = usage(side)
         with contextlib.ExitStack() as beside:
             replay = beside.enter_context(cold.replaying(side)) if measure.cold_bytes else {}
             got = read()
-            cpu_s = side.server.cpu_s() - before
-    return {**got, **replay, "cpu_s": cpu_s}
+            used = usage(side)
+            used.subtract(before)
+    stored = got["bytes"] * measure.fleet.brokers
+    rates = {"read_per_byte": used["rchar"] / stored, "written_per_byte": used["write_bytes"] / stored,
+             "calls_per_kb": (used["syscr"] + used["syscw"]) / (stored / 1000)}
+    if measure.workers:
+        rates |= {"commits_per_s": got["commits"] / got["seconds"], "cpu_ms_per_commit": used["cpu_ms"] / got["commits"]}
+    return {**got, **replay, **rates, "cpu_s": used["cpu_ms"] / 1000}
+
+
+def usage(side: Side) -> Counter[str]:
+    """The CPU time of a side's processes, and their counters in /proc/PID/io."""
+    used = Counter(cpu_ms=round(side.server.cpu_s() * 1000))
+    for node in side.server.nodes:
+        if node.should_run:
+            used.update({name: int(count) for name, count in (line.split(":") for line in node.proc("io").read_text().splitlines())})
+    return used
 
 
 def grpc_round(side: Side, measure: Measure, seconds: int) -> Figures:

@@ -12,6 +12,7 @@ class Fleet:
     brokers: int = 1
     tls: bool = False
     sync_ms: int = 0  # 0: the disk as it is
+    is_tuned: bool = False  # Kafka retries a transaction's first write after 1 ms
     acls: bool = False  # the second side is Semel with an authorizer
 
 
@@ -36,6 +37,15 @@ class Measure:
     sustained: bool = False  # a round writes more than the kernel keeps dirty, to a topic of its own
     seconds: int = 0  # of a round; 0: the usual
     half: bool = False  # the rate is half of what the slowest side sustains
+    batch_records: int = 0  # of a prebuilt batch, which takes the place of franz-go's producers
+    workers: int = 0  # producers that commit one small transaction after the other, in place of the others
+    transforms: bool = False  # those also consume, and commit their offsets
+    is_limit: bool = False  # the rounds last a minute, each on a topic of its own, and the broker's I/O is counted
+
+    @property
+    def has_topic_per_round(self) -> bool:
+        """The disk may not hold two rounds."""
+        return self.sustained or self.is_limit
 
     def variant(self, suffix: str, about: str) -> "Measure":
         return replace(self, name=f"{self.name}-{suffix}", about=f"{self.about}; {about}", quick=False)
@@ -85,6 +95,20 @@ def sustained(partitions: int) -> list[Measure]:
     return [limit, replace(limit, name=f"{name}-half", about=f"{about}half of the sustained rate for a minute", half=True)]
 
 
+def limit(fleet: Fleet, partitions: int, batch_records: int) -> Measure:
+    batches = f"prebuilt batches of {batch_records} KB" if batch_records else "franz-go"
+    name = f"limit-{fleet.brokers}b-{partitions}p-{f'{batch_records}k' if batch_records else 'franz'}"
+    measure = Measure(name, f"{fleet.brokers} broker(s), {partitions:,} partitions, {batches}, flat out", fleet, partitions, 0, 0,
+                      batch_records=batch_records, is_limit=True)
+    return measure.variant("tls", "TLS") if fleet.tls else measure
+
+
+def commits(brokers: int, workers: int, transforms: bool) -> Measure:
+    about = f"{brokers} broker(s), {workers} producer(s) that commit ten records over 12 partitions"
+    measure = Measure(f"commits-{brokers}b-{workers}w", about, Fleet(brokers, is_tuned=True), 12, 0, 0, workers=workers, transforms=transforms)
+    return measure.variant("transform", "with the offsets of their input") if transforms else measure
+
+
 def limit_name(measure: Measure) -> str:
     """The measure whose result gives a `half` measure its rate."""
     return measure.name.removesuffix("-half") + "-sustained"
@@ -110,16 +134,20 @@ ALL = [
     cold(plain(ONE, 100)),
     *sustained(100),
     *sustained(1000),
+    *(limit(ONE, *shape) for shape in ((100, 1), (1000, 4), (100, 16), (100, 0))),
     plain(ONE, 5000),
     plain(ONE, 5000, flat=True),
     *(plain(Fleet(tls=True), 100, flat) for flat in (False, True)),
+    limit(Fleet(tls=True), 100, 1),
     *(plain(Fleet(acls=True), 100, flat) for flat in (False, True)),
     *(plain(Fleet(sync_ms=sync_ms), partitions) for sync_ms in (2, 10) for partitions in (100, 1000)),
     plain(THREE, 1),
     *(plain(THREE, partitions, flat) for partitions in (100, 1000) for flat in (False, True)),
     equal(plain(THREE, 100)),
+    *(limit(THREE, 100, records) for records in (1, 16)),
     plain(THREE, 5000),
     plain(THREE, 10_000),
     plain(Fleet(brokers=3, tls=True), 100),
     plain(Fleet(brokers=3, sync_ms=10), 100),
+    *(commits(brokers, workers, transforms) for brokers in (1, 3) for transforms in (False, True) for workers in (1, 16, 256)),
 ]

@@ -15,6 +15,8 @@ from .measures import Fleet, Measure
 from .sides import Side
 
 SECONDS, QUICK_SECONDS = 8, 4
+# Long enough that Kafka has to write to the disk too.
+LIMIT_SECONDS, QUICK_LIMIT_SECONDS = 60, 10
 # Kafka is warm when so many rounds in a row differ by no more than this factor.
 AGREEING_ROUNDS, AGREEMENT = 3, 1.15
 WARM_ROUNDS_MAX, WARM_LIMIT_S = 12, 150
@@ -40,6 +42,9 @@ def run_fleet(fleet: Fleet, measures: Iterable[Measure], run: Any, results: dict
             try:
                 if measure.sustained:
                     resolved, disk = sustained.resolve(measure, results["workloads"], run.work), sustained.disk_mb_per_s(run.work)
+                elif measure.is_limit:
+                    resolved = dataclasses.replace(measure, seconds=QUICK_LIMIT_SECONDS if run.options.quick else LIMIT_SECONDS,
+                                                   bytes_max=shutil.disk_usage(run.work).free // (2 * fleet.brokers))
             except (RuntimeError, OSError) as error:
                 failed = dict.fromkeys(names, str(error))
             got = run_measure(resolved, [started[name] for name in names if name not in failed], run, failed)
@@ -58,7 +63,9 @@ def run_measure(measure: Measure, compared: list[Side], run: Any, errors: dict[s
         with recording(errors, side.name):
             load.create_topics(side, measure)
             if side.name == "kafka":
-                warm_up = warm(side, sustained.warm_up(measure) if measure.sustained else measure, seconds)
+                warm_up = warm(side, sustained.warm_up(measure) if measure.has_topic_per_round else measure, seconds)
+                if measure.is_limit:
+                    renew_topics(side, measure)
             side.settle()
     seconds = sustained.seconds(measure) if measure.sustained else measure.seconds or seconds
     for number in range(run.rounds if compared else 0):
@@ -72,19 +79,22 @@ def run_measure(measure: Measure, compared: list[Side], run: Any, errors: dict[s
                 rounds[side.name].append(load.one_round(side, measure, seconds))
                 # A JVM goes on compiling and collecting, on the cores that the next side needs.
                 side.settle(limit_s=2)
-            if measure.sustained:
-                # The disk may not hold two rounds.
+            if measure.has_topic_per_round:
                 with recording(errors, side.name):
-                    load.delete_topics(side, measure)
-                    side.await_deletion(measure.name)
-                    if number + 1 < run.rounds:
-                        load.create_topics(side, measure)
-    for side in [] if measure.sustained else compared:
+                    renew_topics(side, measure, is_last=number + 1 == run.rounds)
+    for side in [] if measure.has_topic_per_round else compared:
         with recording(errors, side.name):
             load.delete_topics(side, measure)
             side.settle()
     print(f"{measure.name}: {time.monotonic() - begin:.0f} s" + (f"  FAILED {errors}" if errors else ""), file=sys.stderr, flush=True)
     return {"measure": dataclasses.asdict(measure), "rounds": rounds, "kafka_warm_up": warm_up, "errors": errors}
+
+
+def renew_topics(side: Side, measure: Measure, is_last: bool = False) -> None:
+    load.delete_topics(side, measure)
+    side.await_deletion(measure.name)
+    if not is_last:
+        load.create_topics(side, measure)
 
 
 def warm(side: Side, measure: Measure, seconds: int) -> dict[str, Any]:

@@ -9,7 +9,7 @@ from pathlib import Path
 from tests.rig.wait import until
 
 from .. import slow_disk
-from ..servers import Kafka, KafkaCluster, Semel, SemelCluster, Server
+from ..servers import CoordinatedCluster, Kafka, KafkaCluster, Semel, SemelCluster, Server
 from . import acls
 from .measures import Fleet, Measure
 
@@ -68,7 +68,7 @@ def names(measure: Measure, options: Namespace) -> list[str]:
         return [] if options.baseline or options.kafka_only else ["semel", acls.SIDE]
     if options.baseline:
         return ["semel", "baseline"] if options.quick else ["semel", "baseline", "semel-os", "baseline-os"]
-    only_fsync = measure.equal_durability or (measure.sustained and options.quick)
+    only_fsync = measure.equal_durability or (measure.has_topic_per_round or measure.workers > 0) and options.quick
     semel = [] if options.kafka_only else ["semel"] if only_fsync else ["semel", "semel-os"]
     return semel if options.semel_only or measure.grpc else [*semel, "kafka"]
 
@@ -83,11 +83,12 @@ def make(name: str, fleet: Fleet, work: Path, baseline: Path | None) -> Side:
     if name == "kafka":
         # By default a deleted topic's files go a minute later, in the middle of another measure.
         settings = ["log.segment.delete.delay.ms=1000", *(kafka_tls(work) if fleet.tls else [])]
+        settings += ["add.partitions.to.txn.retry.backoff.ms=1"] if fleet.is_tuned else []
         server = Kafka(work, *settings) if fleet.brokers == 1 else KafkaCluster(work, *settings)
     else:
         # The durability is set here for the transaction log.
         settings = ["semel.topic.restore.window.ms=1000", *(["semel.durability=os"] if name.endswith("-os") else [])]
-        server = Semel(work, *settings) if fleet.brokers == 1 else SemelCluster(work)
+        server = Semel(work, *settings) if fleet.brokers == 1 else (CoordinatedCluster if fleet.is_tuned else SemelCluster)(work, *settings)
         if baseline and name.startswith("baseline"):
             server.built_in(baseline)
         if fleet.tls:

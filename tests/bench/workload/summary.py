@@ -9,15 +9,25 @@ Result = dict[str, Any]
 
 UNITS = {"ack_p50_ms": "ms ack p50", "ack_p99_ms": "ms ack p99", "commit_p50_ms": "ms commit p50", "commit_p99_ms": "ms commit p99",
          "ack_p999_ms": "ms ack p99.9", "consumer_lag_ms": "ms final lag",
-         "mb_per_s": "MB/s", "cpu_s_per_gb": "CPU-s/GB", "replay_mb_per_s": "MB/s replayed"}
+         "mb_per_s": "MB/s", "cpu_s_per_gb": "CPU-s/GB", "replay_mb_per_s": "MB/s replayed",
+         "read_per_byte": "read / byte", "written_per_byte": "written / byte", "calls_per_kb": "I/O calls / KB",
+         "commits_per_s": "commits/s", "visible_p50_ms": "ms seen p50", "visible_p99_ms": "ms seen p99", "cpu_ms_per_commit": "CPU-ms/commit"}
 # Ratios, each as (numerator, denominator).
 PAIRS = [("semel", "kafka"), ("semel", "baseline"), ("semel-os", "baseline-os"), ("semel", "semel-os"), (acls.SIDE, "semel")]
 # Semel with fsync over Kafka without: (bound, whether it is an upper one).
 AIMS = {"ack_p50_ms": (1.0, True), "ack_p99_ms": (1 / 4, True), "cpu_s_per_gb": (1 / 3, True)}
 FLAT_OUT_AIMS = {"cpu_s_per_gb": (0.6, True), "mb_per_s": (1.0, False)}
+COMMIT_AIMS = {"commits_per_s": (2.0, False), "visible_p50_ms": (0.5, True)}
+# The rate and the CPU time at the limit, by the records in a prebuilt batch.
+LIMIT_AIMS = {1: (2.0, 0.33), 4: (1.5, 0.5), 16: (1.0, 0.7), 0: (1.1, 0.5)}
+IO_PER_BYTE_MAX = 2.5
 
 
 def fields(measure: dict[str, Any]) -> list[str]:
+    if measure.get("workers"):
+        return ["commits_per_s", "commit_p50_ms", "visible_p50_ms", "visible_p99_ms", "cpu_ms_per_commit"]
+    if measure.get("is_limit"):
+        return ["mb_per_s", "cpu_s_per_gb", "consumer_lag_ms", "read_per_byte", "written_per_byte", "calls_per_kb"]
     # Flat out, latency only tells how much the producers buffer.
     shown = ["ack_p50_ms", "ack_p99_ms"] if measure["rate"] else []
     if measure.get("sustained") and not measure["rate"]:
@@ -67,7 +77,14 @@ def targets(name: str, result: Result) -> Iterator[dict[str, Any]]:
     if measure["equal_durability"]:
         return
     caveat = "" if (result["kafka_warm_up"] or {}).get("agreed") else " (perhaps not warm)"
-    for field, (bound, upper) in (AIMS if measure["rate"] else FLAT_OUT_AIMS).items():
+    aims = COMMIT_AIMS if measure.get("workers") else AIMS if measure["rate"] else FLAT_OUT_AIMS
+    if measure.get("is_limit"):
+        rate, cpu = LIMIT_AIMS[measure["batch_records"]]
+        aims = {"mb_per_s": (rate, False), "cpu_s_per_gb": (cpu, True)}
+        for field in ("read_per_byte", "written_per_byte"):
+            if ours := summary[field]["sides"].get("semel"):
+                yield verdict(f"must: {name} {field}", ours["median"], IO_PER_BYTE_MAX, True)
+    for field, (bound, upper) in aims.items():
         ratio = summary.get(field, {}).get("ratios", {}).get("semel / kafka")
         if ratio is not None:
             yield verdict(f"aim: {name} {field}, Semel / Kafka{caveat}", ratio, bound, upper)

@@ -1,10 +1,12 @@
 // The load program of scripts/bench's workload measures, on franz-go. It treats every broker alike.
 //
-//	semel-load-go create [FLAGS] BOOTSTRAP TOPIC   creates the topic and waits until every partition takes writes
-//	semel-load-go run    [FLAGS] BOOTSTRAP TOPIC   one round: producers, and a consumer that checks what they wrote
-//	semel-load-go delete [FLAGS] BOOTSTRAP TOPIC
+//	semel-load-go create   [FLAGS] BOOTSTRAP TOPIC   creates the topic and waits until every partition takes writes
+//	semel-load-go run      [FLAGS] BOOTSTRAP TOPIC   one round: producers, and a consumer that checks what they wrote
+//	semel-load-go prebuilt [FLAGS] BOOTSTRAP TOPIC   one round of a batch that is encoded once
+//	semel-load-go commits  [FLAGS] BOOTSTRAP TOPIC   one round of small transactions
+//	semel-load-go delete   [FLAGS] BOOTSTRAP TOPIC
 //
-// `run` prints a line of JSON when its lead-in is over and one with the results, so that the caller can read the brokers'
+// A round prints a line of JSON when its lead-in is over and one with the results, so that the caller can read the brokers'
 // CPU time at both moments.
 package main
 
@@ -22,7 +24,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-const usage = "usage: semel-load-go create|run|delete [FLAGS] BOOTSTRAP TOPIC"
+const usage = "usage: semel-load-go create|run|prebuilt|commits|delete [FLAGS] BOOTSTRAP TOPIC"
 
 // target is a topic and the way to its brokers.
 type target struct {
@@ -54,6 +56,10 @@ func execute(arguments []string) error {
 		command = topicFlags(flags).create
 	case "run":
 		command = loadFlags(flags).run
+	case "prebuilt":
+		command = prebuiltFlags(flags).run
+	case "commits":
+		command = commitsFlags(flags).run
 	case "delete":
 		command = deleteTopic
 	default:

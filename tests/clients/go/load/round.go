@@ -1,25 +1,14 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
-	"os"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
-
-// phase is a stretch of load. It ends at the first of its limits.
-type phase struct {
-	duration time.Duration
-	bytes    int64 // of values; 0 is no limit
-}
 
 // load describes a round.
 type load struct {
@@ -29,9 +18,6 @@ type load struct {
 	codec       kgo.CompressionCodec
 	commitEvery time.Duration
 }
-
-// The lead-in is this fraction of the measured phase.
-const leadInDivisor = 8
 
 func loadFlags(flags *flag.FlagSet) *load {
 	l := &load{codec: kgo.NoCompression()}
@@ -58,18 +44,10 @@ func (l *load) run(ctx context.Context, to target) error {
 	if l.rate < 0 || l.measured.bytes < 0 || l.commitEvery < 0 {
 		return errors.New("-rate, -bytes and -commit-every must not be negative")
 	}
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
-	err := l.round(ctx, to, fail)
-	// What stopped the round says more than the cancellation that the others saw.
-	if cause := context.Cause(ctx); cause != nil && !errors.Is(err, cause) {
-		return errors.Join(cause, err)
-	}
-	return err
+	return failFast(ctx, func(ctx context.Context, fail context.CancelCauseFunc) error { return l.round(ctx, to, fail) })
 }
 
 func (l *load) round(ctx context.Context, to target, fail context.CancelCauseFunc) error {
-	// The clients are not closed: the process ends with the round, and a failed one must not wait for a broker.
 	reader, err := newConsumer(ctx, to, l)
 	if err != nil {
 		return err
@@ -89,25 +67,13 @@ func (l *load) round(ctx context.Context, to target, fail context.CancelCauseFun
 	if err := reader.await(ctx, producers.sent()); err != nil {
 		return fmt.Errorf("first writes: %w", err)
 	}
-	leadIn := phase{l.measured.duration / leadInDivisor, (l.measured.bytes + leadInDivisor - 1) / leadInDivisor}
-	if _, err := producers.produce(ctx, leadIn, reader); err != nil {
-		return fmt.Errorf("lead-in: %w", err)
-	}
-	out := json.NewEncoder(os.Stdout)
-	if err := out.Encode(map[string]uint64{"lead_in_records": producers.sent()}); err != nil {
-		return err
-	}
-	results, err := producers.produce(ctx, l.measured, reader)
-	if err != nil {
-		return err
-	}
-	return out.Encode(results)
+	return measure(l.measured, func(limit phase) (figures, error) { return producers.produce(ctx, limit, reader) })
 }
 
 type producerSet [producerCount]*producer
 
 // produce runs a phase until the consumer has all its records, and returns its figures.
-func (s *producerSet) produce(ctx context.Context, limit phase, reader *consumer) (map[string]float64, error) {
+func (s *producerSet) produce(ctx context.Context, limit phase, reader *consumer) (figures, error) {
 	begin := time.Now()
 	if err := s.each(func(p *producer) error { return p.produce(ctx, begin, limit) }); err != nil {
 		return nil, err
@@ -116,7 +82,7 @@ func (s *producerSet) produce(ctx context.Context, limit phase, reader *consumer
 	if err := reader.await(ctx, s.sent()); err != nil {
 		return nil, err
 	}
-	results := map[string]float64{
+	results := figures{
 		"seconds":         acknowledged.Sub(begin).Seconds(),
 		"consumer_lag_ms": milliseconds(time.Since(acknowledged)),
 	}
@@ -132,13 +98,7 @@ func (s *producerSet) produce(ctx context.Context, limit phase, reader *consumer
 
 // each runs work for all producers at once, and returns the first error.
 func (s *producerSet) each(work func(*producer) error) error {
-	var group sync.WaitGroup
-	var errs [producerCount]error
-	for number, p := range s {
-		group.Go(func() { errs[number] = work(p) })
-	}
-	group.Wait()
-	return cmp.Or(errs[:]...)
+	return together(len(s), func(number int) error { return work(s[number]) })
 }
 
 func (s *producerSet) sent() (count uint64) {
@@ -146,18 +106,4 @@ func (s *producerSet) sent() (count uint64) {
 		count += p.last.number
 	}
 	return count
-}
-
-func addPercentiles(results map[string]float64, name string, latencies []time.Duration) {
-	if len(latencies) == 0 {
-		return
-	}
-	slices.Sort(latencies)
-	for label, perMille := range map[string]int{"min": 0, "p50": 500, "p99": 990, "p999": 999} {
-		results[name+"_"+label+"_ms"] = milliseconds(latencies[len(latencies)*perMille/1000])
-	}
-}
-
-func milliseconds(duration time.Duration) float64 {
-	return duration.Seconds() * 1000
 }
