@@ -74,3 +74,25 @@ fn a_rollback_gives_a_tidied_source_the_positions_in_a_deleted_copy() -> Result<
     ensure!(group.to_string().contains("\"committed\":7"), "{group}");
     Ok(())
 }
+
+#[test]
+fn a_group_that_a_rollback_took_along_keeps_its_position_here_too() -> Result<()> {
+    let clusters = Clusters::start(&[], &[])?;
+    let Clusters { source, target } = &clusters;
+    source.semel("topic create orders --partitions 1")?.ok()?;
+    source.semel("bench produce orders --records 9")?.ok()?;
+    source.semel("group reset-offsets biller --topic orders --to 7 --yes")?.ok()?;
+    ensure!(clusters.create("shop", "orders", &[])?["created"] == true);
+    for verb in ["cutover", "rollback"] {
+        json(target, &["mirror", verb, "shop", "--quiet-for", "100ms"])?;
+    }
+    json(target, &["mirror", "delete", "shop", "--delete-topics", "--yes"])?;
+    ensure!(clusters.create("shop", "orders", &[])?["created"] == true);
+    wait::until("a mirror that names no group", LIMIT, || {
+        Ok((!json(target, &["mirror", "describe", "shop"])?["problems"].to_string().contains("biller"))
+            .then_some(()))
+    })?;
+    let group = json(target, &["group", "describe", "biller"])?;
+    ensure!(group.to_string().contains("\"committed\":7"), "{group}");
+    Ok(())
+}

@@ -27,7 +27,7 @@ pub(crate) async fn describe(
     topics.sort_unstable_by(|one, other| one.name.cmp(&other.name));
     let errors = if mirror.spec.paused { Vec::new() } else { reports.errors(image) };
     let waiting = Vec::from_iter(kept::waiting(image, name));
-    let text = "keep these groups stopped, until the new copies have their offsets";
+    let text = "do not run these groups here until the new copies have their offsets";
     let waiting = Vec::from_iter((!waiting.is_empty()).then(|| format!("{text}: {}", some_of(waiting))));
     pb::MirrorStatus {
         name: name.to_owned(),

@@ -86,6 +86,10 @@ impl Coordinators<'_> {
         let moved = &groups.offsets.keys().map(String::as_str).filter(is_here).collect();
         let deletion = Deletion { topics, groups: &groups, moved };
         let readers = deletion.readers(!is_wave);
+        let keep = async {
+            let is_due = is_wave && mode != CopyMode::DryRun;
+            if is_due { self.keep(&groups, &Vec::from_iter(topics.iter().copied())).await } else { Ok(()) }
+        };
         let obstacle = match mirror.phase {
             _ if !is_wave => Some("no topic has moved here, so these may be trials"),
             _ if mirror.spec.paused => Some("the mirror is paused, and these have read here"),
@@ -93,7 +97,7 @@ impl Coordinators<'_> {
             _ => Some("the mirror is moving its topics, and these have read here"),
         };
         match obstacle {
-            Some(_) if readers.is_empty() => return Ok(Vec::new()),
+            Some(_) if readers.is_empty() => return keep.await.map(|()| Vec::new()),
             Some(why) => return Err(format!("{why}: {}", some_of(readers))),
             None => {}
         }
@@ -109,7 +113,6 @@ impl Coordinators<'_> {
             }
             if mode != CopyMode::DryRun {
                 self.hand_over(&groups).await?;
-                self.keep(&groups, &Vec::from_iter(topics.iter().copied())).await?;
             }
             Ok(copied)
         };
@@ -122,6 +125,7 @@ impl Coordinators<'_> {
             Err(_) if readers.is_empty() => GroupsCopied::default(),
             Err(why) => return Err(format!("{why} (these have read here: {})", some_of(readers))),
         };
+        keep.await?;
         let effects = [
             ("copy the offsets of these groups to the source", carried),
             (

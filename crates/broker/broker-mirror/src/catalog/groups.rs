@@ -84,7 +84,11 @@ impl Coordinators<'_> {
         }
         // One that has moved with another mirror needs its offsets when these topics are copied anew.
         let image = self.node.image();
-        let is_guest = |id: &str| self.side == Side::Source && self.is_here(&image, id);
+        let keepers = BTreeSet::from_iter(
+            kept::waiting(&image, name).filter(|_| self.side == Side::Source).map(str::to_owned),
+        );
+        let is_guest =
+            |id: &str| self.side == Side::Source && self.is_here(&image, id) || keepers.contains(id);
         let wanted =
             listed.iter().chain(&known).filter(|(id, _)| is_all || selection.has_group(id) || is_guest(id));
         let wanted = Vec::from_iter(wanted.map(|(id, group)| (id.as_str(), group.is_share)));
@@ -103,6 +107,7 @@ impl Coordinators<'_> {
                     let unreadable = Vec::from_iter(found.failed.keys().map(String::as_str));
                     if is_selected
                         || is_all
+                        || keepers.contains(&id)
                         || owner.as_ref().is_some_and(|owner| owner.is_still_here(&sums(&found.offsets)))
                     {
                         let topics = if is_selected { &topics } else { &untied };
@@ -111,7 +116,10 @@ impl Coordinators<'_> {
                 }
             }
         }
-        for id in image.configured_groups().filter(|id| !is_all && self.is_here(&image, id)) {
+        for id in image
+            .configured_groups()
+            .filter(|id| !is_all && (self.is_here(&image, id) || keepers.contains(*id)))
+        {
             match self.side {
                 Side::Source => groups.add_kept(id, &topics, kept::positions(&image, id)),
                 Side::Here => kept::of(&image, id).for_each(|kept| groups.add_kept_copies(id, kept)),

@@ -90,19 +90,18 @@ impl Coordinators<'_> {
         self.store(SEMEL_MIRROR_OWNER.name(), values.collect()).await
     }
 
-    /// Stores the offsets on `topics` of those of the groups that belong here, before the topics are deleted.
+    /// Stores the groups' offsets on `topics`, before those are deleted.
     pub(super) async fn keep(self, groups: &Groups, topics: &[&str]) -> Result<(), String> {
         let image = self.node.image();
-        let here = groups
-            .offsets
-            .iter()
-            .filter(|(id, _)| self.is_here(&image, id) && !groups.share_groups.contains(*id));
+        let here = groups.offsets.iter().filter(|(id, _)| !groups.share_groups.contains(*id));
         let values = here.map(|(id, offsets)| (id.as_str(), kept::setting(&image, id, topics, offsets)));
         self.store(SEMEL_MIRROR_POSITIONS.name(), values.collect()).await
     }
 
-    /// Forgets the positions that were [kept](Self::keep) for a mirror's topics, once they are offsets again or their group has left.
-    pub(crate) async fn forget_kept(self, name: &str) -> Result<(), String> {
+    /// Forgets the positions that were [kept](Self::keep) for a mirror's topics, once the group runs at the source, or has its offsets here again.
+    ///
+    /// `groups` are the source's.
+    pub(crate) async fn forget_kept(self, name: &str, groups: &Groups) -> Result<(), String> {
         let image = self.node.image();
         let own = mirrored_names(&image, name);
         let ids = Vec::from_iter(kept::waiting(&image, name).map(|id| (id, false)));
@@ -114,7 +113,16 @@ impl Coordinators<'_> {
         for (id, _) in ids {
             let Ok(here) = &fetched[id] else { continue };
             let mut missing = kept::positions(&image, id);
-            missing.retain(|partition, _| self.is_here(&image, id) && !here.offsets.contains_key(partition));
+            let (wanted, has_left) = (
+                groups.offsets.get(id),
+                groups.active.iter().any(|one| one == id) && !self.is_here(&image, id),
+            );
+            missing.retain(|partition, _| {
+                let both = here.offsets.get(partition).zip(wanted.and_then(|wanted| wanted.get(partition)));
+                !has_left
+                    && both
+                        .is_none_or(|(here, wanted)| here.offset < wanted.offset && !self.is_here(&image, id))
+            });
             let done = Vec::from_iter(
                 kept::of(&image, id)
                     .map(|kept| kept.topic)

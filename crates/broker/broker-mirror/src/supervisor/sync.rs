@@ -173,7 +173,7 @@ impl Supervisor {
         let here = Coordinators { node: &self.node, cluster: &self.source, side: Side::Here };
         let ends = common_ends(image, &self.name, &reports.partitions);
         let copied = self.groups.copy(here, &groups, &ends, CopyMode::Follow).await?;
-        here.forget_kept(&self.name).await?;
+        here.forget_kept(&self.name, &groups).await?;
         if !is_promoted {
             self.status.lock().copied.groups = copied.in_sync as i32;
         }

@@ -135,7 +135,7 @@ impl Groups {
         }
     }
 
-    /// Adds a moved group's [kept](super::kept) positions to those of the source, where that has lost them.
+    /// Adds a group's [kept](super::kept) positions to those of the source, where that has lost them.
     pub fn add_kept(&mut self, id: &str, topics: &Topics<'_>, mut kept: Offsets) {
         kept.retain(|(topic, _), _| topics.own.contains(topic.as_str()));
         if !kept.is_empty() && !self.unstable.iter().any(|one| one == id) {

@@ -1,4 +1,4 @@
-//! The positions of a group that has moved here, between the deletion of a copy and the next copy's arrival at them.
+//! The positions of a group that has run here, between the deletion of a copy and the next copy's arrival at them.
 //!
 //! The source has them too, but the group may be deleted there. Its setting `semel.mirror.positions` has an entry for each topic, with the
 //! ids of the deleted copy and of its original: `orders COPY ORIGINAL 0=120 1=7`.
