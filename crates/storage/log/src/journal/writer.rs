@@ -1,9 +1,6 @@
 //! The journal's two files, written in turn.
 
-use std::{
-    io::IoSlice,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use semel_env::{Disk, DiskFile as _, Open};
 use semel_model::SplitMix64;
@@ -18,6 +15,8 @@ use crate::error::{Doing, StorageError};
 /// A file grows by zeros, ahead of its frames: most syncs then change no length, and writing needs no new room on the disk,
 /// unless its file system copies on write.
 const GROWTH: u64 = 256 << 10;
+/// The size of each write of zeros. Linux caches a file in units as large as the writes that made them, and a frame dirties whole units.
+const ZEROS: u64 = 16 << 10;
 /// Writes end at a page's end, or the system would first read the page.
 const PAGE: u64 = 4096;
 
@@ -136,13 +135,11 @@ impl<D: Disk> JournalFile<D> {
     fn grow(&mut self, len: u64) -> Result<(), WriteError> {
         if len > self.len {
             let len = len.next_multiple_of(GROWTH.min(len.next_power_of_two()).max(PAGE));
-            let zeros = vec![0; (len - self.len).min(GROWTH) as usize];
-            let part = |at: u64| IoSlice::new(&zeros[..(len - at).min(GROWTH) as usize]);
-            let mut parts: Vec<_> = (self.len..len).step_by(zeros.len()).map(part).collect();
-            self.file
-                .write_all_vectored_at(&mut parts, self.len)
-                .doing("extend", &self.path)
-                .map_err(WriteError::Refused)?;
+            let zeros = [0; ZEROS as usize];
+            for at in (self.len..len).step_by(zeros.len()) {
+                let written = self.file.write_all_at(&zeros[..(len - at).min(ZEROS) as usize], at);
+                written.doing("extend", &self.path).map_err(WriteError::Refused)?;
+            }
             self.len = len;
         }
         Ok(())
