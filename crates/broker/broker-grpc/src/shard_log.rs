@@ -2,7 +2,7 @@
 //! transaction coordinators end transactions in all others.
 
 use futures::{StreamExt as _, future::join_all, stream::BoxStream};
-use semel_broker_ops::{Ending, Failure, RequestContext, TopicRef};
+use semel_broker_ops::{DeferredWakeups, Ending, Failure, RequestContext, TopicRef};
 use semel_kafka_wire::ErrorCode;
 use semel_model::{
     CoordinatorEpoch, EpochEnd, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp,
@@ -109,6 +109,7 @@ impl ShardLogApi {
         self.gate.get()?;
         let mut waiting = Vec::new();
         for marker in request.markers {
+            let _wakeups = DeferredWakeups::begin();
             let ending = ending(&marker)?;
             for topic in marker.topics {
                 let id = topic_id(&topic.topic_id)

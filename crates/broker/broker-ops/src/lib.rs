@@ -64,7 +64,7 @@ pub use semel_broker_replicas::{
     appended, storage_failure,
 };
 #[doc(hidden)]
-pub use semel_broker_replicas::{AtHoles, Splice};
+pub use semel_broker_replicas::{AtHoles, DeferredWakeups, Splice};
 pub use shares::{
     Shares, Taken,
     fetch::{SHARE_PARTITIONS_MAX, ShareBounds, ShareFetch, ShareRequest, ShareResult},

@@ -270,7 +270,7 @@ impl<M: StateMachine, T> Driver<M, T> {
             return (None, step);
         }
         let (records, held) = match decision(self.latest_state()) {
-            Ok(Outcome { records, answer, wake, timers }) => {
+            Ok(Outcome { records, answer, mut wake, timers }) => {
                 if matches!(answer, Answer::Park(_)) {
                     if self.parked.len() + self.parking >= self.limits.parked {
                         step.ended.push((token, Ended::Busy(Busy::Parked)));
@@ -278,6 +278,10 @@ impl<M: StateMachine, T> Driver<M, T> {
                     }
                     self.parking += 1;
                 }
+                wake.retain(|(key, reply)| {
+                    let woken = M::asks_to_repeat(reply).then(|| self.parked.remove(key)).flatten();
+                    woken.map(|token| step.ended.push((token, Ended::Answered(Ok(reply.clone()))))).is_none()
+                });
                 (records, Held { token, answer: Ok(answer), wake, timers })
             }
             Err(error) => {

@@ -35,6 +35,14 @@ pub trait StateMachine: Clone {
     ///
     /// Asked after each commit: a state with many effects keeps them as a set, of which this is a clone.
     fn effects(&self) -> OrdSet<Self::Effect>;
+
+    /// Whether a reply only has its caller repeat the request. It promises nothing, so a parked request gets it before the decision
+    /// that wakes it is committed. The repetition can then share that decision's append.
+    #[doc(hidden)]
+    fn asks_to_repeat(reply: &Self::Reply) -> bool {
+        let _ = reply;
+        false
+    }
 }
 
 /// What a decision may depend on besides state and request.

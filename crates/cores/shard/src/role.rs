@@ -1,5 +1,7 @@
 //! What a kind of coordinator brings: its machine, and what its effects are.
 
+use std::time::Duration;
+
 use semel_metadata::{Change, ClusterImage, CoordinatorKind};
 use semel_model::PartitionIndex;
 use semel_rsm::{StateMachine, Stored};
@@ -71,5 +73,11 @@ pub trait Role: Send + Sync + 'static {
     fn lane(&self, image: &ClusterImage, effect: &Effect<Self>) -> u64 {
         let _ = (image, effect);
         0
+    }
+
+    /// How long the results of effects wait for a request to share their append, while nobody else waits for the log.
+    #[doc(hidden)]
+    fn results_linger(&self) -> Duration {
+        Duration::ZERO
     }
 }

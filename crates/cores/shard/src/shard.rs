@@ -172,6 +172,8 @@ struct Hold {
     tries: u32,
     /// When what waits in the outbox goes, while no append is under way.
     lingers_until: Option<Duration>,
+    /// Whether anything but the results of effects was decided since the outbox was empty.
+    is_awaited: bool,
 }
 
 /// What is known of a shard for metrics and callers.
@@ -528,7 +530,14 @@ impl<R: Role, T> Shard<R, T> {
             return;
         }
         let outbox = Outbox::new(lease, *end, self.limits.append_bytes, self.limits.batch_bytes);
-        let hold = Hold { lease: lease.clone(), outbox, certain: *begun_at, tries: 0, lingers_until: None };
+        let hold = Hold {
+            lease: lease.clone(),
+            outbox,
+            certain: *begun_at,
+            tries: 0,
+            lingers_until: None,
+            is_awaited: false,
+        };
         self.actions.push(Action::StopReading);
         self.stage = Stage::Active(hold);
         // It has followed until here.
@@ -571,6 +580,7 @@ impl<R: Role, T> Shard<R, T> {
             self.take(at, vec![(caller, Ended::NotOwner)]);
             return;
         };
+        hold.is_awaited |= !matches!(caller, Caller::Errand(_));
         let ctx = Ctx {
             now: at.now,
             position: u64::try_from(hold.outbox.position().get()).unwrap_or(0),

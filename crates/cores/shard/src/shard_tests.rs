@@ -640,10 +640,30 @@ fn timers_fire_and_effects_are_settled_once() {
     let (call, _) = rig.performs.pop().unwrap();
     rig.shard.performed(rig.at, call, vec![Ask::Settled(name("x"))]);
     rig.obey();
-    rig.settle(&mut log);
     rig.ask(2, Ask::Get(name("x")));
+    rig.settle(&mut log);
     assert_eq!(rig.answers[&2], Ok(101));
     assert!(rig.performs.is_empty());
+}
+
+#[test]
+fn the_result_of_an_effect_waits_a_moment_to_share_an_append() {
+    let (mut log, mut rig) = first_owner();
+    for has_company in [true, false] {
+        rig.ask(u32::from(has_company), Ask::Owe(name("x")));
+        rig.settle(&mut log);
+        let (call, _) = rig.performs.pop().unwrap();
+        rig.shard.performed(rig.at, call, vec![Ask::Settled(name("x"))]);
+        rig.obey();
+        assert!(rig.append.is_none());
+        if has_company {
+            rig.ask(2, Ask::Add(name("y"), 1))
+        } else {
+            rig.pass(Duration::from_millis(2))
+        }
+        assert!(rig.append(&mut log, false) && rig.append.is_none());
+        assert_eq!((rig.answers[&2], rig.shard.load()), (Ok(1), (0, 0)));
+    }
 }
 
 #[test]

@@ -165,6 +165,10 @@ impl Role for Counting {
         Ask::Seen(image.index().get())
     }
 
+    fn results_linger(&self) -> std::time::Duration {
+        std::time::Duration::from_millis(2)
+    }
+
     fn fired(&self, timer: String) -> Ask {
         Ask::Add(timer, 1)
     }

@@ -139,12 +139,12 @@ fn the_next_transaction_begins_in_the_batch_behind_the_last_ones_end() {
 
     let written = shard.driver.effects().into_iter().collect();
     let results = MarkerResults { written, ..Default::default() };
-    let (complete, _) = shard.ask("role", Request::MarkerResults(results));
+    let (complete, woken) = shard.ask("role", Request::MarkerResults(results));
+    assert_eq!(woken, [("early", Ended::Answered(Ok(Reply::AskAgain)))]);
     // Decided on what is not in the log yet, and answered behind it.
     let (begun, ended) = shard.ask("late", add(next));
     assert!(ended.is_empty());
-    let woken = shard.commit(complete.unwrap());
-    assert!(woken.contains(&("early", Ended::Answered(Ok(Reply::AskAgain)))), "{woken:?}");
+    shard.commit(complete.unwrap());
     assert_eq!(shard.commit(begun.unwrap()), [("late", Ended::Answered(Ok(Reply::Done)))]);
     assert_eq!(shard.state(), State::Ongoing);
 
@@ -270,7 +270,7 @@ impl Shard {
     /// Asks, lets the log take the decision, and returns the replies.
     fn replies(&mut self, request: Request) -> Vec<Reply> {
         let (batch, ended) = self.ask("anyone", request);
-        let ended = batch.map_or(ended, |batch| self.commit(batch)).into_iter();
+        let ended = ended.into_iter().chain(batch.into_iter().flat_map(|batch| self.commit(batch)));
         ended
             .map(
                 |(_, ended)| if let Ended::Answered(Ok(reply)) = ended { reply } else { panic!("{ended:?}") },
@@ -288,7 +288,7 @@ fn a_commit_waits_until_the_hold_is_released_or_lapses() {
         assert!(matches!(shard.ask("another", drain(2, 200)).1[..], [(_, Ended::Answered(Err(_)))]));
         assert_eq!(shard.replies(Request::ReleaseCommits(2)), [Reply::Released(false)]);
         assert_eq!(shard.state(), State::Ongoing);
-        assert_eq!(shard.replies(ending), [Reply::Released(true), Reply::AskAgain]);
+        assert_eq!(shard.replies(ending), [Reply::AskAgain, Reply::Released(true)]);
         assert_eq!(shard.replies(Request::ReleaseCommits(1)), [Reply::Released(false)]);
         assert_eq!(shard.replies(commit()), [Reply::Producer(PRODUCER.next())]);
     }

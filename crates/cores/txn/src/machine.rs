@@ -192,6 +192,10 @@ impl StateMachine for Transactions {
     type Timer = Timer;
     type Effect = Marker;
 
+    fn asks_to_repeat(reply: &Reply) -> bool {
+        *reply == Reply::AskAgain
+    }
+
     fn handle(&self, ctx: &Ctx, request: Request) -> Result<Outcome<Self>, Error> {
         let outcome = match request {
             Request::InitProducer(request) => self.init_producer(ctx, request),

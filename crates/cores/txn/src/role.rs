@@ -1,6 +1,6 @@
 //! What hosts of shards need to know of transactions.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use semel_metadata::{Change, ClusterImage, CoordinatorKind, config::Derived};
 use semel_model::PartitionIndex;
@@ -92,6 +92,11 @@ impl Role for TransactionRole {
             Ok(Reply::Released(was_held)) => *was_held,
             Ok(_) | Err(_) => false,
         }
+    }
+
+    /// A busy producer begins its next transaction within this time. That takes one sync with the end of the last, and not two in a row.
+    fn results_linger(&self) -> Duration {
+        Duration::from_millis(2)
     }
 
     fn lane(&self, image: &ClusterImage, effect: &Marker) -> u64 {

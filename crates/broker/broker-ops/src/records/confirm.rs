@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use semel_broker_replicas::{Asked, Claim, Failure, Protocol};
+use semel_broker_replicas::{Asked, Claim, DeferredWakeups, Failure, Protocol};
 use semel_budget::Principal;
 use semel_kafka_wire::{
     ErrorCode, KString,
@@ -46,6 +46,7 @@ pub(crate) fn confirm(records: &Records, principal: &Principal, mut asked: Vec<A
             asked = rest;
             let _call = calls.acquire(1).await;
             let answers = ask(&coordinators, &context, &transaction, &together).await;
+            let _wakeups = DeferredWakeups::begin();
             // An answer may lead to the next question.
             asked.extend(
                 together.into_iter().zip(answers).filter_map(|(one, answer): (Asked, _)| one.answer(answer)),

@@ -22,8 +22,13 @@ impl<R: Role, T> Shard<R, T> {
         if let Err(broken) = hold.check_before_append() {
             return self.go_offline(at, broken);
         }
-        if !self.limits.linger.is_zero() && hold.outbox.is_ready() {
-            let until = *hold.lingers_until.get_or_insert(at.monotonic + self.limits.linger);
+        hold.is_awaited &= !hold.outbox.is_empty();
+        let linger = match self.limits.linger {
+            Duration::ZERO if !hold.is_awaited => self.role.results_linger(),
+            linger => linger,
+        };
+        if !linger.is_zero() && hold.outbox.is_ready() {
+            let until = *hold.lingers_until.get_or_insert(at.monotonic + linger);
             if at.monotonic < until && self.driver.in_flight() < self.limits.in_flight {
                 return;
             }
