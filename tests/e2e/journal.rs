@@ -1,13 +1,16 @@
 //! The journal of a log directory, on a real disk.
 
 use std::fs;
+use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use semel_tests::disk::SmallDisk;
 use semel_tests::http::metric;
 use semel_tests::load::spread::Spread;
 use semel_tests::node::Dev;
 use semel_tests::programs::Programs;
+use semel_tests::wait;
+use semel_tests::wire::{Conn, fetch_body};
 
 fn journal_bytes(node: &Dev) -> u64 {
     let size = |name| fs::metadata(node.data().join("log").join(name)).map_or(0, |found| found.len());
@@ -82,4 +85,42 @@ fn the_journal_stays_within_its_size() -> Result<()> {
         node.stop()?;
     }
     Ok(())
+}
+
+/// A counter of `/proc/PID/io`.
+fn counted(pid: u32, name: &str) -> Result<f64> {
+    let text = fs::read_to_string(format!("/proc/{pid}/io"))?;
+    Ok(text.lines().find_map(|line| line.strip_prefix(name)).context("no such counter")?.trim().parse()?)
+}
+
+#[test]
+fn a_recent_byte_is_read_once_for_the_journal_and_once_for_a_consumer() -> Result<()> {
+    const PARTITIONS: i32 = 40;
+    const BATCHES: i64 = 30;
+    let mut node = Dev::start()?;
+    let pid = node.process()?.pid();
+    for size in [1_000, 4_000, 16_000] {
+        let topic = format!("t{size}");
+        let (mut load, mut start, mut ratio) =
+            (Spread::create(node.kafka(), &topic, PARTITIONS, &[])?, 0, 0.0);
+        // A round that a busy machine has held up for seconds does not read recent batches.
+        let done = wait::until("a round with few reads", Duration::from_secs(60), || {
+            let before = counted(pid, "rchar:")?;
+            (0..BATCHES).try_for_each(|_| load.append_to_all(node.kafka(), size))?;
+            let positions = Vec::from_iter((0..PARTITIONS).map(|partition| (partition, start)));
+            let sent = Conn::open(node.kafka())?
+                .call(1, 11, &fetch_body(&topic, &positions, 50 << 20, 1 << 20))?
+                .len();
+            ensure!(
+                sent > size * usize::try_from(BATCHES * i64::from(PARTITIONS))?,
+                "the fetch has only {sent} bytes"
+            );
+            start += BATCHES;
+            ratio = (counted(pid, "rchar:")? - before) / f64::from(u32::try_from(sent)?);
+            // Large batches are also read for the check of their checksums, while its budget lasts.
+            Ok((ratio <= if size < 9_000 { 2.2 } else { 3.2 }).then_some(()))
+        });
+        done.with_context(|| format!("{ratio:.2} bytes read for each, in batches of {size}"))?;
+    }
+    node.stop()
 }

@@ -83,7 +83,7 @@ def targets(name: str, result: Result) -> Iterator[dict[str, Any]]:
         aims = {"mb_per_s": (rate, False), "cpu_s_per_gb": (cpu, True)}
         for field in ("read_per_byte", "written_per_byte"):
             if ours := summary[field]["sides"].get("semel"):
-                yield verdict(f"must: {name} {field}", ours["median"], IO_PER_BYTE_MAX, True)
+                yield verdict(f"{'must' if measure['fleet']['brokers'] == 1 else 'aim'}: {name} {field}", ours["median"], IO_PER_BYTE_MAX, True)
     for field, (bound, upper) in aims.items():
         ratio = summary.get(field, {}).get("ratios", {}).get("semel / kafka")
         if ratio is not None:

@@ -45,7 +45,10 @@ use semel_partition::{Replica, Verifications, acks::WaitError, role::RoleChange}
 use semel_record::ProducerSnapshotEntry;
 use semel_store::{Store, produced::Work, read::FetchError};
 
-use self::append::Waiter;
+use self::{
+    append::Waiter,
+    verified::{is_worth_loading, run_check},
+};
 use crate::{
     directory::Directory,
     failure::{Failure, partition_failure},
@@ -255,17 +258,18 @@ impl Partition {
         self.read_and_load(spec, 0).map(|(read, _)| read)
     }
 
-    /// See [`Store::read_and_load`].
+    /// As [`read`](Self::read), with the slice's verified bytes if it is recent, worth a copy, and has at most `load_bytes`.
     fn read_and_load(
         &self,
         spec: &ReadSpec,
         load_bytes: u32,
     ) -> Result<(Read, Option<bytes::Bytes>), Failure> {
-        // Each round but the last notes damage, before which the next one ends.
+        let mut tries_tail = true;
+        // Each round but the first and the last notes damage, before which the next one ends.
         loop {
             let mut state = self.lock_untimed();
             state.source_start.check_read(&state.store.replica, spec.offset)?;
-            let (read, loaded) = match state.store.read_and_load(spec, load_bytes) {
+            let (read, batches) = match state.store.find(spec, std::mem::take(&mut tries_tail)) {
                 Err(FetchError::Tiered(_)) => {
                     let read = TieredLog(self).read(&state.store.replica, *spec);
                     drop(state);
@@ -273,14 +277,24 @@ impl Partition {
                 }
                 read => read.map_err(|error| ReplicaFaults(self).fetch_failed(&state.store, &error))?,
             };
-            let (Some(slice), None) = (&read.slice, &loaded) else { return Ok((read, loaded)) };
-            let (check, digests) =
-                (Integrity(self).check_due(&mut state, slice), state.store.log.digest_check(slice));
+            let Some(slice) = &read.slice else { return Ok((read, None)) };
+            let digests = state.store.log.digest_check(slice);
+            if slice.len <= load_bytes && batches.is_some_and(|count| is_worth_loading(slice.len, count)) {
+                drop(state);
+                match digests.and_then(|digests| digests.load()) {
+                    Some(bytes) => return Ok((read, Some(bytes))),
+                    None => continue,
+                }
+            }
+            let check = Integrity(self).check_due(&mut state, slice, batches.is_some());
             drop(state);
             page_in(slice);
-            if check.map_or(Ok(true), |check| Integrity(self).is_intact(&check, slice.len))?
-                && Integrity(self).matches_digests(digests, slice.len)?
-            {
+            let is_intact = check.map_or(Ok(true), |check| Integrity(self).is_intact(&check, slice.len))?
+                && match batches {
+                    Some(_) => digests.is_some_and(|digests| run_check(slice.len, || digests.passes())),
+                    None => Integrity(self).matches_digests(digests, slice.len)?,
+                };
+            if is_intact {
                 return Ok((read, None));
             }
         }

@@ -1,30 +1,30 @@
 //! The last batches of the active segment, which readers that keep up ask for.
 //!
-//! The log remembers where it wrote them and what their checksums are, so one read finds, verifies and loads them.
+//! The log remembers where it wrote them and what their checksums are, so they are found without a read, and checked with one.
 
 use std::{collections::VecDeque, sync::Arc};
 
-use bytes::Bytes;
-use semel_env::{Disk, DiskFile as _};
+use semel_env::Disk;
 use semel_model::{LeaderEpoch, Offset, OffsetRange};
 use semel_record::BatchHeader;
 
 use crate::{
-    digests::PrefixDigest,
-    head_seal::is_foreign,
-    partition::PartitionLog,
-    read::Slice,
-    scan::{CRC_START, crc_matches},
+    digests::PrefixDigest, head_seal::is_foreign, partition::PartitionLog, read::Slice, scan::crc_matches,
     segments::LogSegments,
 };
 
-const BATCHES_MAX: usize = 8;
-/// Above this size, `sendfile` is cheaper than a copy.
-const LOADED_BYTES_MAX: u32 = 32 << 10;
+/// 32 KiB. A log that is written to at the broker's limit has about a second's batches in that.
+const BATCHES_MAX: usize = 1024;
+/// What an idle log keeps.
+const BATCHES_MIN: usize = 8;
 
 /// Adjacent batches, of which the last ends the segment.
 #[derive(Debug, Default)]
-pub(crate) struct Tail(VecDeque<Written>);
+pub(crate) struct Tail {
+    batches: VecDeque<Written>,
+    /// How many have come since the last [`PartitionLog::trim_tail`].
+    new: usize,
+}
 
 /// A batch's place and checksum, and the fields that the checksum does not cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,10 +51,11 @@ impl Written {
 
 impl Tail {
     pub(crate) fn push(&mut self, position: u32, header: &BatchHeader) {
-        if self.0.len() == BATCHES_MAX {
-            self.0.pop_front();
+        if self.batches.len() == BATCHES_MAX {
+            self.batches.pop_front();
         }
-        self.0.push_back(Written::new(position, header));
+        self.batches.push_back(Written::new(position, header));
+        self.new += 1;
     }
 
     /// The digests before and after a slice of these batches, counted from its start. Its check then reads no other header.
@@ -69,42 +70,46 @@ impl Tail {
         (end.position == start.position + slice.len).then_some((start, end))
     }
 
+    /// Empty unless a batch begins at `offset`.
     fn starting_at(&self, offset: Offset) -> impl Iterator<Item = &Written> + Clone {
-        self.0.iter().skip_while(move |batch| batch.base_offset != offset)
+        let found = self.batches.binary_search_by_key(&offset, |batch| batch.base_offset);
+        self.batches.range(found.unwrap_or(self.batches.len())..)
     }
 }
 
 impl<D: Disk> PartitionLog<D> {
-    /// The batches that fill `offset..bound`, verified and in memory, if they are small and among the last ones appended.
+    /// What [`read`](Self::read) would return, and the number of its batches, if they are among the last ones appended.
     ///
-    /// `None` in every other case, including damage and errors, which [`read`](Self::read) and the check of its slice then report.
+    /// It reads nothing, so the slice must pass its [`digest_check`](Self::digest_check). If not, `read` finds out why.
     #[doc(hidden)]
-    pub fn read_tail(&self, offset: Offset, max_bytes: u32, bound: Offset) -> Option<(Slice<D>, Bytes)> {
-        let mut batches =
-            self.segments.active.tail.starting_at(offset).take_while(|batch| batch.next_offset <= bound);
-        let position = batches.clone().next()?.position;
-        let last = batches.clone().last().filter(|last| last.next_offset == bound)?;
-        let len = last.position + last.size - position;
-        if len > max_bytes.min(LOADED_BYTES_MAX)
-            || offset < self.log_start_offset
-            || !self.segments.corrupt.lock().is_empty()
-        {
+    pub fn find_in_tail(&self, offset: Offset, max_bytes: u32, bound: Offset) -> Option<(Slice<D>, u32)> {
+        let Tail { batches, .. } = &self.segments.active.tail;
+        let start = batches.partition_point(|batch| batch.next_offset <= offset);
+        let first = batches.get(start).filter(|first| first.base_offset <= offset)?;
+        let limit = first.position.saturating_add(max_bytes);
+        let end = batches
+            .partition_point(|batch| batch.next_offset <= bound && batch.position + batch.size <= limit);
+        if end <= start || offset < self.log_start_offset || !self.segments.corrupt.lock().is_empty() {
             return None;
         }
-        let mut bytes = vec![0; len as usize];
-        self.segments.active.file.read_exact_at(&mut bytes, position.into()).ok()?;
-        let is_intact = batches.all(|batch| {
-            let bytes = &bytes[(batch.position - position) as usize..][..batch.size as usize];
-            let is_intact =
-                batch.has_header(bytes) && crc32c::crc32c(&bytes[CRC_START as usize..]) == batch.crc;
-            if !is_intact && let Ok(header) = BatchHeader::parse(bytes) {
-                note_if_replaced(&self.segments, batch.position, &header);
-            }
-            is_intact
-        });
-        let (file, position) = (Arc::clone(&self.segments.active.file), position.into());
-        is_intact
-            .then(|| (Slice { file, position, len, start_offset: offset, next_offset: bound }, bytes.into()))
+        let last = &batches[end - 1];
+        let slice = Slice {
+            file: Arc::clone(&self.segments.active.file),
+            position: first.position.into(),
+            len: last.position + last.size - first.position,
+            start_offset: first.base_offset,
+            next_offset: last.next_offset,
+        };
+        Some((slice, (end - start) as u32))
+    }
+
+    /// Forgets the places of the batches that were appended before the previous call. To be called every few seconds.
+    #[doc(hidden)]
+    pub fn trim_tail(&mut self) {
+        let Tail { batches, new } = &mut self.segments.active.tail;
+        let kept = std::mem::take(new).max(BATCHES_MIN);
+        batches.drain(..batches.len().saturating_sub(kept));
+        batches.shrink_to(2 * kept);
     }
 
     /// Whether `bytes` have the headers that this log recently appended from `offset` on. Then they are not another log's.
@@ -140,43 +145,72 @@ mod tests {
     use super::*;
     use crate::tests::{NOW, append, batch, disk, file, fill, fresh, overwrite, path, small};
 
+    fn load<D: Disk>(
+        log: &PartitionLog<D>,
+        offset: Offset,
+        max_bytes: u32,
+        bound: Offset,
+    ) -> Option<(Slice<D>, bytes::Bytes)> {
+        let (slice, _) = log.find_in_tail(offset, max_bytes, bound)?;
+        log.digest_check(&slice)?.load().map(|bytes| (slice, bytes))
+    }
+
     proptest::proptest! {
         #[test]
         fn it_agrees_with_an_ordinary_read(steps in proptest::collection::vec((1..4_usize, 0..30_i64), 1..30), max_bytes in 100..900_u32) {
             let mut log = fresh(&disk(1), small());
             for (records, cut) in steps {
                 let last = append(&mut log, &batch(cut, records, 3)).unwrap();
-                assert!(log.read_tail(last.base_offset, 1000, last.log_end_offset).is_some());
+                assert!(load(&log, last.base_offset, 1000, last.log_end_offset).is_some());
                 let end = last.log_end_offset.get();
                 if cut < 6 {
                     log.truncate_to(Offset((end - cut).max(0)), NOW).unwrap();
+                } else if cut > 20 {
+                    log.trim_tail();
                 }
                 for (offset, bound) in (0..end).flat_map(|at| (at..=end).map(move |bound| (Offset(at), Offset(bound)))) {
-                    let Some((slice, bytes)) = log.read_tail(offset, max_bytes, bound) else { continue };
+                    let Some((found, _)) = log.find_in_tail(offset, max_bytes, bound) else { continue };
                     let expected = log.read(offset, max_bytes, bound, false).unwrap();
-                    assert_eq!((slice.position, slice.next_offset), (expected.position, expected.next_offset));
-                    assert_eq!(bytes, expected.read().unwrap());
+                    let place = |slice: &Slice<_>| (slice.position, slice.len, slice.start_offset, slice.next_offset);
+                    assert_eq!(place(&found), place(&expected));
+                    assert_eq!(load(&log, offset, max_bytes, bound).unwrap().1, expected.read().unwrap());
                 }
             }
         }
     }
 
     #[test]
-    fn an_intact_batch_in_the_place_of_a_recent_one_is_damage() {
-        for loads in [false, true] {
-            let (own, other, segment) = (disk(1), disk(2), path(0, "log"));
-            let (mut log, mut twin) = (fresh(&own, small()), fresh(&other, small()));
-            fill(&mut log, 2);
-            fill(&mut twin, 1);
-            append(&mut twin, &batch(5, 2, 20)).unwrap();
-            overwrite(&own, &segment, &file(&other, &segment));
-            if loads {
-                assert!(log.read_tail(Offset(0), 1000, Offset(4)).is_none());
-            } else {
-                assert!(log.read(Offset(2), 1000, Offset(4), true).is_err());
-            }
-            assert_eq!(log.corrupt_ranges(), [OffsetRange { start: Offset(0), end: Offset(4) }]);
+    fn a_busy_log_remembers_many_batches_and_an_idle_one_few() {
+        let mut log = fresh(
+            &disk(1),
+            crate::Config { segment_bytes: 1 << 20, segment_index_bytes: 1 << 20, ..small() },
+        );
+        fill(&mut log, 1100);
+        let mut counts = Vec::new();
+        for _ in 0..3 {
+            let end = log.log_end_offset();
+            counts.extend(
+                (0..end.get())
+                    .find_map(|at| log.find_in_tail(Offset(at), u32::MAX, end))
+                    .map(|(_, count)| count),
+            );
+            log.trim_tail();
         }
+        assert_eq!(counts, [1024, 1024, 8]);
+        assert!(log.segments.active.tail.batches.capacity() < 32);
+    }
+
+    #[test]
+    fn an_intact_batch_in_the_place_of_a_recent_one_is_damage() {
+        let (own, other, segment) = (disk(1), disk(2), path(0, "log"));
+        let (mut log, mut twin) = (fresh(&own, small()), fresh(&other, small()));
+        fill(&mut log, 2);
+        fill(&mut twin, 1);
+        append(&mut twin, &batch(5, 2, 20)).unwrap();
+        overwrite(&own, &segment, &file(&other, &segment));
+        assert!(load(&log, Offset(0), 1000, Offset(4)).is_none());
+        assert!(log.read(Offset(2), 1000, Offset(4), true).is_err());
+        assert_eq!(log.corrupt_ranges(), [OffsetRange { start: Offset(0), end: Offset(4) }]);
     }
 
     #[test]
@@ -189,12 +223,12 @@ mod tests {
             let mut damaged = intact.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
             overwrite(&own, &segment, &damaged);
-            assert!(log.read_tail(Offset(0), 1000, Offset(4)).is_none(), "bit {bit}");
+            assert!(load(&log, Offset(0), 1000, Offset(4)).is_none(), "bit {bit}");
         }
         append(&mut fresh(&other, small()), &batch(5, 2, 20)).unwrap();
         for (bytes, is_own) in [(file(&other, &segment), false), (intact, true)] {
             overwrite(&own, &segment, &bytes);
-            assert_eq!(log.read_tail(Offset(0), 1000, Offset(2)).is_some(), is_own);
+            assert_eq!(load(&log, Offset(0), 1000, Offset(2)).is_some(), is_own);
             assert_eq!(log.has_appended(Offset(0), &bytes), is_own);
         }
     }

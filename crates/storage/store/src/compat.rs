@@ -50,7 +50,7 @@ impl<D: Disk> Store<D> {
 
     /// Finds what a reader may see at an offset. Reads no records.
     pub fn read(&mut self, spec: &ReadSpec) -> Result<Read<D>, FetchError> {
-        self.read_and_load(spec, 0).map(|(read, _)| read)
+        self.find(spec, false).map(|(read, _)| read)
     }
 
     /// The leader's response to an in-sync follower that begins to follow from `tip`. Errors: those of a leader's epoch check.

@@ -59,6 +59,18 @@ impl<D: Disk> Store<D> {
         next: Offset,
         max_bytes: u32,
     ) -> Result<Fed<D>, FetchError> {
+        self.find_for_follower(leader_epoch, next, max_bytes, false)
+    }
+
+    /// As [`feed`](Self::feed). With `tries_tail`, the caller has to check the slice: see [`semel_log::PartitionLog::find_in_tail`].
+    #[doc(hidden)]
+    pub fn find_for_follower(
+        &mut self,
+        leader_epoch: LeaderEpoch,
+        next: Offset,
+        max_bytes: u32,
+        tries_tail: bool,
+    ) -> Result<Fed<D>, FetchError> {
         self.replica.validate_fetch_epoch(Some(leader_epoch), ServedBy::Leader)?;
         self.enforce_invariants()?;
         let log_end_offset = self.replica.log_end_offset();
@@ -72,7 +84,8 @@ impl<D: Disk> Store<D> {
                 keys_removed_below,
             });
         }
-        let slice = self.read_for_follower(next, max_bytes)?;
+        let recent = tries_tail.then(|| self.log.find_in_tail(next, max_bytes, log_end_offset)).flatten();
+        let slice = recent.map_or_else(|| self.read_for_follower(next, max_bytes), |(slice, _)| Ok(slice))?;
         self.enforce(check_after_read(&slice, next, log_end_offset))?;
         Ok(Fed {
             slice: (!slice.is_empty()).then_some(slice),

@@ -1,6 +1,5 @@
 //! A consumer's fetch from one partition.
 
-use bytes::Bytes;
 use semel_env::Disk;
 use semel_kafka_wire::ErrorCode;
 use semel_log::{AbortedTransaction, Reach, ReadError, Slice};
@@ -104,13 +103,11 @@ impl FetchError {
 }
 
 impl<D: Disk> Store<D> {
-    /// Finds what a reader may see at an offset, with the slice's verified bytes if it is in the log's tail and has at most `load_bytes`.
+    /// Finds what a reader may see at an offset, and the number of the slice's batches if it comes from the log's tail.
+    ///
+    /// With `tries_tail`, the caller has to check the slice: see [`semel_log::PartitionLog::find_in_tail`].
     #[doc(hidden)]
-    pub fn read_and_load(
-        &mut self,
-        spec: &ReadSpec,
-        load_bytes: u32,
-    ) -> Result<(Read<D>, Option<Bytes>), FetchError> {
+    pub fn find(&mut self, spec: &ReadSpec, tries_tail: bool) -> Result<(Read<D>, Option<u32>), FetchError> {
         self.replica.validate_fetch_epoch(spec.leader_epoch, spec.served_by)?;
         self.enforce_invariants()?;
         if !spec.is_proven && self.replica.may_lie_with_a_successor(spec.offset) {
@@ -123,7 +120,7 @@ impl<D: Disk> Store<D> {
             return Ok((self.read_result(None, bound, Vec::new()), None));
         }
         self.check_local(spec.offset)?;
-        let (slice, loaded) = self.slice(spec, bound, load_bytes).map_err(|error| {
+        let (slice, batches) = self.slice(spec, bound, tries_tail).map_err(|error| {
             let has_others = self.replica.isr().is_none_or(|isr| isr.len() > 1);
             if has_others { FetchError::ReplicatedLog(error) } else { FetchError::Log(error) }
         })?;
@@ -136,15 +133,15 @@ impl<D: Disk> Store<D> {
             }
             _ => Vec::new(),
         };
-        Ok((self.read_result(slice, bound, aborted), loaded))
+        Ok((self.read_result(slice, bound, aborted), batches))
     }
 
     fn slice(
         &self,
         spec: &ReadSpec,
         mut bound: Offset,
-        load_bytes: u32,
-    ) -> Result<(Slice<D>, Option<Bytes>), ReadError> {
+        tries_tail: bool,
+    ) -> Result<(Slice<D>, Option<u32>), ReadError> {
         if spec.isolation == Isolation::ReadCommitted
             && spec.offset >= self.log.log_start_offset()
             && let Some(undecided) = self.log.undecided_range(spec.offset)?
@@ -154,8 +151,8 @@ impl<D: Disk> Store<D> {
             }
             bound = bound.min(undecided.start);
         }
-        Ok(match self.log.read_tail(spec.offset, spec.max_bytes.min(load_bytes), bound) {
-            Some((slice, bytes)) => (slice, Some(bytes)),
+        Ok(match tries_tail.then(|| self.log.find_in_tail(spec.offset, spec.max_bytes, bound)).flatten() {
+            Some((slice, batches)) => (slice, Some(batches)),
             None => (self.log.read(spec.offset, spec.max_bytes, bound, spec.at_least_one)?, None),
         })
     }

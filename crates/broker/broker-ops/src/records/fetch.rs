@@ -16,8 +16,9 @@ use tokio::{sync::Notify, time::Instant};
 use super::{Records, TopicRef, TopicRights};
 use crate::{activity::Refused, context::RequestContext};
 
-/// Only the start of a response may be in memory, because a slow reader holds it for long.
-const LOADED_BYTES_MAX: u32 = 256 << 10;
+/// A slow reader holds a response for long. So beyond its start, records are in memory only within a budget.
+const UNCHARGED_BYTES: u32 = 256 << 10;
+pub(super) const LOADED_BYTES_MAX: usize = 32 << 20;
 
 /// The bounds of a fetch.
 #[derive(Clone, Debug)]
@@ -270,6 +271,7 @@ impl Fetch {
             (!rights.is_unchanged(&self.rights.rights)).then(|| TopicRights::new(rights, Operation::Read));
         let _timed = self.records.quotas.time(&self.context);
         let (mut splices, mut is_loading) = (BTreeMap::new(), false);
+        let mut has_budget = self.at_holes.is_some() && !self.records.loaded.of(&self.context).is_exhausted();
         let results = self.targets.iter().enumerate().map(|(index, (partition, position))| {
             let spec = ReadSpec {
                 offset: position.offset,
@@ -285,8 +287,18 @@ impl Fetch {
                     .as_mut()
                     .map_or(Ok(()), |rights| rights.require(partition))
                     .map_err(Denied::unnamed)?;
+                let uncharged = UNCHARGED_BYTES.saturating_sub(bytes);
                 let (fetched, splice) =
-                    self.read_one(partition, &spec, LOADED_BYTES_MAX.saturating_sub(bytes))?;
+                    self.read_one(partition, &spec, if has_budget { u32::MAX } else { uncharged })?;
+                let splice = splice.map(|splice| {
+                    if splice.size() <= uncharged {
+                        return splice;
+                    }
+                    let share = self.records.loaded.of(&self.context);
+                    let splice = splice.charged(|bytes| share.charge(bytes));
+                    has_budget = !share.is_exhausted();
+                    splice
+                });
                 splices.extend(splice.map(|splice| (index, splice)));
                 Ok(fetched)
             });

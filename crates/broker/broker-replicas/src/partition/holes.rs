@@ -7,6 +7,7 @@
 use std::{collections::BTreeMap, io};
 
 use bytes::Bytes;
+use semel_budget::Permit;
 use semel_env::DiskFile as _;
 use semel_model::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use semel_record::{
@@ -42,6 +43,17 @@ pub struct Splice {
     tail: Bytes,
 }
 
+struct Charged {
+    bytes: Bytes,
+    _permit: Permit,
+}
+
+impl AsRef<[u8]> for Charged {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
 /// Runs of holes that were walked in one leadership, so that a consumer who waits before one does not walk it at each fetch.
 #[derive(Debug, Default)]
 pub(super) struct KnownHoles {
@@ -58,6 +70,14 @@ impl Splice {
     #[must_use]
     pub fn size(&self) -> u32 {
         self.stored_size() + self.tail.len() as u32
+    }
+
+    /// Keeps `permit` for as long as its bytes are in memory. It is told their number.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn charged(self, permit: impl FnOnce(usize) -> Permit) -> Self {
+        let _permit = permit(self.tail.len());
+        Self { tail: Bytes::from_owner(Charged { bytes: self.tail, _permit }), ..self }
     }
 
     /// Its bytes, if all of them are in memory.

@@ -49,7 +49,7 @@ impl RecordCounter<'_> {
             let spec = ReadSpec::new(count.next, SLICE_BYTES, isolation);
             let (read, _) = {
                 let mut state = self.0.lock_untimed();
-                match state.store.read_and_load(&spec, 0) {
+                match state.store.find(&spec, false) {
                     Err(FetchError::Tiered(_)) => {
                         // An exact count would download the whole lag.
                         let local_start = state.store.log.log_start_offset().min(end);

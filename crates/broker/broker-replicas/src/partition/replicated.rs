@@ -152,7 +152,7 @@ impl Partition {
         let mut state = self.lock_untimed();
         let fed = state
             .store
-            .feed(leader_epoch, next, max_bytes)
+            .find_for_follower(leader_epoch, next, max_bytes, true)
             .map_err(|error| ReplicaFaults(self).fetch_failed(&state.store, &error))?;
         drop(state);
         fed.slice.iter().for_each(page_in);

@@ -38,6 +38,7 @@ impl Upkeep<'_> {
         let State { recent, store, moved_keys, retired, .. } = &mut *self.0.lock_untimed();
         moved_keys.fenced.age(now);
         recent.age(store.log.log_end_offset(), now);
+        store.log.trim_tail();
         if !*retired && recent.start < store.log.log_end_offset() && store.log.rescue_unlinked() {
             self.0.directory().attention.call(Call::Heal);
         }

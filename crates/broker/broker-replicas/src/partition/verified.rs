@@ -3,7 +3,7 @@
 //! Records leave for consumers by `sendfile`, unread. Those that may have come from the disk are always checked. Recent ones were
 //! checked when they were appended and are still in the page cache, so a budget bounds their checks: on a quiet broker, all are made.
 //! A consumer that is stuck at a batch has a budget of its own. What coordinators read is always checked, and so is what a follower
-//! could not check itself. So are the small slices that are loaded from a log's tail. Headers are always compared with the digest,
+//! could not check itself. So are the slices of small batches that are loaded from a log's tail. Headers are always compared with the digest,
 //! because a consumer can verify a checksum itself, but not an offset or that a batch is this partition's.
 
 use std::{io, time::Duration};
@@ -100,15 +100,20 @@ impl Integrity<'_> {
         Ok(true)
     }
 
-    /// The check of what a consumer is about to get, if one is due.
-    pub(super) fn check_due(&self, state: &mut State, slice: &Slice) -> Option<Scrub<RealDisk>> {
+    /// The check of what a consumer is about to get, if one is due. For a slice from the log's tail, the digest shows an overwritten file.
+    pub(super) fn check_due(
+        &self,
+        state: &mut State,
+        slice: &Slice,
+        is_in_tail: bool,
+    ) -> Option<Scrub<RealDisk>> {
         let (now, checks) = (self.0.clock.monotonic(), &self.0.metrics.read_checks);
         let is_repeated = state.lowest_fetch.is_repeated(slice.start_offset, now);
         let is_due = self.0.topic.is_internal()
             || slice.start_offset < state.recent.start
             || checks.any.take(now, slice.len)
             || is_repeated && checks.repeated.take(now, slice.len)
-            || state.store.log.is_overwritten(slice);
+            || !is_in_tail && state.store.log.is_overwritten(slice);
         is_due.then(|| state.store.log.scrub_slice(slice))
     }
 
@@ -164,7 +169,12 @@ impl Integrity<'_> {
     }
 }
 
-fn run_check<T>(bytes: u32, check: impl FnOnce() -> T) -> T {
+/// Whether one read of a slice is cheaper than the check of its headers and `sendfile`. That check reads all of small batches.
+pub(super) const fn is_worth_loading(bytes: u32, batches: u32) -> bool {
+    bytes <= 32 << 10 || bytes <= IN_PLACE_BYTES_MAX && bytes / batches <= 9 << 10
+}
+
+pub(super) fn run_check<T>(bytes: u32, check: impl FnOnce() -> T) -> T {
     if bytes > IN_PLACE_BYTES_MAX { blocking(check) } else { check() }
 }
 

@@ -52,11 +52,14 @@ fn a_read_notices_another_logs_batch_anywhere() {
             log = open(&disk, config(), clean(Offset(30))).0;
         }
         let passes = |log: &Log, at| {
-            log.digest_check(&log.read(Offset(at), 1, Offset(30), true).unwrap()).unwrap().passes()
+            log.read(Offset(at), 1, Offset(30), true)
+                .is_ok_and(|slice| log.digest_check(&slice).unwrap().passes())
         };
         assert!((0..30).all(|at| passes(&log, at)), "case {case}");
         overwrite(&disk, &path(0, "log"), &file(&other, &path(0, "log")));
-        assert_eq!((passes(&log, 15), passes(&log, 0)), (false, is_large), "case {case}");
+        // The check of a batch in the tail covers no other.
+        let is_in_tail = !(is_cut || is_closed || restarts);
+        assert_eq!((passes(&log, 0), passes(&log, 15)), (is_large || is_in_tail, false), "case {case}");
         scrub(&mut log);
         assert!(log.read(Offset(15), 1, Offset(30), true).is_err(), "case {case}");
         for known in [unclean, unclean, clean] {
