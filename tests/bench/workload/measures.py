@@ -105,7 +105,8 @@ def limit(fleet: Fleet, partitions: int, batch_records: int) -> Measure:
 
 def commits(brokers: int, workers: int, transforms: bool) -> Measure:
     about = f"{brokers} broker(s), {workers} producer(s) that commit ten records over 12 partitions"
-    measure = Measure(f"commits-{brokers}b-{workers}w", about, Fleet(brokers, is_tuned=True), 12, 0, 0, workers=workers, transforms=transforms)
+    fleet = Fleet(brokers, is_tuned=True)
+    measure = Measure(f"commits-{brokers}b-{workers}w", about, fleet, 12, 0, 0, workers=workers, transforms=transforms)
     return measure.variant("transform", "with the offsets of their input") if transforms else measure
 
 

@@ -68,7 +68,7 @@ def names(measure: Measure, options: Namespace) -> list[str]:
         return [] if options.baseline or options.kafka_only else ["semel", acls.SIDE]
     if options.baseline:
         return ["semel", "baseline"] if options.quick else ["semel", "baseline", "semel-os", "baseline-os"]
-    only_fsync = measure.equal_durability or (measure.has_topic_per_round or measure.workers > 0) and options.quick
+    only_fsync = measure.equal_durability or ((measure.has_topic_per_round or measure.workers > 0) and options.quick)
     semel = [] if options.kafka_only else ["semel"] if only_fsync else ["semel", "semel-os"]
     return semel if options.semel_only or measure.grpc else [*semel, "kafka"]
 

@@ -11,7 +11,8 @@ UNITS = {"ack_p50_ms": "ms ack p50", "ack_p99_ms": "ms ack p99", "commit_p50_ms"
          "ack_p999_ms": "ms ack p99.9", "consumer_lag_ms": "ms final lag",
          "mb_per_s": "MB/s", "cpu_s_per_gb": "CPU-s/GB", "replay_mb_per_s": "MB/s replayed",
          "read_per_byte": "read / byte", "written_per_byte": "written / byte", "calls_per_kb": "I/O calls / KB",
-         "commits_per_s": "commits/s", "visible_p50_ms": "ms seen p50", "visible_p99_ms": "ms seen p99", "cpu_ms_per_commit": "CPU-ms/commit"}
+         "commits_per_s": "commits/s", "visible_p50_ms": "ms seen p50", "visible_p99_ms": "ms seen p99",
+         "cpu_ms_per_commit": "CPU-ms/commit"}
 # Ratios, each as (numerator, denominator).
 PAIRS = [("semel", "kafka"), ("semel", "baseline"), ("semel-os", "baseline-os"), ("semel", "semel-os"), (acls.SIDE, "semel")]
 # Semel with fsync over Kafka without: (bound, whether it is an upper one).
@@ -81,9 +82,10 @@ def targets(name: str, result: Result) -> Iterator[dict[str, Any]]:
     if measure.get("is_limit"):
         rate, cpu = LIMIT_AIMS[measure["batch_records"]]
         aims = {"mb_per_s": (rate, False), "cpu_s_per_gb": (cpu, True)}
+        kind = "must" if measure["fleet"]["brokers"] == 1 else "aim"
         for field in ("read_per_byte", "written_per_byte"):
             if ours := summary[field]["sides"].get("semel"):
-                yield verdict(f"{'must' if measure['fleet']['brokers'] == 1 else 'aim'}: {name} {field}", ours["median"], IO_PER_BYTE_MAX, True)
+                yield verdict(f"{kind}: {name} {field}", ours["median"], IO_PER_BYTE_MAX, True)
     for field, (bound, upper) in aims.items():
         ratio = summary.get(field, {}).get("ratios", {}).get("semel / kafka")
         if ratio is not None:
