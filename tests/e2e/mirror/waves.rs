@@ -14,7 +14,9 @@ fn a_group_has_one_owner_and_a_later_wave_takes_the_remaining_topics() -> Result
     }
     source.semel("group reset-offsets biller --topic orders --to beginning --yes")?.ok()?;
     ensure!(clusters.create("shop", "orders", &[])?["created"] == true);
-    json(target, &["mirror", "cutover", "shop", "--quiet-for", "100ms"])?;
+    source.semel("group reset-offsets biller --topic scratch --to beginning --yes")?.ok()?;
+    let moved = json(target, &["mirror", "cutover", "shop", "--quiet-for", "100ms"])?;
+    ensure!(moved["evidence"]["warnings"].to_string().contains("biller in scratch"), "{moved}");
     let owner = target.semel("config get semel.mirror.owner --group biller")?.ok()?;
     ensure!(owner.contains(" here orders=0"), "{owner}");
 
@@ -58,7 +60,10 @@ fn a_moved_group_keeps_its_position_through_a_new_copy_and_a_tidied_source() -> 
     let kept = || target.semel("config get semel.mirror.positions --group biller")?.ok();
     ensure!(kept()?.contains(" 0=7"), "{}", kept()?);
     ensure!(clusters.create("orders", "orders", &[])?["created"] == true);
-    let status = json(target, &["mirror", "describe", "orders"])?;
+    let status = wait::until("a supervisor", LIMIT, || {
+        Ok(Some(json(target, &["mirror", "describe", "orders"])?)
+            .filter(|status| !status["copied"].is_null()))
+    })?;
     ensure!(status["problems"].to_string().contains("biller") || !kept()?.contains(" 0=7"), "{status}");
     wait::until("the positions to be forgotten", LIMIT, || Ok((!kept()?.contains(" 0=7")).then_some(())))?;
     let group = json(target, &["group", "describe", "biller"])?;
@@ -89,8 +94,8 @@ fn a_group_that_a_rollback_took_along_keeps_its_position_here_too() -> Result<()
     json(target, &["mirror", "delete", "shop", "--delete-topics", "--yes"])?;
     ensure!(clusters.create("shop", "orders", &[])?["created"] == true);
     wait::until("a mirror that names no group", LIMIT, || {
-        Ok((!json(target, &["mirror", "describe", "shop"])?["problems"].to_string().contains("biller"))
-            .then_some(()))
+        let status = json(target, &["mirror", "describe", "shop"])?;
+        Ok((!status["copied"].is_null() && !status["problems"].to_string().contains("biller")).then_some(()))
     })?;
     let group = json(target, &["group", "describe", "biller"])?;
     ensure!(group.to_string().contains("\"committed\":7"), "{group}");

@@ -325,7 +325,7 @@ service!(
             Ok(Response::new(internal::ReportMirrorResponse {
                 partitions: partitions.into_iter().map(reports::encode).collect(),
                 copied: status.as_ref().map(|status| status.copied),
-                problems: status.unwrap_or_default().problems,
+                problems: status.map(|status| status.all_problems(&mirrors.node.image(), &name)).unwrap_or_default(),
             }))
         }
 

@@ -5,7 +5,6 @@ use semel_metadata::{
     ClusterImage, Topic,
     mirror::{Mirror, MirroredTopic},
 };
-use semel_mirror::catalog::{kept, some_of};
 use semel_proto::mirror_v1 as pb;
 
 use crate::{
@@ -26,16 +25,13 @@ pub(crate) async fn describe(
         .collect();
     topics.sort_unstable_by(|one, other| one.name.cmp(&other.name));
     let errors = if mirror.spec.paused { Vec::new() } else { reports.errors(image) };
-    let waiting = Vec::from_iter(kept::waiting(image, name));
-    let text = "do not run these groups here until the new copies have their offsets";
-    let waiting = Vec::from_iter((!waiting.is_empty()).then(|| format!("{text}: {}", some_of(waiting))));
     pb::MirrorStatus {
         name: name.to_owned(),
         spec: Some(mirror.spec.clone().into()),
         phase: pb::Phase::from(mirror.phase).into(),
         source_cluster_id: mirror.source_cluster_id.clone(),
         topics,
-        problems: [reports.problems, errors, waiting].concat(),
+        problems: [reports.problems, errors].concat(),
         alarm: mirror.alarm.clone().unwrap_or_default(),
         evidence: pb::Evidence::decode(&*mirror.evidence).ok().filter(|_| !mirror.evidence.is_empty()),
         copied: reports.copied,

@@ -287,6 +287,7 @@ fn report(to: Side, outcomes: BTreeMap<&str, Outcome>) -> Result<GroupsCopied, S
     for (id, outcome) in outcomes {
         copied.in_sync += usize::from(outcome <= Outcome::Copied(Standing::MovedBack));
         copied.blocked.extend((outcome == Outcome::Copied(Standing::Blocked)).then(|| id.to_owned()));
+        copied.behind.extend((outcome == Outcome::Copied(Standing::Behind)).then(|| id.to_owned()));
         copied.returned.extend((outcome == Outcome::Copied(Standing::Returned)).then(|| id.to_owned()));
         by_outcome.entry(outcome).or_default().push(id);
     }

@@ -134,7 +134,7 @@ impl Coordinators<'_> {
         self.store(SEMEL_MIRROR_POSITIONS.name(), values).await
     }
 
-    pub(super) fn is_here(self, image: &ClusterImage, id: &str) -> bool {
+    pub(crate) fn is_here(self, image: &ClusterImage, id: &str) -> bool {
         matches!(Owner::of(image, self.source_id(), id), Some(Owner::Here(_)))
     }
 

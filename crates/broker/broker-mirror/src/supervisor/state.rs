@@ -1,11 +1,18 @@
 //! What a supervisor remembers, and how it looks at the source.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use semel_kafka_client::{Cluster, Metadata, Position, Target, TopicMetadata};
-use semel_metadata::ClusterImage;
-use semel_mirror::proof::SourceEnd;
+use semel_metadata::{ClusterImage, mirror::Phase};
+use semel_mirror::{
+    catalog::{kept, owners::topics_owned_by, some_of},
+    proof::SourceEnd,
+};
 use semel_model::{LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 use semel_proto::mirror_v1::Copied;
 
@@ -20,6 +27,27 @@ use crate::{
 pub(crate) struct Status {
     pub(crate) problems: Vec<String>,
     pub(crate) copied: Copied,
+    /// The groups that have moved here, and lack offsets on the mirror's topics. `None` until a round has looked at all of those.
+    pub(super) waiting_groups: Option<Vec<String>>,
+}
+
+impl Status {
+    /// With the groups that must not start here yet. Those are no trouble for the mirror itself.
+    pub(crate) fn all_problems(mut self, image: &ClusterImage, name: &str) -> Vec<String> {
+        let known = self.waiting_groups.iter().flatten().map(String::as_str);
+        let waiting = BTreeSet::from_iter(known.chain(kept::waiting(image, name)));
+        let is_later_wave =
+            image.mirror(name).is_some_and(|mirror| mirror.phase == Phase::Copying && !mirror.spec.paused)
+                && image.topics_of_mirror(name).next().is_some()
+                && !topics_owned_by(image, Side::Here).is_empty();
+        if !waiting.is_empty() {
+            let text = "do not run these groups here until the new copies have their offsets";
+            self.problems.push(format!("{text}: {}", some_of(waiting)));
+        } else if self.waiting_groups.is_none() && is_later_wave {
+            self.problems.push("the groups' offsets have not been copied yet".to_owned());
+        }
+        self.problems
+    }
 }
 
 /// Times are monotonic.

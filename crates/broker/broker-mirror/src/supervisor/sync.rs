@@ -173,6 +173,10 @@ impl Supervisor {
         let here = Coordinators { node: &self.node, cluster: &self.source, side: Side::Here };
         let ends = common_ends(image, &self.name, &reports.partitions);
         let copied = self.groups.copy(here, &groups, &ends, CopyMode::Follow).await?;
+        let is_complete =
+            !own.is_empty() && own.len() == self.node.image().topics_of_mirror(&self.name).count();
+        let waiting = copied.behind.iter().chain(&copied.blocked).filter(|id| here.is_here(&owners, id));
+        self.status.lock().waiting_groups = is_complete.then(|| waiting.cloned().collect());
         here.forget_kept(&self.name, &groups).await?;
         if !is_promoted {
             self.status.lock().copied.groups = copied.in_sync as i32;

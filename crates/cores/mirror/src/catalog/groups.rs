@@ -1,6 +1,6 @@
 //! The groups whose offsets a mirror copies.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 use semel_metadata::ClusterImage;
 use semel_model::{Offset, TopicId, TopicPartition};
@@ -157,11 +157,11 @@ impl Groups {
         let (offsets, copies) =
             (self.offsets.entry(id.to_owned()).or_default(), self.copies.entry(id.to_owned()).or_default());
         for (partition, committed) in kept.offsets {
-            if !offsets.contains_key(&partition) {
+            if let Entry::Vacant(slot) = offsets.entry(partition.clone()) {
                 let end = self.kept_ends.entry(partition.clone()).or_insert(committed.offset);
                 *end = committed.offset.max(*end);
-                copies.insert(partition.clone());
-                offsets.insert(partition, committed);
+                copies.insert(partition);
+                slot.insert(committed);
             }
         }
     }
@@ -213,6 +213,8 @@ pub struct GroupsCopied {
     pub warnings: Vec<String>,
     /// The groups that are behind at the destination, and have members there.
     pub blocked: Vec<String>,
+    /// The groups that have read records that the destination lacks so far.
+    pub behind: Vec<String>,
     /// The groups that have read further here, and keep their offsets at the source.
     pub returned: Vec<String>,
     /// The share groups that the destination cannot have.

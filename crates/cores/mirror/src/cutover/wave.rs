@@ -79,6 +79,15 @@ pub(super) fn select(
             some_of(waiting)
         )));
     }
+    let uncopied = later.tied().filter(|_| to == Side::Here).filter_map(|id| {
+        let is_copied = |topic: &&String| later.offsets[id].keys().any(|(one, _)| one == *topic);
+        let mut others = later
+            .sums
+            .get(id)?
+            .keys()
+            .filter(|topic| !is_copied(topic) && image.topic_by_name(topic).is_none());
+        others.next().map(|topic| format!("{id} in {topic}"))
+    });
     let partial = Vec::from_iter(later.unlinked.iter().map(|(id, topic)| format!("{id} in {topic}")));
     let warnings = [
         (
@@ -86,6 +95,11 @@ pub(super) fn select(
             cut_off,
         ),
         ("These groups are still committing, and are not part of this move".to_owned(), running),
+        (
+            "These groups also read topics that no mirror copies, so do not delete them at the source"
+                .to_owned(),
+            uncopied.collect(),
+        ),
         (format!("These groups have read records that are not {to}, so do not start them there"), stranded),
         ("These groups move with their offsets on other mirrors' topics too".to_owned(), whole),
         (
