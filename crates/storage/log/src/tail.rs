@@ -125,10 +125,12 @@ impl<D: Disk> PartitionLog<D> {
     }
 }
 
-/// Notes the damage if a recent batch was replaced by another intact one, which no checksum shows.
+/// Notes the damage if one of the last batches was replaced by another intact one, which no checksum shows.
 pub(crate) fn note_if_replaced<D: Disk>(segments: &LogSegments<D>, position: u32, found: &BatchHeader) {
     let file = &*segments.active.file;
-    if let Some(written) = segments.active.tail.starting_at(found.base_offset).next()
+    // For older batches, the digests tell more closely which ones were replaced.
+    let mut last = segments.active.tail.batches.iter().rev().take(BATCHES_MIN);
+    if let Some(written) = last.find(|batch| batch.base_offset == found.base_offset)
             && written.position == position && written.crc != found.crc
             && crc_matches(file, position, found, &mut Vec::new()).unwrap_or(false)
             // The check of a slice finds that the whole segment was replaced.

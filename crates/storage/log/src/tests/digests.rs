@@ -52,8 +52,7 @@ fn a_read_notices_another_logs_batch_anywhere() {
             log = open(&disk, config(), clean(Offset(30))).0;
         }
         let passes = |log: &Log, at| {
-            log.read(Offset(at), 1, Offset(30), true)
-                .is_ok_and(|slice| log.digest_check(&slice).unwrap().passes())
+            log.digest_check(&log.read(Offset(at), 1, Offset(30), true).unwrap()).unwrap().passes()
         };
         assert!((0..30).all(|at| passes(&log, at)), "case {case}");
         overwrite(&disk, &path(0, "log"), &file(&other, &path(0, "log")));
@@ -215,7 +214,8 @@ fn a_destroyed_header_hides_no_foreign_batch() {
         };
         assert_eq!(after(&[3], 0..0), [3]);
         assert_eq!(after(&[18, 21], 19..21), [3, 18, 19, 20, 21]);
-        assert_eq!(after(&[], 43..44)[5..], Vec::from_iter(40..48));
+        // The tail vouches for each batch, so those before the foreign one are sent until that is met.
+        assert_eq!(after(&[], 43..44)[5..], Vec::from_iter(if is_closed { 40 } else { 43 }..48));
     }
 }
 
