@@ -243,7 +243,6 @@ fn a_node_that_knows_no_topics_yet_forgets_nothing() {
     expect!["fetch\n  fetch: [t-0=3]\n"].assert_eq(&world.run("fetch"));
 }
 
-/// An owner that lost the shard without knowing it has nothing open, and must not say that all is done: the log decides.
 #[test]
 fn a_mirrors_copy_lowers_only_another_copy() {
     check(expect![[r#"
@@ -259,6 +258,7 @@ fn a_mirrors_copy_lowers_only_another_copy() {
     "#]]);
 }
 
+/// An owner that lost the shard without knowing it has nothing open, and must not say that all is done: the log decides.
 #[test]
 fn every_marker_goes_to_the_log() {
     let mut world = World::new(Config::default());

@@ -351,14 +351,12 @@ mod tests {
         }
     }
 
+    fn at(offset: i64) -> Offsets {
+        Offsets::from([(("a".to_owned(), 0), Committed { offset: Offset(offset), metadata: String::new() })])
+    }
+
     #[test]
     fn another_waves_rollback_does_not_claim_a_group_that_has_gone_on_at_the_source() {
-        let at = |offset| {
-            Offsets::from([(
-                ("a".to_owned(), 0),
-                Committed { offset: Offset(offset), metadata: String::new() },
-            )])
-        };
         let groups = Groups {
             offsets: [("g".into(), at(4))].into(),
             sums: [("g".into(), sums(&at(4)))].into(),
@@ -374,12 +372,6 @@ mod tests {
 
     #[test]
     fn neither_a_copy_nor_what_was_copied_back_is_progress() {
-        let at = |offset| {
-            Offsets::from([(
-                ("a".to_owned(), 0),
-                Committed { offset: Offset(offset), metadata: String::new() },
-            )])
-        };
         let (left, all) = (Owner::Source(sums(&at(7))), Partitions::from_iter(at(0).into_keys()));
         let has_moved = |stored, here, marked: &Partitions| {
             moved_on_here(&at(5), &at(here), &copies(stored, &at(here), marked))
