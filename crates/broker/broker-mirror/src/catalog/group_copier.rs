@@ -16,11 +16,11 @@ use semel_metadata::config::broker::OFFSETS_RETENTION_MINUTES;
 use semel_mirror::catalog::{
     commits::{Commit, GroupMemory, Plan, Round, Standing},
     groups::{CopyMode, Ends, Group, Groups, GroupsCopied},
-    offsets::{COPIED_EPOCH, Committed, Rule},
+    offsets::{Committed, Rule},
     owners::{Owner, marks_copies},
     some_of,
 };
-use semel_model::Offset;
+use semel_model::{LeaderEpoch, Offset};
 
 use super::{
     Side, broker_settings,
@@ -237,7 +237,7 @@ fn commit_request(id: &str, writes: &[Commit<'_>]) -> OffsetCommitRequest {
         let partitions = writes.iter().map(|((_, index), value, mark)| OffsetCommitRequestPartition {
             partition_index: *index,
             committed_offset: value.offset.0,
-            committed_leader_epoch: if *mark { COPIED_EPOCH } else { -1 },
+            committed_leader_epoch: if *mark { LeaderEpoch::COPIED.0 } else { -1 },
             committed_metadata: Some(value.metadata.as_str().into()),
         });
         OffsetCommitRequestTopic {

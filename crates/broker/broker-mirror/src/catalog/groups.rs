@@ -17,11 +17,11 @@ use semel_metadata::{CoordinatorKind, mirror::Mirror};
 use semel_mirror::catalog::{
     groups::{Group, Groups, Offsets, Partitions, Topics},
     kept,
-    offsets::{COPIED_EPOCH, Committed},
+    offsets::Committed,
     owners::{Owner, sums},
     selection::Selection,
 };
-use semel_model::Offset;
+use semel_model::{LeaderEpoch, Offset};
 
 use super::{
     BATCH, Side,
@@ -308,7 +308,7 @@ fn gather<'a>(
             group.failed.insert(topic.to_owned(), error);
         } else if offset >= 0 {
             let metadata = metadata.unwrap_or_default().to_owned();
-            group.marked.extend((epoch == COPIED_EPOCH).then(|| (topic.to_owned(), partition)));
+            group.marked.extend((epoch == LeaderEpoch::COPIED.0).then(|| (topic.to_owned(), partition)));
             group
                 .offsets
                 .insert((topic.to_owned(), partition), Committed { offset: Offset(offset), metadata });

@@ -110,12 +110,12 @@ impl Group {
         let records = offsets
             .map(|(key, new)| {
                 // A mirror's copy rests on an earlier read, and must not undo what the group has committed since.
-                let is_copy = new.leader_epoch == COPIED_EPOCH;
+                let is_copy = new.leader_epoch == LeaderEpoch::COPIED;
                 let old =
                     (request.forward_only || is_copy).then(|| self.offsets.committed.get(&key)).flatten();
                 let further = old
                     .map(|old| &old.offset)
-                    .filter(|old| request.forward_only || old.leader_epoch != COPIED_EPOCH)
+                    .filter(|old| request.forward_only || old.leader_epoch != LeaderEpoch::COPIED)
                     .filter(|old| old.topic_id == new.topic_id && old.offset > new.offset);
                 Record::Offset { key, offset: Some(further.cloned().unwrap_or(new)) }
             })
@@ -168,9 +168,6 @@ impl Group {
         (results, kept)
     }
 }
-
-/// Marks an offset that a mirror has copied from its source.
-const COPIED_EPOCH: LeaderEpoch = LeaderEpoch(-2);
 
 impl ClassicGroup {
     fn check_commit(&self, committer: &Committer) -> Result<(), Error> {

@@ -2,9 +2,6 @@
 
 use semel_model::Offset;
 
-/// The leader epoch that marks an offset in this cluster as a copy. Clients get -1 instead.
-pub const COPIED_EPOCH: i32 = -2;
-
 /// A group's position in a partition. It has no leader epoch, because each cluster has its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
