@@ -1,6 +1,9 @@
 //! The journal's two files, written in turn.
 
-use std::path::{Path, PathBuf};
+use std::{
+    ops::Range,
+    path::{Path, PathBuf},
+};
 
 use semel_env::{Disk, DiskFile as _, Open};
 use semel_model::SplitMix64;
@@ -15,8 +18,9 @@ use crate::error::{Doing, StorageError};
 /// A file grows by zeros, ahead of its frames: most syncs then change no length, and writing needs no new room on the disk,
 /// unless its file system copies on write.
 const GROWTH: u64 = 256 << 10;
-/// The size of each write of zeros. Linux caches a file in units as large as the writes that made them, and a frame dirties whole units.
-const ZEROS: u64 = 16 << 10;
+/// The most that one call writes. Linux caches a file in units as large as the writes that made them, also after it has evicted
+/// them, and each frame dirties whole units.
+const PIECE: u64 = 16 << 10;
 /// Writes end at a page's end, or the system would first read the page.
 const PAGE: u64 = 4096;
 
@@ -135,9 +139,9 @@ impl<D: Disk> JournalFile<D> {
     fn grow(&mut self, len: u64) -> Result<(), WriteError> {
         if len > self.len {
             let len = len.next_multiple_of(GROWTH.min(len.next_power_of_two()).max(PAGE));
-            let zeros = [0; ZEROS as usize];
-            for at in (self.len..len).step_by(zeros.len()) {
-                let written = self.file.write_all_at(&zeros[..(len - at).min(ZEROS) as usize], at);
+            for piece in pieces(self.len..len) {
+                let zeros = &[0; PIECE as usize][..(piece.end - piece.start) as usize];
+                let written = self.file.write_all_at(zeros, piece.start);
                 written.doing("extend", &self.path).map_err(WriteError::Refused)?;
             }
             self.len = len;
@@ -146,9 +150,17 @@ impl<D: Disk> JournalFile<D> {
     }
 
     fn write(&self, bytes: &[u8], position: u64) -> Result<(), WriteError> {
-        self.file.write_all_at(bytes, position).doing("write", &self.path).map_err(|error| {
-            if error.is_disk_full() { WriteError::Refused(error) } else { WriteError::Failed(error) }
-        })?;
+        for piece in pieces(position..position + bytes.len() as u64) {
+            let part = &bytes[(piece.start - position) as usize..(piece.end - position) as usize];
+            self.file.write_all_at(part, piece.start).doing("write", &self.path).map_err(|error| {
+                if error.is_disk_full() { WriteError::Refused(error) } else { WriteError::Failed(error) }
+            })?;
+        }
         self.file.sync_data().doing("sync", &self.path).map_err(WriteError::Failed)
     }
+}
+
+/// A range of a file, split at the multiples of [`PIECE`].
+fn pieces(Range { start, end }: Range<u64>) -> impl Iterator<Item = Range<u64>> {
+    (start / PIECE..end.div_ceil(PIECE)).map(move |at| start.max(at * PIECE)..end.min((at + 1) * PIECE))
 }
