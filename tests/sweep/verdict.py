@@ -16,8 +16,8 @@ UNAVAILABLE = ("no_response", "no_quorum", "partitions_offline", "partitions_und
                "coordinator_unreachable", "broker_unreachable", "quorum_stalled", "partitions_not_served", "partitions_stalled",
                "shards_not_served", "partitions_recovering", "election_needed")
 FIRST_TIMEOUT_S, LAST_TIMEOUT_S = 4, 12
-# A replica that has handed over for damage waits so long before it leaves the in-sync replicas again, to be refilled.
-STEP_OUT_PAUSE_S = 60
+# A damaged replica needs so long for three more attempts to leave the in-sync replicas and be refilled.
+STEP_OUT_PAUSE_S = 25
 
 # Uses these partitions, and leaves what is wrong in the client's findings.
 Check = Callable[[list[str]], None]

@@ -96,8 +96,7 @@ pub struct Partitions {
     unsynced_trash: Mutex<Vec<(TopicId, PathBuf)>>,
     /// Directories of partitions that are gone, to be removed once their readers had time to finish.
     doomed: Mutex<Vec<(semel_model::Timestamp, Arc<Directory>, PathBuf)>>,
-    /// When replicas were last given up for damage, on the monotonic clock, and whether they led.
-    stepped_out: Mutex<BTreeMap<TopicPartition, (Duration, bool)>>,
+    stepped_out: Mutex<damaged::SteppedOut>,
     /// How many logs had known damage when housekeeping last looked.
     damaged: AtomicUsize,
     /// The missing logs among those that are being opened, which their leaders will fill. They are logged together.

@@ -2,18 +2,49 @@
 //! in-sync replicas, and it drops the damage before it follows again.
 
 use std::{
+    collections::BTreeMap,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
 use semel_metadata::ClusterImage;
+use semel_model::TopicPartition;
 use semel_partition::{RoleKind, flow::steps_out};
 
 use super::Partitions;
 use crate::partition::Partition;
 
-/// Before a replica is given up again: where each is damaged, the leadership would never rest.
-const PAUSE: Duration = Duration::from_secs(60);
+/// Before a replica is given up again. The first attempt may have come too early to refill it, such as before an election.
+const PAUSE_FIRST: Duration = Duration::from_secs(2);
+/// The pause doubles up to this: where each replica is damaged, the leadership would never rest.
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// The replicas that were recently given up for damage.
+#[derive(Debug, Default)]
+pub(super) struct SteppedOut(BTreeMap<TopicPartition, Attempt>);
+
+#[derive(Clone, Copy, Debug)]
+struct Attempt {
+    /// On the monotonic clock.
+    at: Duration,
+    pause: Duration,
+    led: bool,
+}
+
+impl SteppedOut {
+    /// Notes another attempt, unless it is too early for one.
+    fn admit(&mut self, id: TopicPartition, leads: bool, now: Duration) -> bool {
+        self.0.retain(|_, last| now < last.at + 2 * PAUSE_MAX);
+        let last = self.0.get(&id);
+        // A leader that has handed over keeps its log while only one other is in sync, and steps out once more as a follower.
+        if last.is_some_and(|last| now < last.at + last.pause && (leads || !last.led)) {
+            return false;
+        }
+        let pause = last.map_or(PAUSE_FIRST, |last| PAUSE_MAX.min(2 * last.pause));
+        self.0.insert(id, Attempt { at: now, pause, led: leads });
+        true
+    }
+}
 
 impl Partitions {
     /// How many logs here have damage that is known.
@@ -53,20 +84,41 @@ impl Partitions {
                 || matches!(role, RoleKind::Leader | RoleKind::Follower)
                     && steps_out(&damaged, log.log_end_offset(), role == RoleKind::Leader, others, minimum)
         });
-        let (now, mut recent) = (self.clock.monotonic(), self.stepped_out.lock());
-        recent.retain(|_, (at, _)| now < *at + PAUSE);
-        // A leader that has handed over keeps its log while only one other is in sync, and steps out once more as a follower.
-        let (leads, stepped_out_as) =
-            (state.leader == Some(self.me), recent.get(&partition.id).map(|(_, led)| *led));
-        if decided != Some(true) || stepped_out_as.is_some_and(|led| leads || !led) {
+        let (leads, now) = (state.leader == Some(self.me), self.clock.monotonic());
+        if decided != Some(true) || !self.stepped_out.lock().admit(partition.id, leads, now) {
             return false;
         }
-        recent.insert(partition.id, (now, leads));
         self.metrics.stepped_out.inc();
         tracing::warn!(
             partition = partition.name(),
             "log is damaged, this replica leaves the in-sync replicas"
         );
         true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use semel_model::{PartitionIndex, TopicId};
+
+    use super::*;
+
+    const ID: TopicPartition = TopicPartition { topic: TopicId::ZERO, partition: PartitionIndex(0) };
+
+    #[test]
+    fn a_replica_that_stays_damaged_tries_again_soon_and_then_once_a_minute() {
+        for leads in [false, true] {
+            let mut recent = SteppedOut::default();
+            let seconds = (0..200).chain(400..403);
+            let admitted = seconds.filter(|second| recent.admit(ID, leads, Duration::from_secs(*second)));
+            assert_eq!(Vec::from_iter(admitted), [0, 2, 6, 14, 30, 62, 122, 182, 400, 402]);
+        }
+    }
+
+    #[test]
+    fn a_leader_that_has_handed_over_steps_out_once_more_at_once() {
+        let mut recent = SteppedOut::default();
+        let admitted = [true, false, false, true].map(|leads| recent.admit(ID, leads, Duration::ZERO));
+        assert_eq!(admitted, [true, true, false, false]);
     }
 }
