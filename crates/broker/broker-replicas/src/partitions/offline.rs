@@ -11,7 +11,10 @@ use semel_model::{BrokerEpoch, Offset, TopicPartition};
 use semel_partition::{DueReports, OfflineReport, steps_aside};
 
 use super::{FoundLog, Partitions, hosted::Hosted};
-use crate::partition::{Keys, Partition, ReplicaFaults};
+use crate::{
+    flusher::Flush as _,
+    partition::{Keys, Partition, ReplicaFaults},
+};
 
 impl Partitions {
     /// Takes the partitions of failed directories offline, gives up logs that failed by themselves or are damaged, and opens what
@@ -38,7 +41,13 @@ impl Partitions {
                     tracing::warn!(partition = partition.name(), "log has failed, reopening it");
                     self.give_up(&partition);
                 }
-                Some(Health::Sound) if self.is_to_step_out(&partition, image) => self.give_up(&partition),
+                Some(Health::Sound) if self.is_to_step_out(&partition, image) => {
+                    // Recovery then has the epochs and digests of the last batches, and can't take their damage for the truth.
+                    if let Err(error) = partition.sync() {
+                        tracing::warn!(partition = partition.name(), %error, "cannot sync the damaged log");
+                    }
+                    self.give_up(&partition);
+                }
                 Some(Health::Sound) | None => {}
             }
         }

@@ -567,6 +567,25 @@ fn an_active_segment_that_was_damaged_in_a_crash_can_be_put_back() {
 }
 
 #[test]
+fn a_damaged_leader_epoch_of_the_last_batch_is_not_adopted() {
+    for point in [0, 4] {
+        let disk = disk(1);
+        let mut log = fresh(&disk, Config::default());
+        fill(&mut log, 2);
+        if point > 0 {
+            log.flush().unwrap();
+        }
+        fill(&mut log, 3);
+        disk.rot(&path(0, "log"), file(&disk, &path(0, "log")).len() as u64 / 5 * 4 + 14, 1).unwrap();
+        scrub(&mut log);
+        drop(log);
+        let (log, recovery) = open(&disk, Config::default(), unclean(Offset(point)));
+        assert_eq!(recovery.corrupt, [OffsetRange { start: Offset(8), end: Offset(10) }], "{point}");
+        assert_eq!((log.latest_epoch(), log.log_end_offset()), (LeaderEpoch(0), Offset(10)), "{point}");
+    }
+}
+
+#[test]
 fn compaction_does_not_seal_what_is_damaged() {
     let (disk, mut log, mut model) = history(true, Moment::Running);
     model.write(&mut log, 42..60);

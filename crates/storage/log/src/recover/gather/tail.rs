@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use semel_env::{Disk, DiskFile as _, Open};
+use semel_env::{Disk, DiskFile, Open};
 use semel_model::{LeaderEpoch, Offset, OffsetRange, Timestamp};
 use semel_record::BatchHeader;
 
@@ -110,7 +110,10 @@ pub(crate) fn epochs(files: &LogFiles<impl Disk>, plan: &Plan) -> Result<LeaderE
         loop {
             match headers.next() {
                 Ok(Some((_, header))) => {
-                    epochs.assign(header.leader_epoch, header.base_offset);
+                    let is_suspect = has_suspect_epoch(&header, &headers, &epochs, &plan.corrupt);
+                    if !is_suspect.map_err(|cause| files.read_failed(base_offset, cause))? {
+                        epochs.assign(header.leader_epoch, header.base_offset);
+                    }
                     next_offset = header.next_offset();
                 }
                 Err(Stop::Bad) if damaged_until(&plan.corrupt, next_offset) > next_offset => {
@@ -126,6 +129,18 @@ pub(crate) fn epochs(files: &LogFiles<impl Disk>, plan: &Plan) -> Result<LeaderE
         }
     }
     Ok(epochs)
+}
+
+/// Whether a batch in known damage is the only witness of its leader epoch. No checksum covers that, so it may be the damage.
+fn has_suspect_epoch(
+    header: &BatchHeader,
+    behind: &Headers<'_, impl DiskFile>,
+    epochs: &LeaderEpochs,
+    corrupt: &[OffsetRange],
+) -> std::io::Result<bool> {
+    Ok(damaged_until(corrupt, header.base_offset) > header.base_offset
+        && !epochs.agrees_with(header)
+        && behind.peek()?.is_none_or(|next| next.leader_epoch != header.leader_epoch))
 }
 
 struct Scanner<'a, D: Disk> {
@@ -260,6 +275,9 @@ impl<D: Disk> Scanner<'_, D> {
         before: Option<&BatchHeader>,
         headers: &Headers<'_, D::File>,
     ) -> std::io::Result<bool> {
+        if has_suspect_epoch(header, headers, &self.found.epochs, &self.corrupt)? {
+            return Ok(false);
+        }
         let Some(point) = self.plan.known.recovery_point else { return Ok(true) };
         if header.next_offset() <= point {
             return Ok(!self.plan.are_epochs_sealed() || self.found.epochs.agrees_with(header));
