@@ -70,6 +70,25 @@ fn a_leader_whose_reader_meets_damage_hands_over_and_is_refilled() -> Result<()>
 }
 
 #[test]
+fn a_damaged_leader_epoch_in_the_newest_batch_is_mended() -> Result<()> {
+    let cluster = Cluster::of(1, 3, &[])?;
+    let mut conn = Conn::open(cluster.kafka())?;
+    for topic in ["t", "u"] {
+        cluster.semel(30, &["topic", "create", topic, "--assign", "0=1,2,3"])?.ok()?;
+        conn.await_topic(topic, 1)?;
+    }
+    let batch = Batch::of(clock::unix_ms(), &[(None, Some(b"x"))]).encode();
+    // Two logs share the journal, so their segments are not synced.
+    for topic in ["u", "t"].repeat(5) {
+        ensure!(conn.produce(topic, 0, &batch)?.code == code::NONE);
+    }
+    flip(&cluster.path("b1/t-0"), 4 * batch.len() as u64 + 14)?;
+    ensure!(conn.fetch("t", 0, 4, 1000)?.code != code::NONE);
+    await_mended(&cluster, 0)?;
+    cluster.stop()
+}
+
+#[test]
 fn damage_that_nobody_reads_is_found_and_mended() -> Result<()> {
     let (cluster, size) = three_replicas(&[("semel.log.scrub.interval.ms", "1000")])?;
     for broker in [2, 0] {
@@ -139,6 +158,25 @@ fn no_consumer_gets_a_damaged_batch_from_a_quiet_broker() -> Result<()> {
         cluster.stop()?;
     }
     Ok(())
+}
+
+#[test]
+fn no_consumer_gets_a_small_damaged_batch_from_a_busy_broker() -> Result<()> {
+    let mut node = Dev::start()?;
+    let mut conn = Conn::open(node.kafka())?;
+    conn.create_topic("t", 1, &[])?;
+    conn.create_topic("u", 1, &[])?;
+    conn.await_topic("u", 1)?;
+    fill(node.kafka())?;
+    let batch = Batch::of(clock::unix_ms(), &[(None, Some(b"pay 100"))]).encode();
+    ensure!(conn.produce("u", 0, &batch)?.code == code::NONE);
+    flip(&node.partition_dir("u", 0)?, batch.len() as u64 - 4)?;
+    // These use up the budget for checks of large batches.
+    for _ in 0..50 {
+        ensure!(conn.fetch("t", 0, 0, 3 << 20)?.code == code::NONE);
+    }
+    ensure!(conn.fetch("u", 0, 0, 1000)?.code != code::NONE);
+    node.stop()
 }
 
 #[test]

@@ -264,7 +264,7 @@ impl Partition {
         spec: &ReadSpec,
         load_bytes: u32,
     ) -> Result<(Read, Option<bytes::Bytes>), Failure> {
-        let mut tries_tail = true;
+        let (mut tries_tail, mut is_suspect) = (true, false);
         // Each round but the first and the last notes damage, before which the next one ends.
         loop {
             let mut state = self.lock_untimed();
@@ -281,12 +281,17 @@ impl Partition {
             let digests = state.store.log.digest_check(slice);
             if slice.len <= load_bytes && batches.is_some_and(|count| is_worth_loading(slice.len, count)) {
                 drop(state);
-                match digests.and_then(|digests| digests.load()) {
-                    Some(bytes) => return Ok((read, Some(bytes))),
-                    None => continue,
+                if let Some(bytes) = digests.and_then(|digests| digests.load()) {
+                    return Ok((read, Some(bytes)));
                 }
+                is_suspect = true;
+                continue;
             }
-            let check = Integrity(self).check_due(&mut state, slice, batches.is_some());
+            let check = if is_suspect {
+                Some(state.store.log.scrub_slice(slice))
+            } else {
+                Integrity(self).check_due(&mut state, slice, batches.is_some())
+            };
             drop(state);
             page_in(slice);
             let is_intact = check.map_or(Ok(true), |check| Integrity(self).is_intact(&check, slice.len))?
