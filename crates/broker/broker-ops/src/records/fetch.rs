@@ -271,7 +271,8 @@ impl Fetch {
             (!rights.is_unchanged(&self.rights.rights)).then(|| TopicRights::new(rights, Operation::Read));
         let _timed = self.records.quotas.time(&self.context);
         let (mut splices, mut is_loading) = (BTreeMap::new(), false);
-        let mut has_budget = self.at_holes.is_some() && !self.records.loaded.of(&self.context).is_exhausted();
+        let mut has_budget =
+            self.at_holes.is_some() && self.records.loaded.of(&self.context).try_acquire(1).is_some();
         let results = self.targets.iter().enumerate().map(|(index, (partition, position))| {
             let spec = ReadSpec {
                 offset: position.offset,
@@ -296,7 +297,7 @@ impl Fetch {
                     }
                     let share = self.records.loaded.of(&self.context);
                     let splice = splice.charged(|bytes| share.charge(bytes));
-                    has_budget = !share.is_exhausted();
+                    has_budget = has_budget && share.try_acquire(1).is_some();
                     splice
                 });
                 splices.extend(splice.map(|splice| (index, splice)));
