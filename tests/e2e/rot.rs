@@ -165,17 +165,29 @@ fn no_consumer_gets_a_small_damaged_batch_from_a_busy_broker() -> Result<()> {
     let mut node = Dev::start()?;
     let mut conn = Conn::open(node.kafka())?;
     conn.create_topic("t", 1, &[])?;
-    conn.create_topic("u", 1, &[])?;
-    conn.await_topic("u", 1)?;
     fill(node.kafka())?;
     let batch = Batch::of(clock::unix_ms(), &[(None, Some(b"pay 100"))]).encode();
-    ensure!(conn.produce("u", 0, &batch)?.code == code::NONE);
-    flip(&node.partition_dir("u", 0)?, batch.len() as u64 - 4)?;
-    // These use up the budget for checks of large batches.
-    for _ in 0..50 {
-        ensure!(conn.fetch("t", 0, 0, 3 << 20)?.code == code::NONE);
+    for (topic, max_bytes) in [("kafka", Some(1000)), ("small-limit", Some(1)), ("grpc", None)] {
+        conn.create_topic(topic, 1, &[])?;
+        conn.await_topic(topic, 1)?;
+        ensure!(conn.produce(topic, 0, &batch)?.code == code::NONE);
+        flip(&node.partition_dir(topic, 0)?, batch.len() as u64 - 4)?;
+        let (address, mut busy) = (node.kafka(), Conn::open(node.kafka())?);
+        // These use up the budget for checks of large batches.
+        let mut fetch_large = || (0..50).try_for_each(|_| busy.fetch("t", 0, 0, 3 << 20).map(drop));
+        fetch_large()?;
+        let is_refused = std::thread::scope(|scope| {
+            scope.spawn(fetch_large);
+            anyhow::Ok(match max_bytes {
+                Some(max_bytes) => Conn::open(address)?.fetch(topic, 0, 0, max_bytes)?.code != code::NONE,
+                None => node
+                    .semel(&format!("consume {topic} --from beginning -e --timeout 2s"))?
+                    .ok()
+                    .is_err_and(|error| format!("{error:#}").contains("CORRUPT_MESSAGE")),
+            })
+        })?;
+        ensure!(is_refused, "{topic}");
     }
-    ensure!(conn.fetch("u", 0, 0, 1000)?.code != code::NONE);
     node.stop()
 }
 

@@ -253,18 +253,20 @@ impl Partition {
         replica.in_sync_followers().filter(|(_, end)| *end >= offset).collect()
     }
 
-    /// Finds what a reader may see at an offset. The records stay in the page cache, and leave by `sendfile`.
+    /// Finds what a reader may see at an offset, and verifies it. The records stay in the page cache.
     pub fn read(&self, spec: &ReadSpec) -> Result<Read, Failure> {
-        self.read_and_load(spec, 0).map(|(read, _)| read)
+        self.read_and_load(spec, None).map(|(read, _)| read)
     }
 
     /// As [`read`](Self::read), with the slice's verified bytes if it is recent, worth a copy, and has at most `load_bytes`.
+    ///
+    /// Only a Kafka consumer's fetch has `load_bytes`, and may be left to verify checksums. Other readers may get decoded records.
     fn read_and_load(
         &self,
         spec: &ReadSpec,
-        load_bytes: u32,
+        load_bytes: Option<u32>,
     ) -> Result<(Read, Option<bytes::Bytes>), Failure> {
-        let (mut tries_tail, mut is_suspect) = (true, false);
+        let (mut tries_tail, mut must_check) = (true, load_bytes.is_none());
         // Each round but the first and the last notes damage, before which the next one ends.
         loop {
             let mut state = self.lock_untimed();
@@ -279,15 +281,17 @@ impl Partition {
             };
             let Some(slice) = &read.slice else { return Ok((read, None)) };
             let digests = state.store.log.digest_check(slice);
-            if slice.len <= load_bytes && batches.is_some_and(|count| is_worth_loading(slice.len, count)) {
+            if Some(slice.len) <= load_bytes
+                && batches.is_some_and(|count| is_worth_loading(slice.len, count))
+            {
                 drop(state);
                 if let Some(bytes) = digests.and_then(|digests| digests.load()) {
                     return Ok((read, Some(bytes)));
                 }
-                is_suspect = true;
+                must_check = true;
                 continue;
             }
-            let check = if is_suspect {
+            let check = if must_check {
                 Some(state.store.log.scrub_slice(slice))
             } else {
                 Integrity(self).check_due(&mut state, slice, batches.is_some())

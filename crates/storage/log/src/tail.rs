@@ -82,11 +82,18 @@ impl<D: Disk> PartitionLog<D> {
     ///
     /// It reads nothing, so the slice must pass its [`digest_check`](Self::digest_check). If not, `read` finds out why.
     #[doc(hidden)]
-    pub fn find_in_tail(&self, offset: Offset, max_bytes: u32, bound: Offset) -> Option<(Slice<D>, u32)> {
+    pub fn find_in_tail(
+        &self,
+        offset: Offset,
+        max_bytes: u32,
+        bound: Offset,
+        at_least_one: bool,
+    ) -> Option<(Slice<D>, u32)> {
         let Tail { batches, .. } = &self.segments.active.tail;
         let start = batches.partition_point(|batch| batch.next_offset <= offset);
         let first = batches.get(start).filter(|first| first.base_offset <= offset)?;
-        let limit = first.position.saturating_add(max_bytes);
+        let limit =
+            first.position.saturating_add(if at_least_one { max_bytes.max(first.size) } else { max_bytes });
         let end = batches
             .partition_point(|batch| batch.next_offset <= bound && batch.position + batch.size <= limit);
         if end <= start || offset < self.log_start_offset || !self.segments.corrupt.lock().is_empty() {
@@ -153,13 +160,13 @@ mod tests {
         max_bytes: u32,
         bound: Offset,
     ) -> Option<(Slice<D>, bytes::Bytes)> {
-        let (slice, _) = log.find_in_tail(offset, max_bytes, bound)?;
+        let (slice, _) = log.find_in_tail(offset, max_bytes, bound, true)?;
         log.digest_check(&slice)?.load().map(|bytes| (slice, bytes))
     }
 
     proptest::proptest! {
         #[test]
-        fn it_agrees_with_an_ordinary_read(steps in proptest::collection::vec((1..4_usize, 0..30_i64), 1..30), max_bytes in 100..900_u32) {
+        fn it_agrees_with_an_ordinary_read(steps in proptest::collection::vec((1..4_usize, 0..30_i64), 1..30), max_bytes in 1..900_u32, at_least_one: bool) {
             let mut log = fresh(&disk(1), small());
             for (records, cut) in steps {
                 let last = append(&mut log, &batch(cut, records, 3)).unwrap();
@@ -171,8 +178,8 @@ mod tests {
                     log.trim_tail();
                 }
                 for (offset, bound) in (0..end).flat_map(|at| (at..=end).map(move |bound| (Offset(at), Offset(bound)))) {
-                    let Some((found, _)) = log.find_in_tail(offset, max_bytes, bound) else { continue };
-                    let expected = log.read(offset, max_bytes, bound, false).unwrap();
+                    let Some((found, _)) = log.find_in_tail(offset, max_bytes, bound, at_least_one) else { continue };
+                    let expected = log.read(offset, max_bytes, bound, at_least_one).unwrap();
                     let place = |slice: &Slice<_>| (slice.position, slice.len, slice.start_offset, slice.next_offset);
                     assert_eq!(place(&found), place(&expected));
                     assert_eq!(load(&log, offset, max_bytes, bound).unwrap().1, expected.read().unwrap());
@@ -193,7 +200,7 @@ mod tests {
             let end = log.log_end_offset();
             counts.extend(
                 (0..end.get())
-                    .find_map(|at| log.find_in_tail(Offset(at), u32::MAX, end))
+                    .find_map(|at| log.find_in_tail(Offset(at), u32::MAX, end, false))
                     .map(|(_, count)| count),
             );
             log.trim_tail();

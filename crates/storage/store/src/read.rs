@@ -151,10 +151,14 @@ impl<D: Disk> Store<D> {
             }
             bound = bound.min(undecided.start);
         }
-        Ok(match tries_tail.then(|| self.log.find_in_tail(spec.offset, spec.max_bytes, bound)).flatten() {
-            Some((slice, batches)) => (slice, Some(batches)),
-            None => (self.log.read(spec.offset, spec.max_bytes, bound, spec.at_least_one)?, None),
-        })
+        let ReadSpec { offset, max_bytes, at_least_one, .. } = *spec;
+        Ok(
+            match tries_tail.then(|| self.log.find_in_tail(offset, max_bytes, bound, at_least_one)).flatten()
+            {
+                Some((slice, batches)) => (slice, Some(batches)),
+                None => (self.log.read(offset, max_bytes, bound, at_least_one)?, None),
+            },
+        )
     }
 
     /// A damaged index of aborted transactions is built again on the way.

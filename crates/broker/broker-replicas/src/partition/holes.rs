@@ -159,7 +159,7 @@ impl Holes<'_> {
             spec.offset = self.behind_tiered_holes(spec.offset);
         }
         loop {
-            let (mut read, loaded) = self.0.read_and_load(&spec, load_bytes)?;
+            let (mut read, loaded) = self.0.read_and_load(&spec, Some(load_bytes))?;
             let whole = loaded.map(|bytes| Splice::of(&[], bytes));
             let Some(slice) = read.slice.as_ref().filter(|slice| self.may_have_holes(slice)) else {
                 return Ok((read, whole));

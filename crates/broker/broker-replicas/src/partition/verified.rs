@@ -1,9 +1,9 @@
 //! Checking batches on their way out, so that damage is found when it matters and not at the next scrub.
 //!
-//! Records leave for consumers by `sendfile`, unread. Those that may have come from the disk are always checked. Recent ones were
+//! Records leave for Kafka's consumers by `sendfile`, unread. Those that may have come from the disk are always checked. Recent ones were
 //! checked when they were appended and are still in the page cache, so a budget bounds their checks: on a quiet broker, all are made.
-//! A consumer that is stuck at a batch has a budget of its own. What coordinators read is always checked, and so is what a follower
-//! could not check itself. So are the slices of small batches that are loaded from a log's tail. Headers are always compared with the digest,
+//! A consumer that is stuck at a batch has a budget of its own. What others read is always checked, except what a follower can check
+//! itself. So are the slices of small batches that are loaded from a log's tail. Headers are always compared with the digest,
 //! because a consumer can verify a checksum itself, but not an offset or that a batch is this partition's.
 
 use std::{io, time::Duration};
