@@ -27,7 +27,7 @@ fn fill(address: SocketAddr) -> Result<u64> {
     Ok(batch.len() as u64)
 }
 
-fn flip(log: &Path, at: u64) -> Result<()> {
+pub(crate) fn flip(log: &Path, at: u64) -> Result<()> {
     let file = File::options().read(true).write(true).open(log.join("00000000000000000000.log"))?;
     let mut byte = [0];
     file.read_exact_at(&mut byte, at)?;

@@ -147,6 +147,23 @@ fn rejected_and_overdelivered_records_get_letters() -> Result<()> {
 }
 
 #[test]
+fn semel_writes_the_letter_of_a_damaged_record_without_its_content() -> Result<()> {
+    let (mut node, mut client) = start(&[], 1, &[TOPIC, COPIES])?;
+    Conn::open(node.kafka())?.create_topic(DLQ, 1, &[ENABLED])?;
+    let batch = Batch::of(clock::unix_ms(), &[(None, Some(b"job"))]);
+    for _ in 0..3 {
+        ensure!(client.produce_batch(9, None, "t", 0, &batch)?.0 == E::None);
+    }
+    let mut worker = Worker::join("a", node.kafka())?;
+    ensure!(worker.take(3)?.len() == 3);
+    crate::rot::flip(&node.partition_dir("t", 0)?, 2 * batch.encode().len() as u64 - 2)?;
+    ensure!(worker.say(&[(0, REJECT), (1, REJECT), (2, REJECT)])? == E::None);
+    let found = letters(node.kafka(), (DLQ, 0), 3)?;
+    ensure!(found.iter().map(|letter| text(letter.value.as_deref())).eq(["job", "null", "job"]), "{found:?}");
+    node.stop()
+}
+
+#[test]
 fn semel_keeps_records_until_their_topic_takes_letters_also_through_a_kill() -> Result<()> {
     let (mut node, mut client) = start(&[], 1, &[TOPIC, COPIES])?;
     write(&mut client, 6)?;

@@ -238,7 +238,18 @@ impl Shared {
             let why = format!("this leader's high watermark has not reached offset {offset} yet");
             return Err(Failure::new(ErrorCode::OffsetNotAvailable, why));
         }
-        Ok(match self.partition.read(&self.spec_at(offset))?.slice {
+        let read = match self.partition.read(&self.spec_at(offset)) {
+            // No other replica has it. Its letter still says where it was, and later letters need not wait.
+            Err(failure) if failure.code == ErrorCode::CorruptMessage => {
+                let damage = self.partition.damaged().into_iter().find(|range| range.contains(offset));
+                return Ok(LogRange {
+                    batches: Bytes::new(),
+                    end: damage.map_or(offset.next(), |range| range.end),
+                });
+            }
+            read => read?,
+        };
+        Ok(match read.slice {
             Some(slice) => LogRange {
                 batches: slice.read().map_err(|error| storage_failure(&error))?,
                 end: slice.next_offset,
