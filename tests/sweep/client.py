@@ -55,7 +55,9 @@ class Client:
 
     def producer(self, writer: str | None) -> Any:
         if writer not in self.producers:
-            own = {"transactional.id": writer, "transaction.timeout.ms": 900_000} if writer else {"enable.idempotence": True}
+            # Closing an idle connection ends a hang of librdkafka: see docs/concepts/availability.md.
+            transactional = {"transactional.id": writer, "transaction.timeout.ms": 900_000, "connections.max.idle.ms": 5000}
+            own = transactional if writer else {"enable.idempotence": True}
             producer = self.kafka.Producer(self.config | own | {"linger.ms": 1000})
             for topic in self.model.topics:
                 producer.list_topics(topic, self.timeout)
