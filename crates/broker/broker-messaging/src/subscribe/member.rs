@@ -165,7 +165,7 @@ impl Member {
             CommitRoute::Transaction => {
                 let deadline = Instant::now() + REQUEST_TIMEOUT;
                 let partitions = place(&self.call, outputs, deadline).await?;
-                transact(&self.call, &partitions, Some(&request), |_| Ok(()), deadline, effects)
+                transact(&self.call, &partitions, Some(crate::transaction::Progress::Group(&request)), |_| Ok(()), deadline, effects)
                     .await
                     .map(drop)
             }

@@ -66,6 +66,10 @@ const HEADER_FLUSH_DELAY: Duration = Duration::from_millis(500);
 const PING_SUSPENSION: Duration = Duration::from_secs(2);
 /// How long a slow caller has to read up to the status of a stream that has ended, before pings resume.
 const STATUS_GRACE: Duration = Duration::from_secs(30);
+/// How long after the end of its requests a call may still turn out to be cancelled.
+const CANCEL_GRACE: Duration = Duration::from_millis(200);
+/// The message with which the transport ends a stream whose login has expired or was revoked.
+const LOGIN_ENDED: &str = "the login is no longer valid";
 
 /// A stream's two directions.
 pub(crate) struct Connection<M: Mode> {
@@ -79,7 +83,7 @@ pub(crate) struct Connection<M: Mode> {
 
 /// Why a stream ends.
 pub(crate) enum End {
-    /// The caller has closed it.
+    /// The caller has closed its sending side, or has cancelled the call.
     Closed,
     /// It cannot go on, but what was acknowledged is still committed.
     Interrupted(Status),
@@ -87,6 +91,13 @@ pub(crate) enum End {
     Abandoned(Status),
     /// The member can commit nothing more.
     Failed(Status),
+}
+
+impl End {
+    /// Of a stream whose next request cannot be read.
+    fn of_broken(status: Status) -> Self {
+        if status.message() == LOGIN_ENDED { Self::Interrupted(status) } else { Self::Abandoned(status) }
+    }
 }
 
 /// Serves a stream to its end, and returns its last responses.
@@ -183,7 +194,7 @@ impl<M: Mode> Session<M> {
         // They hold memory that other streams may wait for.
         self.readers = Readers::new(self.member.clone());
         self.connection.requests = Box::pin(futures::stream::empty());
-        if matches!(end, End::Closed | End::Abandoned(_)) {
+        if M::COUNTS_FAILURES && self.has_caller_failed(&end).await {
             self.mode.abandon();
         }
         let stopped = self.connection.stopping.clone();
@@ -213,6 +224,30 @@ impl<M: Mode> Session<M> {
         (last, result)
     }
 
+    /// Whether the unanswered deliveries may have caused the stream's end, unlike a deploy, an expired login or a stopping broker.
+    async fn has_caller_failed(&mut self, end: &End) -> bool {
+        match end {
+            _ if self.connection.stopping.is_cancelled() => false,
+            End::Abandoned(_) => true,
+            // A cancelled call ends its requests in the same way, but it also stops taking responses.
+            End::Closed if self.mode.awaits_acknowledgement() => {
+                timeout(CANCEL_GRACE, self.connection.responses.closed()).await.is_ok()
+            }
+            End::Closed | End::Interrupted(_) | End::Failed(_) => false,
+        }
+    }
+
+    /// The end of a stream that takes no more responses. Only its requests tell whether its login has ended.
+    fn end_without_responses(&mut self) -> End {
+        loop {
+            match self.connection.requests.try_next().now_or_never() {
+                Some(Ok(Some(_))) => {}
+                Some(Err(status)) => return End::of_broken(status),
+                Some(Ok(None)) | None => return End::Closed,
+            }
+        }
+    }
+
     async fn run(&mut self) -> Result<std::convert::Infallible, End> {
         let _eviction = evict_orphaned_members(&self.member.call.node, &self.member.subscription.group_id);
         let (responses, stopped) = (self.connection.responses.clone(), self.connection.stopping.clone());
@@ -235,10 +270,10 @@ impl<M: Mode> Session<M> {
             let (is_heartbeat_idle, next_retry) = (self.heartbeat.is_none(), self.mode.next_retry());
             tokio::select! {
                 request = self.connection.requests.try_next(), if self.mode.has_room() => {
-                    let (request, memory) = request.map_err(End::Abandoned)?.ok_or(End::Closed)?;
+                    let (request, memory) = request.map_err(End::of_broken)?.ok_or(End::Closed)?;
                     self.mode.take_request(request, memory).map_err(|error| End::Abandoned(status(error)))?;
                 }
-                room = responses.reserve(), if has_news => room.map_err(|_| End::Closed)?.send(Ok(self.response())),
+                room = responses.reserve(), if has_news => room.map_err(|_| self.end_without_responses())?.send(Ok(self.response())),
                 page = self.readers.fetch() => {
                     let page = page.map_err(|error| End::Interrupted(status(error)))?;
                     self.mode.fetched(&page);
@@ -253,7 +288,7 @@ impl<M: Mode> Session<M> {
                     self.follow(result.map_err(|error| End::Failed(status(error)))?);
                 }
                 _ = ticks.tick() => self.tick()?,
-                () = &mut gone => return Err(End::Closed),
+                () = &mut gone => return Err(self.end_without_responses()),
                 () = &mut stopped => return Err(End::Interrupted(stopping().into())),
             }
         }

@@ -31,6 +31,9 @@ pub(crate) trait Mode: Sized + Send + 'static {
     type Request: Measured + 'static;
     type Response: prost::Message + Default + PartialEq + 'static;
 
+    /// Whether [`abandon`](Self::abandon) does anything.
+    const COUNTS_FAILURES: bool = false;
+
     /// Checks a stream's first request.
     fn open(
         call: Call,
@@ -54,7 +57,7 @@ pub(crate) trait Mode: Sized + Send + 'static {
     fn awaits_acknowledgement(&self) -> bool;
     /// Errors: the caller has timed out.
     fn tick(&mut self, readers: &mut Readers) -> Result<(), Error>;
-    /// The caller has caused the stream's end.
+    /// The caller has crashed, cancelled the call, timed out, or sent a bad request.
     fn abandon(&mut self) {}
 
     /// Whether the next commit may wait briefly, to cover more acknowledgements.

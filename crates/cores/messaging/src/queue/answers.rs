@@ -145,7 +145,7 @@ impl<R: Payload, O: Payload> Queue<R, O> {
         Ok(())
     }
 
-    /// Fails all unanswered deliveries, because the caller has ended the stream or crashed.
+    /// Fails all unanswered deliveries, because the caller has crashed, cancelled the call or broken its rules.
     pub fn abandon(&mut self) {
         while let Some(&(_, at)) = self.in_flight.first() {
             self.fail_unanswered(at, Cause::Disconnected, self.is_isolating);

@@ -11,6 +11,8 @@ const COMMIT_BYTES_MIN: usize = 16 << 10;
 const COMMIT_BYTES_MAX: usize = 4 << 20;
 /// A commit that takes longer halves that limit.
 const SLOW_COMMIT: Duration = Duration::from_secs(2);
+/// The time until a refused dead-letter record is tried again.
+const DEAD_LETTER_RETRY: Duration = Duration::from_secs(10);
 /// Leaves room for other words within the default of `offset.metadata.max.bytes`.
 const METADATA_BYTES: usize = 4000;
 /// The metadata of all partitions in one commit.
@@ -56,8 +58,9 @@ pub enum Blame {
     Unknown,
     /// The outputs of this delivery, which has now failed.
     Delivery(u64),
-    /// A dead-letter record. The stream must end, and can still commit the rest.
-    DeadLetter(TopicPartition, Offset),
+    /// The dead-letter copy of this record, with its last delivery, or 0 if that went unanswered. The partition commits no record
+    /// before [`Queue::retry_dead_letters`].
+    DeadLetter(TopicPartition, Offset, u64),
 }
 
 impl<R: Payload, O: Payload> Queue<R, O> {
@@ -143,6 +146,14 @@ impl<R: Payload, O: Payload> Queue<R, O> {
         culprit.map_or(Blame::Unknown, |of| self.fail_first(now, of, error))
     }
 
+    /// Makes the dead-letter records due again that were refused long enough ago.
+    pub fn retry_dead_letters(&mut self, now: Duration) {
+        let windows = self.windows.iter_mut();
+        let ended =
+            windows.filter_map(|(of, window)| window.held_until.take_if(|until| *until <= now).map(|_| *of));
+        ended.collect::<Vec<_>>().into_iter().for_each(|of| self.advance(of));
+    }
+
     /// Ends a commit whose metadata was too large. Returns whether the next one has less.
     pub fn metadata_refused(&mut self) -> bool {
         let can_shrink = METADATA_BYTES >> self.commits.metadata_refusals > 0;
@@ -196,8 +207,8 @@ impl<R: Payload, O: Payload> Queue<R, O> {
             window.entries.range(..window.done).map(Entry::commit_bytes).sum::<usize>();
         (window.done, window.has_refusal) = (0, true);
         if is_dead_letter {
-            self.set_state((of, offset), State::Waiting);
-            return Blame::DeadLetter(of, offset);
+            window.held_until = Some(now + DEAD_LETTER_RETRY);
+            return Blame::DeadLetter(of, offset, id);
         }
         if let Some(key) = key {
             // Later records with its key were processed as if it had succeeded.

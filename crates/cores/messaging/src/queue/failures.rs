@@ -7,7 +7,7 @@
 //! Each item is a run of consecutive offsets with equal failures. It begins `GAP` offsets after the previous run, or after 0. `CAUSE` is
 //! `r`ejected, `t`imed out or `d`isconnected, in upper case if no other record can have caused it.
 
-use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
+use std::{collections::BTreeMap, fmt::Write as _, ops::Range, time::Duration};
 
 use semel_model::Offset;
 
@@ -16,6 +16,8 @@ use super::{Config, Outcome};
 const PREFIX: &str = "semel.failures=";
 /// Any member of the group can write the metadata, so a few bytes must not ask for much memory.
 const RECORDS_MAX: usize = 1000;
+/// Kept free for the last run, which stands for all delays that do not fit.
+const SUMMARY_BYTES: usize = 48;
 
 /// The failed deliveries of one record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,26 +63,49 @@ impl Failures {
 /// The failures from offset `from` on, as many as fit. The oldest matter most, because they hold up the others.
 pub(super) fn encode(all: &BTreeMap<Offset, Failures>, from: Offset, bytes_max: usize) -> String {
     let (mut text, mut end) = (String::new(), 0);
-    let mut rest = all.range(from..).take(RECORDS_MAX).map(|(offset, one)| (offset.get(), *one)).peekable();
-    while let Some((start, failures)) = rest.next() {
-        let (gap, before) = (start - end, text.len());
-        end = start + 1;
-        while rest.next_if_eq(&(end, failures)).is_some() {
-            end += 1;
-        }
+    let mut push = |run: Range<i64>, failures: Failures, bytes_max: usize| {
         let cause = char::from(failures.cause as u8);
         let cause = if failures.is_culprit { cause.to_ascii_uppercase() } else { cause };
-        let lead = if before == 0 { PREFIX } else { "," };
-        let _ = write!(text, "{lead}{gap}:{}:{}:{cause}", end - start, failures.count);
+        let (lead, before) = (if text.is_empty() { PREFIX } else { "," }, text.len());
+        let _ = write!(text, "{lead}{}:{}:{}:{cause}", run.start - end, run.end - run.start, failures.count);
         if let Some(due) = failures.retry_at {
             let _ = write!(text, ":{}", due.as_millis());
         }
-        if text.len() > bytes_max {
-            text.truncate(before);
+        let fits = text.len() <= bytes_max;
+        if fits {
+            end = run.end
+        } else {
+            text.truncate(before)
+        }
+        fits
+    };
+    let rest = all.range(from..).filter(|(_, one)| one.count > 0 || one.retry_at.is_some());
+    let mut rest = rest.take(RECORDS_MAX).map(|(offset, one)| (offset.get(), *one)).peekable();
+    while let Some((start, failures)) = rest.next() {
+        let mut end = start + 1;
+        while rest.next_if_eq(&(end, failures)).is_some() {
+            end += 1;
+        }
+        if !push(start..end, failures, bytes_max - SUMMARY_BYTES.min(bytes_max / 4)) {
+            if let Some((run, failures)) = summary(all, Offset(start)) {
+                push(run, failures, bytes_max);
+            }
             break;
         }
     }
     text
+}
+
+/// One run for all delays from offset `from` on, which ends with the earliest of them.
+///
+/// Other records within it wait too, and get no count. Their outputs would have waited for the run's first record anyway.
+fn summary(all: &BTreeMap<Offset, Failures>, from: Offset) -> Option<(Range<i64>, Failures)> {
+    let delayed = all.range(from..).take(RECORDS_MAX).filter(|(_, one)| one.retry_at.is_some());
+    let run = delayed.clone().next()?.0.get()..delayed.clone().last()?.0.get() + 1;
+    let has_others = run.end - run.start > delayed.clone().count() as i64;
+    let count = if has_others { 0 } else { delayed.clone().map(|(_, one)| one.count).min()? };
+    let retry_at = delayed.filter_map(|(_, one)| one.retry_at).min();
+    Some((run, Failures { count, cause: Cause::Rejected, is_culprit: false, retry_at }))
 }
 
 /// The failures in an offset's metadata, up to the first malformed item.

@@ -12,6 +12,7 @@
 //! Times are durations since the Unix epoch, and never go back within a stream.
 
 mod answers;
+mod cause;
 mod commit;
 mod failures;
 #[cfg(test)]
@@ -27,6 +28,7 @@ use semel_model::{Offset, TopicPartition};
 
 pub use self::{
     answers::{Retry, Stale, Unresponsive},
+    cause::cause_of,
     commit::{Blame, Position},
 };
 use self::{
@@ -35,8 +37,10 @@ use self::{
     window::{Entry, State, Window},
 };
 
-/// The longest delay or extension.
+/// The longest extension.
 pub const WAIT_MAX: Duration = Duration::from_secs(3600);
+/// The longest delay that a request can express.
+pub const DELAY_MAX: Duration = Duration::from_millis(i32::MAX as u64);
 /// A partition admits no records while it holds this many bytes of records and outputs.
 const WINDOW_BYTES_MAX: usize = 16 << 20;
 
@@ -166,6 +170,7 @@ impl<R: Payload, O: Payload> Queue<R, O> {
             failures: failures::decode(metadata),
             is_due: false,
             has_refusal: false,
+            held_until: None,
             revoked_until: None,
         });
     }
@@ -207,7 +212,7 @@ impl<R: Payload, O: Payload> Queue<R, O> {
         let is_first = key.is_none_or(|key| window.first_with(key) == Some(offset));
         if let Some(failures) = window.failures.get_mut(&offset) {
             // Another broker's clock may have been far ahead.
-            failures.retry_at = failures.retry_at.map(|due| due.min(now + WAIT_MAX));
+            failures.retry_at = failures.retry_at.map(|due| due.min(now + DELAY_MAX));
             let failures = *failures;
             if let Some(outcome) = failures.dead_letter(&self.config) {
                 return self.finish(at, 0, outcome);
@@ -339,6 +344,9 @@ impl<R: Payload, O: Payload> Queue<R, O> {
     /// Extends the run of done records at a partition's front.
     fn advance(&mut self, of: TopicPartition) {
         let window = self.windows.get_mut(&of).expect("an open partition");
+        if window.held_until.is_some() {
+            return;
+        }
         let before = window.done;
         while let Some(entry @ Entry { state: State::Done { .. }, .. }) = window.entries.get(window.done) {
             self.commits.backlog_bytes += entry.commit_bytes();

@@ -73,6 +73,72 @@ fn counts_and_delays_pass_to_the_next_stream() {
 }
 
 #[test]
+fn delays_that_do_not_fit_the_metadata_still_hold() {
+    const DAY: Duration = Duration::from_secs(86_400);
+    for step in [1, 2] {
+        let mut queue = with_records(0..600, "");
+        while let Some(Delivery { id, record: &offset, .. }) = queue.deliver(NOW) {
+            let delay = DAY + Duration::from_millis(offset as u64);
+            let answer = match offset % step {
+                0 => queue.reject(NOW, id, Retry::After(delay), "busy"),
+                _ => queue.acknowledge(id, offset),
+            };
+            answer.unwrap();
+        }
+        let (_, metadata, _) = commit(&mut queue).unwrap();
+        assert!(metadata.len() <= 4000);
+        let mut queue = with_records(0..600, &metadata);
+        queue.config.max_in_flight = 600;
+        let early = deliver(&mut queue, NOW + DAY - SECOND);
+        let due = deliver(&mut queue, NOW + DAY + SECOND);
+        assert!(early.iter().all(|(_, offset, _)| offset % step != 0));
+        assert_eq!(early.len() + due.len(), 600);
+        // A record that has not failed gets no count.
+        assert!(due.iter().all(|(_, offset, count)| if step == 1 {
+            *count == 2
+        } else {
+            offset % 2 == 0 || *count == 1
+        }));
+    }
+}
+
+#[test]
+fn a_refused_dead_letter_holds_its_partition_until_it_is_tried_again() {
+    let mut queue = with_records(0..2, "");
+    deliver(&mut queue, NOW);
+    queue.reject(NOW, 1, Retry::Never, "bad").unwrap();
+    queue.begin_commit().unwrap();
+    assert_eq!(queue.outputs_refused(NOW, "too large"), Blame::DeadLetter(partition(0), Offset(0), 1));
+    queue.acknowledge(2, 1).unwrap();
+    queue.retry_dead_letters(NOW + 9 * SECOND);
+    assert_eq!(commit(&mut queue), Some((0, String::new(), vec![])));
+    assert_eq!(commit(&mut queue), None);
+    queue.retry_dead_letters(NOW + 10 * SECOND);
+    let outputs: Vec<_> = std::iter::from_fn(|| commit(&mut queue)).flat_map(|commit| commit.2).collect();
+    assert_eq!((outputs, queue.commits.backlog_bytes), (vec![None, Some(1)], 0));
+}
+
+#[test]
+fn the_cause_of_a_python_traceback_is_its_last_exception() {
+    let frames = "Traceback (most recent call last):\n  File \"w.py\", line 3, in bill\n    order[\"x\"]\n";
+    let group = "  + Exception Group Traceback (most recent call last):\n  |   File \"w.py\"\n  | ExceptionGroup: two\n  +-+--\n";
+    for (error, cause) in [
+        (String::new(), ""),
+        ("no stock\nin line 2".to_owned(), "no stock"),
+        (format!("{frames}KeyError: 'x'\n"), "KeyError: 'x'"),
+        (format!("{frames}ValueError: 2 errors\ntotal\n  is missing"), "ValueError: 2 errors"),
+        (
+            format!("{frames}KeyError: 'x'\n\nDuring handling of it:\n\n{frames}OSError: down"),
+            "OSError: down",
+        ),
+        (format!("{group}    | KeyError: 'x'"), "ExceptionGroup: two"),
+        (frames.to_owned(), "Traceback (most recent call last):"),
+    ] {
+        assert_eq!(cause_of(&error), cause);
+    }
+}
+
+#[test]
 fn a_record_that_crashes_its_handler_takes_no_other_with_it() {
     let (mut offset, mut metadata, mut outputs) = (0, String::new(), Vec::new());
     for _stream in 0..4 {

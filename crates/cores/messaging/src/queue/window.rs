@@ -26,6 +26,8 @@ pub(super) struct Window<R, O> {
     pub(super) is_due: bool,
     /// Whether outputs of its first record were refused. That record is then committed alone.
     pub(super) has_refusal: bool,
+    /// If the dead-letter copy of its first record was refused: when that commit is tried again. Until then `done` stays 0.
+    pub(super) held_until: Option<Duration>,
     /// If it is revoked: when its last delivery expires.
     pub(super) revoked_until: Option<Duration>,
 }

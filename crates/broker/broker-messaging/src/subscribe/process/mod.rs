@@ -12,7 +12,7 @@ use semel_client_core::{dead_letter, producer::murmur2};
 use semel_env::{Clock as _, Entropy as _, RealEntropy};
 use semel_messaging::{
     error::OutputFault,
-    queue::{Blame, Outcome, Payload as _, Queue, Retry},
+    queue::{Blame, Outcome, Payload as _, Queue, Retry, cause_of},
 };
 use semel_model::{Offset, Timestamp, TopicPartition};
 use semel_proto::{
@@ -142,7 +142,7 @@ impl Process {
             timestamp: record.timestamp_ms.map(Timestamp),
             group: Some(self.member.subscription.group_id.clone()),
             error: error.to_owned(),
-            cause: error.lines().next().unwrap_or_default().to_owned(),
+            cause: cause_of(error).to_owned(),
             attempts,
             is_uncertain: false,
         };
@@ -150,9 +150,21 @@ impl Process {
     }
 }
 
+/// What a dead-letter record keeps of a nack's error. A traceback ends with its cause, so that moves to the front if it would be cut off.
+fn kept_error(error: &str) -> String {
+    let (cause, kept) = (dead_letter::truncated(cause_of(error)), dead_letter::truncated(error));
+    match error {
+        "" => "the handler rejected the record".to_owned(),
+        _ if cause_of(kept) == cause => kept.to_owned(),
+        _ => dead_letter::truncated(&format!("{cause}\n{kept}")).to_owned(),
+    }
+}
+
 impl Mode for Process {
     type Request = ProcessRequest;
     type Response = ProcessResponse;
+
+    const COUNTS_FAILURES: bool = true;
 
     async fn open(call: Call, mut first: ProcessRequest) -> Result<(Self, Arc<Member>), Error> {
         let request = first.subscription.take().ok_or_else(no_subscription)?;
@@ -198,11 +210,7 @@ impl Mode for Process {
         for nack in request.nacks {
             let retry = nack.delay_ms.map(duration).map_or(Retry::Backoff, Retry::After);
             let retry = if nack.dead_letter { Retry::Never } else { retry };
-            let error = if nack.error.is_empty() {
-                "the handler rejected the record"
-            } else {
-                dead_letter::truncated(&nack.error)
-            };
+            let error = &kept_error(&nack.error);
             self.queue.reject(now, nack.id, retry, error).unwrap_or_else(|stale| self.report(nack.id, stale));
         }
         Ok(())
@@ -253,6 +261,7 @@ impl Mode for Process {
     fn tick(&mut self, readers: &mut Readers) -> Result<(), Error> {
         readers.park(|of| !self.admits(of));
         let now = self.now();
+        self.queue.retry_dead_letters(now);
         if self.member.call.node.queues.used() < QUEUE_BYTES / 2 {
             self.queue.resume_deferred();
         }
@@ -317,10 +326,26 @@ impl Mode for Process {
                 self.report(id, why);
                 if fault == OutputFault::Setup { Err(End::Interrupted(status(error))) } else { Ok(()) }
             }
-            Blame::DeadLetter(of, offset) => {
+            Blame::DeadLetter(of, offset, id) => {
                 let (topic, partition) = (self.member.subscription.topic_of(of), of.partition);
                 let message =
                     format!("cannot dead-letter offset {offset} of {topic}-{partition}: {}", error.message);
+                // Any other refusal is likely to meet all records, so the worker had better fail.
+                if error.error_code() == ErrorCode::MessageTooLarge {
+                    let group = &self.member.subscription.group_id;
+                    tracing::warn!(
+                        ?group,
+                        error = message,
+                        "a partition waits for a larger max.message.bytes"
+                    );
+                    self.report(
+                        id,
+                        format!(
+                            "{message}; its partition waits until that topic's max.message.bytes is raised"
+                        ),
+                    );
+                    return Ok(());
+                }
                 Err(End::Interrupted(Error { message, ..error }.into_status_with(Code::FailedPrecondition)))
             }
         }

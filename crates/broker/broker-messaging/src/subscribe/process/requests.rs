@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use semel_acl::{Operation, Resource};
-use semel_messaging::queue::{Config, WAIT_MAX};
+use semel_messaging::queue::{Config, DELAY_MAX, WAIT_MAX};
 use semel_proto::{
     queue_v1::{ProcessRequest, QueueSubscription},
     v1::{self, Error},
@@ -80,7 +80,7 @@ pub(super) fn check_answers(request: &ProcessRequest, has_dead_letter_topic: boo
         return Err(invalid("every ack, nack and extension needs the id of its delivery"));
     }
     for nack in nacks {
-        check_wait("delay_ms", nack.delay_ms())?;
+        check_wait("delay_ms", nack.delay_ms(), DELAY_MAX)?;
         if nack.dead_letter && !has_dead_letter_topic {
             return Err(invalid("dead_letter requires a dead_letter_topic in the subscription"));
         }
@@ -88,9 +88,9 @@ pub(super) fn check_answers(request: &ProcessRequest, has_dead_letter_topic: boo
             return Err(invalid("a nack cannot have both dead_letter and delay_ms"));
         }
     }
-    extensions.iter().try_for_each(|extension| check_wait("timeout_ms", extension.timeout_ms))
+    extensions.iter().try_for_each(|extension| check_wait("timeout_ms", extension.timeout_ms, WAIT_MAX))
 }
 
-fn check_wait(field: &str, millis: i32) -> Result<(), Error> {
-    bounded(field, millis, 0, &(0..=WAIT_MAX.as_millis() as i32)).map(drop)
+fn check_wait(field: &str, millis: i32, max: Duration) -> Result<(), Error> {
+    bounded(field, millis, 0, &(0..=max.as_millis() as i32)).map(drop)
 }
