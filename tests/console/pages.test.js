@@ -330,6 +330,13 @@ pageTest("dead letters are replayed after a preview", `${home}/dead-letters`, as
   await audit(page, "dead-letters");
   await follow(page, "no such customer");
   await press(page, "Replay these");
+  await submit(page, { "Target topic": "refunds.dlq" }, "Preview");
+  await sees(page, "2 records will not be replayed");
+  await page.getByLabel("Replay even if that repeats or overwrites work").check();
+  await submit(page, {}, "Preview");
+  await sees(page, "This repeats or overwrites work.");
+  await submit(page, {}, "Cancel");
+  await press(page, "Replay these");
   await submit(page, {}, "Preview");
   await sees(page, "refunds: 2 records");
   await submit(page, {}, "Replay");

@@ -7,6 +7,8 @@ use crate::{Replay, ReplayError, Span, Tally};
 impl Replay {
     /// Puts back the chosen letters of `spans`. `tally` counts what was done, also if it fails. `is_cancelled` is asked before each
     /// transaction. Letters whose source cannot be verified are left out, and reported at the end as `POLICY_VIOLATION`.
+    ///
+    /// It acts as `semel dlq replay --force`: every group and queue that reads a target receives the records.
     pub async fn run(
         &self,
         cluster: &Cluster,
@@ -14,7 +16,8 @@ impl Replay {
         is_cancelled: &(dyn Fn() -> bool + Sync),
         tally: &mut Tally,
     ) -> Result<(), ReplayError> {
-        let Some(letters) = self.run_verified(cluster, spans, is_cancelled, tally).await? else {
+        let Some(letters) = self.run_verified(cluster, spans, true, is_cancelled, tally).await?.unverified
+        else {
             return Ok(());
         };
         Err(ReplayError::Client(Error::Call {

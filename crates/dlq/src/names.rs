@@ -17,14 +17,24 @@ pub(crate) fn own_group(topic: &str) -> String {
     format!("{topic}{GROUP_SUFFIX}")
 }
 
-/// The groups that this user commits to. Asks instead of trying, which would put a denial into the audit log on every replay.
+/// The groups that this user commits to.
 pub(crate) async fn progress_groups(cluster: &Cluster, topic: &str) -> Result<Vec<String>, Error> {
     let own = own_group(topic);
-    match explain(cluster, "", AclOperation::Read, AclResourceType::Group, &own).await {
-        Ok(Some(access)) if !access.allowed => Ok(vec![GROUP.to_owned()]),
+    let has_own = may(cluster, AclOperation::Read, AclResourceType::Group, &own).await?;
+    Ok(std::iter::once(GROUP.to_owned()).chain(has_own.then_some(own)).collect())
+}
+
+/// Whether the caller has a right. Asks instead of trying, which would put a denial into the audit log on every replay.
+pub(crate) async fn may(
+    cluster: &Cluster,
+    operation: AclOperation,
+    kind: AclResourceType,
+    name: &str,
+) -> Result<bool, Error> {
+    match explain(cluster, "", operation, kind, name).await {
         // A node has no principal to ask about, and may do everything.
-        Err(error) if error.code() != Some(ErrorCode::InvalidRequest) => Err(error),
-        Ok(_) | Err(_) => Ok(vec![GROUP.to_owned(), own]),
+        Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => Ok(true),
+        access => Ok(access?.is_none_or(|access| access.allowed)),
     }
 }
 

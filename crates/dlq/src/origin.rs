@@ -14,7 +14,7 @@ use semel_record::share_letter;
 use crate::{Found, Place, letters::owned, names::explain, summary::KINDS_MAX};
 
 /// Kafka's limit.
-const TOPIC_NAME_BYTES_MAX: usize = 249;
+pub(crate) const TOPIC_NAME_BYTES_MAX: usize = 249;
 /// One record is wanted, and the first batch comes whatever its size.
 const FETCH_BYTES: i32 = 1024;
 

@@ -14,8 +14,8 @@ use semel_model::Backoff;
 use tokio::time::Instant;
 
 use crate::{
-    Filter, Found, GROUP, Letters, Progress, Span, Summary, TooScattered, Unverified, names::progress_groups,
-    origin::OriginCheck, summary::KINDS_MAX,
+    Filter, Found, GROUP, Letters, Progress, Report, Span, Summary, TooScattered, Unverified,
+    names::progress_groups, origin::OriginCheck, summary::KINDS_MAX, target::TargetCheck,
 };
 
 /// Between two attempts.
@@ -124,22 +124,26 @@ fn stopped(error: TransactionError) -> Stopped {
 
 impl Replay {
     /// Puts back the chosen letters of `spans`. `tally` counts what was done, also if it fails. `is_cancelled` is asked before each
-    /// transaction. Letters whose source cannot be verified are left out, and returned: they need [`Replay::to`].
+    /// transaction. Letters whose source cannot be verified are left out: they need [`Replay::to`]. So are those that would repeat or
+    /// overwrite work, unless it `is_forced`.
     #[doc(hidden)]
     pub fn run_verified<'a>(
         &'a self,
         cluster: &'a Cluster,
         spans: &'a [Span],
+        is_forced: bool,
         is_cancelled: &'a (dyn Fn() -> bool + Sync),
         tally: &'a mut Tally,
-    ) -> BoxFuture<'a, Result<Option<Unverified>, ReplayError>> {
+    ) -> BoxFuture<'a, Result<Report, ReplayError>> {
         Box::pin(async move {
             let groups = Box::pin(progress_groups(cluster, &self.topic)).await?;
             let (mut heard, mut retries) = (Instant::now(), BACKOFF.for_at_least(self.timeout));
+            let mut targets = TargetCheck::new(cluster, &self.topic, is_forced);
             loop {
                 let before = tally.count();
-                let error = match Box::pin(self.attempt(cluster, &groups, spans, is_cancelled, tally)).await {
-                    Ok(unverified) => return Ok(unverified),
+                let attempt = self.attempt(cluster, &groups, spans, &mut targets, is_cancelled, tally);
+                let error = match Box::pin(attempt).await {
+                    Ok(unverified) => return Ok(Report { unverified, ..targets.report }),
                     Err(Stopped::Failed(cause)) => return Err(cause),
                     Err(Stopped::Again(error)) => error,
                 };
@@ -157,6 +161,7 @@ impl Replay {
         cluster: &Cluster,
         groups: &[String],
         spans: &[Span],
+        targets: &mut TargetCheck<'_>,
         is_cancelled: &(dyn Fn() -> bool + Sync),
         tally: &mut Tally,
     ) -> Result<Option<Unverified>, Stopped> {
@@ -167,14 +172,14 @@ impl Replay {
             let id = &format!("{GROUP}-{}", self.topic);
             Some(cluster.transactional(id, TransactionalConfig::default()).await.map_err(stopped)?)
         };
-        (tally.uncertain, tally.without_copy) = (0, 0);
+        (tally.uncertain, tally.without_copy, targets.report.withheld) = (0, 0, 0);
         let mut progress = Progress::load(cluster, &self.topic, spans).await?;
         let forwarder = &Forwarder::new(cluster);
         let mut origins = OriginCheck::new(cluster, &self.topic);
         for span in spans {
             let Some(progress) = progress.remove(&span.partition) else { continue };
             let pass = Pass { cluster, forwarder, replay: self, is_cancelled, groups, span: *span, progress };
-            pass.run(&mut origins, producer.as_mut(), tally).await?;
+            pass.run(&mut origins, targets, producer.as_mut(), tally).await?;
         }
         Ok(origins.unverified)
     }
@@ -195,6 +200,7 @@ impl Pass<'_> {
     async fn run(
         mut self,
         origins: &mut OriginCheck<'_>,
+        targets: &mut TargetCheck<'_>,
         mut producer: Option<&mut Transactional>,
         tally: &mut Tally,
     ) -> Result<(), Stopped> {
@@ -212,7 +218,9 @@ impl Pass<'_> {
                     tally.without_copy += 1;
                 } else if found.letter.is_uncertain && !self.replay.uncertain {
                     tally.uncertain += 1;
-                } else if self.replay.to.is_some() || origins.admits(&mut found).await? {
+                } else if (self.replay.to.is_some() || origins.admits(&mut found).await?)
+                    && targets.admits(&mut found.letter, self.replay.to.as_deref()).await?
+                {
                     self.progress.add(offset);
                     bytes += size(&found);
                     chosen.push(found);

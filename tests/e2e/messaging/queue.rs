@@ -6,7 +6,9 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::time::Duration;
 use std::{io, thread};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
+use semel_kafka_wire::messages::AlterUserScramCredentialsRequest;
+use semel_kafka_wire::messages::alter_user_scram_credentials::ScramCredentialDeletion;
 use semel_proto::queue_v1::{
     DeliveryAck, DeliveryExtension, DeliveryNack, ProcessRequest, QueueSubscription,
 };
@@ -20,6 +22,9 @@ use self::worker::Worker;
 use super::stubs::{LIMIT, Stubs, record};
 use super::{FEW_SHARDS, ended};
 use crate::console::browser::{Browser, each};
+use crate::rights::grpc::Identity;
+use crate::rights::login::upsertion;
+use crate::rights::secured::{ADMIN, Nodes, Secured};
 
 /// A node with the topics `in`, `out` and `in.dead`.
 struct Stage {
@@ -109,10 +114,10 @@ fn acknowledgements_in_any_order_commit_each_output_once_in_input_order() -> Res
     assert_eq!(worker.committed.last(), Some(&(0, 2)));
     assert_eq!(worker.rejections.iter().map(|one| one.id).collect::<Vec<_>>(), [id]);
 
-    // 3 went unanswered, and the output of 4 waited for it.
+    // 3 went unanswered, which is no failure after a clean close. The output of 4 waited for it.
     let mut worker = stage.join(plain())?;
     worker.copy("4", 1)?;
-    worker.copy("3", 2)?;
+    worker.copy("3", 1)?;
     worker.close()?;
     assert_eq!(stage.values("out")?, "0 1 2 3 4");
     let stored = stage.semel("consume out -eq --isolation=committed")?;
@@ -152,6 +157,61 @@ fn counts_and_delays_outlast_a_dropped_connection() -> Result<()> {
     ensure!(clock::now() - begin >= Duration::from_millis(1490));
     worker.close()?;
     assert_eq!(stage.values("out")?, "delayed unanswered");
+    Ok(())
+}
+
+#[test]
+fn a_cancelled_call_fails_its_deliveries_and_a_delay_can_exceed_an_hour() -> Result<()> {
+    let stage = Stage::start(&["cancelled", "delayed"])?;
+    let mut worker = stage.join(plain())?;
+    worker.take("cancelled", 1)?;
+    let id = worker.take("delayed", 1)?;
+    worker.nack(retry(id, i32::MAX));
+    worker.sync()?;
+    drop(worker);
+    let mut worker = stage.join(plain())?;
+    worker.copy("cancelled", 2)?;
+    worker.close()?;
+    ensure!(worker.deliveries.is_empty(), "{:?}", worker.deliveries);
+    Ok(())
+}
+
+#[test]
+fn a_login_that_ends_fails_no_delivery() -> Result<()> {
+    let mut secured = Secured::start(&[])?;
+    secured.add_users(&["goes"])?;
+    secured.grant("goes", &["READ topic:in", "READ group:g"])?;
+    let Nodes::One(node) = &secured.nodes else { bail!("one node") };
+    let log_in = |user| match secured.identity(user)? {
+        Identity::User(login) => Stubs::new(node.addresses().grpc, None)?.with("authorization", &login),
+        other => bail!("{other:?}"),
+    };
+    let (admin, goes) = (log_in(ADMIN)?, log_in("goes")?);
+    admin.create("in", (1, 1), &[])?;
+    admin.publish(vec![record("in", "long")], false)?;
+    let mut worker = Worker::open(&goes, first(plain()))?;
+    worker.take("long", 1)?;
+    let deletions =
+        vec![ScramCredentialDeletion { name: "goes".into(), mechanism: upsertion("goes").mechanism }];
+    secured.admin.ask(0, AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() })?;
+    ensure!(worker.failure()?.code() == Code::Unavailable);
+    Worker::open(&admin, first(plain()))?.take("long", 1).map(drop)
+}
+
+#[test]
+fn a_dead_letter_that_is_too_large_holds_only_its_partition() -> Result<()> {
+    let large = "x".repeat(5000);
+    let stage = Stage::start(&[&large, "a"])?;
+    let mut worker = stage.join(QueueSubscription { dead_letter_topic: "out".into(), ..with_attempts(1) })?;
+    let id = worker.take(&large, 1)?;
+    worker.nack(retry(id, 0));
+    worker.until(|worker| {
+        worker.rejections.iter().any(|one| one.id == id && one.message.contains("max.message.bytes"))
+    })?;
+    worker.copy("a", 1)?;
+    worker.await_commit(1, 0)?;
+    worker.close()?;
+    assert_eq!((worker.committed, stage.values("out")?), (vec![(1, 0)], "a".to_owned()));
     Ok(())
 }
 
@@ -324,7 +384,10 @@ fn the_cli_and_the_console_list_and_replay_dead_letters() -> Result<()> {
     worker.nack(DeliveryNack {
         id,
         delay_ms: None,
-        error: "wrong address\nin line 2".into(),
+        error: format!(
+            "Traceback (most recent call last):\n{}wrong address\nin line 2",
+            "  File\n".repeat(1000)
+        ),
         dead_letter: true,
     });
     worker.await_commit(0, 1)?;
@@ -345,5 +408,50 @@ fn the_cli_and_the_console_list_and_replay_dead_letters() -> Result<()> {
     worker.copy("b", 1)?;
     worker.close()?;
     assert_eq!([stage.values("in")?, stage.values("out")?], ["a a b b", "a b"]);
+    Ok(())
+}
+
+#[test]
+fn a_replay_repeats_or_overwrites_work_only_if_it_is_forced() -> Result<()> {
+    let mut stage = Stage::start(&["a b"])?;
+    let mut failing = stage.join(with_attempts(1))?;
+    let mut other = stage.join(QueueSubscription { group_id: "other".into(), ..plain() })?;
+    for value in ["a", "b"] {
+        let id = failing.take(value, 1)?;
+        failing.nack(retry(id, 0));
+        other.copy(value, 1)?;
+    }
+    failing.await_commit(0, 1)?;
+    other.await_commit(0, 1)?;
+    stage.semel("queue create jobs --topic in")?;
+    stage.stubs.create("retry", (1, 1), &[])?;
+    stage.stubs.create("table", (1, 1), &[("cleanup.policy", "compact")])?;
+    let mut browser = Browser::of(stage.node.process()?)?;
+    let mut request = json!({"topic": "in.dead", "preview": true});
+    browser.until("dead-letters?topic=in.dead", |page| page["letters"]["total"] == 2)?;
+
+    let risks =
+        ["group other receives records of topic in again", "queue jobs receives records of topic in again"];
+    for (words, said) in [
+        ("dlq replay in.dead", &risks[..]),
+        ("dlq replay in.dead --group g --dry-run", &risks),
+        ("dlq replay in.dead --to table", &["compacted"]),
+        ("dlq replay in.dead --to in.dead", &["is the dead-letter topic"]),
+    ] {
+        let output = tools::run(stage.node.command(words.split(' '))?, None, LIMIT)?;
+        let has_all = said.iter().chain(&["--force"]).all(|text| output.stderr.contains(text));
+        ensure!(output.code == Some(1) && has_all, "{words}: {output:?}");
+    }
+    for (force, replayed) in [(false, 0), (true, 2)] {
+        request["force"] = force.into();
+        let preview = browser.post("dead-letters/replay", &request)?;
+        let expected = [json!(replayed), json!(2 - replayed), json!(risks)];
+        assert_eq!(["replayed", "withheld", "risks"].map(|field| preview[field].clone()), expected);
+    }
+
+    stage.semel("dlq replay in.dead --letter 0/0 --to retry")?;
+    stage.semel("dlq replay in.dead --force")?;
+    other.copy("b", 1)?;
+    assert_eq!([stage.values("in")?, stage.values("retry")?], ["a b b", "a"]);
     Ok(())
 }

@@ -98,6 +98,11 @@ fn semel_replays_each_letter_once_under_either_pair_of_names() -> Result<()> {
     let (_secured, tenants) = Tenants::start()?;
     tenants.produce("a-dead", (0..60).map(|offset| letter("a-in", 0, offset, "v")))?;
     assert_eq!(tenants.replay("old", "--letter 0/1")?, (0, 1));
+    let unchecked = tenants.run("old", "dlq replay a-dead --dry-run")?.stderr;
+    ensure!(
+        unchecked.contains("you may not describe") && unchecked.contains("DESCRIBE_CONFIGS"),
+        "{unchecked}"
+    );
     ensure!(tenants.run("a", "dlq show a-dead 0/1")?.ok()?.contains("replayed"));
     assert_eq!(tenants.replay("a", "--letter 0/1,0/3")?, (0, 1));
     assert_eq!(tenants.replay(OPERATOR, "--letter 0/1,0/3,0/5")?, (0, 1));

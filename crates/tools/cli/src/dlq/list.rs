@@ -10,7 +10,7 @@ use super::ListArgs;
 use crate::{
     failure::Failure,
     json,
-    output::{Io, Table, count, many},
+    output::{Io, Table, bytes_as_text, count, many},
     time,
 };
 
@@ -138,15 +138,6 @@ fn describe(found: &Found, is_back: bool) -> Value {
     })
 }
 
-/// A key or value for people.
-fn text(bytes: Option<&[u8]>) -> String {
-    match bytes.map(|bytes| (bytes, std::str::from_utf8(bytes))) {
-        None => "(null)".to_owned(),
-        Some((_, Ok(text))) => escaped(text).into_owned(),
-        Some((bytes, Err(_))) => format!("({} bytes, binary) {}", bytes.len(), bytes.escape_ascii()),
-    }
-}
-
 pub(super) async fn show(cluster: &Cluster, topic: &str, place: Place, io: &mut Io) -> Result<(), Failure> {
     let all = Span::all(cluster, topic).await?;
     let span = all.into_iter().find(|span| {
@@ -185,12 +176,12 @@ pub(super) async fn show(cluster: &Cluster, topic: &str, place: Place, io: &mut 
         when(found.died),
         many(letter.attempts.into(), "attempt"),
         escaped(&letter.error),
-        text(letter.record.key.as_deref()),
+        bytes_as_text(letter.record.key.as_deref()),
     );
     for header in &letter.record.headers {
         let key = String::from_utf8_lossy(&header.key);
-        said.push_str(&format!("header   {}: {}\n", escaped(&key), text(header.value.as_deref())));
+        said.push_str(&format!("header   {}: {}\n", escaped(&key), bytes_as_text(header.value.as_deref())));
     }
-    said.push_str(&format!("value    {}\n", text(letter.record.value.as_deref())));
+    said.push_str(&format!("value    {}\n", bytes_as_text(letter.record.value.as_deref())));
     io.print(&said)
 }

@@ -44,9 +44,12 @@ pub struct ReplayArgs {
     topic: String,
     #[command(flatten)]
     which: Which,
-    /// Replay to this topic instead. Every group that consumes the target receives the records, not only the group that failed
+    /// Replay to this topic instead, such as one that only the failed group reads
     #[arg(long, value_name = "TOPIC")]
     to: Option<String>,
+    /// Also replay records that another group or queue would receive again, or that could replace newer ones in a compacted topic
+    #[arg(long)]
+    force: bool,
     /// Include records whose delivery had an unknown outcome; they may then be duplicated
     #[arg(long)]
     uncertain: bool,

@@ -124,15 +124,19 @@ async fn dead_letters_are_listed_and_shown() {
 #[tokio::test]
 async fn each_letter_is_put_back_once_whatever_is_chosen() {
     let fake = stage().await;
-    check(&fake, expect![[r#"
+    assert_eq!(semel(&fake, "topic alter orders --set retention.ms=-1", "").await.code, 0);
+    check(
+        &fake,
+        expect![[r#"
             $ semel dlq replay dead --dry-run
             TOPIC   GROUP    LETTERS  PUT BACK  LAST                      EXAMPLE  CAUSE
             orders  billing        2         0  2023-11-14T22:15:00.000Z  0/1      invalid digit at column #
             orders  mail           2         0  2023-11-14T22:15:00.000Z  1/1      no address
+            ! note: the cluster does not report which groups read a topic; each of them receives the records
             ! would replay: 4 records to orders; nothing was changed (--dry-run)
-            ! every group that reads these topics gets the records again, not only billing, mail; use --to TOPIC to replay them elsewhere
             ! skipped: 1 record that may have been delivered (add --uncertain to replay them)
             $ semel dlq replay dead --cause column --at-once 1
+            ! note: the cluster does not report which groups read a topic; each of them receives the records
             ! replayed: 2 records to orders
             $ semel dlq list dead
             TOPIC   GROUP    LETTERS  PUT BACK  LAST                      EXAMPLE  CAUSE
@@ -141,8 +145,12 @@ async fn each_letter_is_put_back_once_whatever_is_chosen() {
             orders  mail           2         0  2023-11-14T22:15:00.000Z  1/1      no address
             ! not counted: 1 record without dead-letter headers
             $ semel dlq replay dead --letter 1/1 --to other
+            ! note: found no group or queue that reads topic other
+            ! note: old records get the current time as their timestamp, so that topic other retains them
+            ! note: the cluster does not report which groups read a topic; each of them receives the records
             ! replayed: 1 record to other
             $ semel dlq replay dead
+            ! note: the cluster does not report which groups read a topic; each of them receives the records
             ! replayed: 1 record to orders
             ! skipped: 1 record that may have been delivered (add --uncertain to replay them)
             $ semel dlq replay dead
@@ -151,11 +159,14 @@ async fn each_letter_is_put_back_once_whatever_is_chosen() {
             $ semel --output json dlq replay dead --uncertain
             {
               "dry_run": false,
+              "notes": [],
               "put_back": 1,
+              "risks": [],
               "topics": {
                 "orders": 1
               },
               "uncertain": 0,
+              "withheld": 0,
               "without_copy": 0
             }
             $ semel dlq list dead --each
@@ -166,7 +177,8 @@ async fn each_letter_is_put_back_once_whatever_is_chosen() {
             1/0     orders-1        -        2023-11-14T22:15:00.000Z  replayed  MESSAGE_TOO_LARGE
             1/1     orders-1 at 42  mail     2023-11-14T22:15:00.000Z  replayed  no address
             ! not counted: 1 record without dead-letter headers
-        "#]])
+        "#]],
+    )
     .await;
     let texts =
         |of: &[(usize, &str)]| of.iter().map(|(at, text)| (*at, (*text).to_owned())).collect::<Vec<_>>();
@@ -175,6 +187,9 @@ async fn each_letter_is_put_back_once_whatever_is_chosen() {
     // As it was before it died.
     let back = &fake.committed("orders", 1)[0];
     assert_eq!((back.headers.len(), back.timestamp_ms), (1, Some(1_700_000_000_000)));
+    // With that time, retention would have deleted it.
+    let moved: Vec<_> = (0..2).flat_map(|at| fake.committed("other", at)).collect();
+    assert!(moved[0].timestamp_ms > Some(1_700_000_100_000));
 }
 
 #[tokio::test]

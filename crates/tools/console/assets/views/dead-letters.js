@@ -17,6 +17,8 @@ import { openRecord } from "./record.js";
 
 /** @typedef {Omit<Post["/api/dead-letters/replay"]["body"], "preview">} Replay */
 
+const FORCE = "Replay even if that repeats or overwrites work";
+
 /** @param {AbortSignal} view */
 export function deadLettersView(view) {
   const topic = parameter("topic");
@@ -148,10 +150,12 @@ function replay(chosen) {
     content: [
       input("Target topic", "to", { placeholder: "Each record's source topic" }),
       checkbox("Include records whose original write may have succeeded", "uncertain"),
+      checkbox(FORCE, "force"),
     ],
     submit: async (form) => {
-      const request = { ...chosen, to: form.to?.trim(), uncertain: Boolean(form.uncertain) };
+      const request = { ...chosen, to: form.to?.trim(), uncertain: Boolean(form.uncertain), force: Boolean(form.force) };
       const planned = await post("/api/dead-letters/replay", { ...request, preview: true });
+      if (planned.replayed === 0 && planned.withheld > 0) throw new Error(withheld(planned));
       if (planned.replayed === 0 && planned.unverified) throw new Error(planned.unverified);
       if (planned.replayed === 0)
         throw new Error(
@@ -165,6 +169,12 @@ function replay(chosen) {
   });
 }
 
+/** @param {Replayed} planned */
+function withheld({ withheld, risks }) {
+  const next = `enter a "Target topic" that only the failed group reads, or select "${FORCE}"`;
+  return `${plural(withheld, "record")} will not be replayed, or else ${risks.join(", and ")}; ${next}`;
+}
+
 /**
  * @param {Replay} request
  * @param {Replayed} planned
@@ -174,13 +184,17 @@ function confirm(request, planned) {
     title: `Replay ${plural(planned.replayed, "record")}?`,
     verb: "Replay",
     content: [
-      h("p", {}, "Each record is written exactly once. Every group that reads the topic receives it, not only the group that failed."),
+      h("p", {}, "Each record is written exactly once. Every group and queue that reads the target topic receives it."),
+      planned.withheld > 0
+        ? notice("warn", "Not all records will be replayed.", withheld(planned))
+        : planned.risks.length > 0 && notice("warn", "This repeats or overwrites work.", planned.risks.join("; ")),
       !planned.complete && notice("warn", "Only the start of this topic was read.", "Use semel dlq replay for the entire topic."),
       planned.unverified !== null && notice("warn", "Not all records will be replayed.", planned.unverified),
       facts({
         To: Object.entries(planned.topics).map(([topic, letterCount]) => h("div", {}, `${topic}: ${plural(letterCount, "record")}`)),
         "Failed in groups": planned.groups.length > 0 && planned.groups.join(", "),
         Skipped: planned.uncertain > 0 && `${count(planned.uncertain)} whose original write may have succeeded`,
+        Notes: planned.notes.length > 0 && planned.notes.map((note) => h("div", {}, note)),
       }),
     ],
     submit: async () => {

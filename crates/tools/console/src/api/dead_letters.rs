@@ -15,10 +15,7 @@ use crate::{
     error::{Failure, Reply, Result},
     extract::{Body, Caller, Job, Params},
     page::{Paging, ROWS_MAX},
-    records::{
-        position::Cursor,
-        record::{Data, PREVIEW_BYTES},
-    },
+    records::{position::Cursor, record::PREVIEW_BYTES},
     schemas::decode::Schemas,
     state::{CALL_TIMEOUT, Shared},
 };
@@ -48,6 +45,8 @@ pub(crate) struct Request {
     to: Option<String>,
     #[serde(default)]
     uncertain: bool,
+    #[serde(default)]
+    force: bool,
     from: Option<String>,
     group: Option<String>,
     cause: Option<String>,
@@ -73,7 +72,8 @@ pub(crate) async fn topics(Caller(session): Caller) -> Reply {
         let lower = name.to_ascii_lowercase();
         replayed.contains(name) || ["dlq", "dlt", "dead"].iter().any(|word| lower.contains(word))
     };
-    let names: Vec<_> = topics.into_iter().map(|topic| topic.name).filter(is_one).take(ROWS_MAX).collect();
+    let topics = topics.into_iter().filter(|topic| !topic.internal);
+    let names: Vec<_> = topics.map(|topic| topic.name).filter(is_one).take(ROWS_MAX).collect();
     Ok(Json(json!({"topics": names})))
 }
 
@@ -161,23 +161,20 @@ pub(crate) async fn replay(
     };
     let run = Box::pin(async move {
         let (_permit, mut tally) = (permit, Tally::default());
-        match replay
-            .run_verified(&session.cluster, &spans, &|| session.ended.is_cancelled(), &mut tally)
-            .await
-        {
-            Ok(None) => Ok((tally, None)),
-            Ok(Some(letters)) => {
-                let next = "if you trust them, select them and enter a \"Target topic\"";
-                Ok((tally, Some(format!("{letters}; {next}"))))
-            }
+        let is_cancelled = || session.ended.is_cancelled();
+        match replay.run_verified(&session.cluster, &spans, request.force, &is_cancelled, &mut tally).await {
+            Ok(report) => Ok((tally, report)),
             Err(error) => Err(failure(error, tally.count())),
         }
     });
     // A task of its own: a browser that leaves must not leave a transaction open, which would hold up the target's consumers.
-    let (tally, unverified) = if request.preview { run.await? } else { tokio::spawn(run).await?? };
+    let (tally, report) = if request.preview { run.await? } else { tokio::spawn(run).await?? };
+    let next = "if you trust them, select them and enter a \"Target topic\"";
+    let unverified = report.unverified.map(|letters| format!("{letters}; {next}"));
     Ok(Json(json!({
         "replayed": tally.count(), "topics": tally.topics, "uncertain": tally.uncertain, "groups": tally.groups,
         "ends": ends.to_string(), "complete": complete, "unverified": unverified,
+        "withheld": report.withheld, "risks": report.risks, "notes": report.notes,
     })))
 }
 
@@ -218,16 +215,11 @@ fn failure(error: ReplayError, replayed: i64) -> Failure {
     failure
 }
 
-async fn data(schemas: &Schemas, bytes: Option<&[u8]>, header: Option<&[u8]>) -> Option<Data> {
-    let bytes = bytes?;
-    Some(Data::with_schema(bytes, schemas.load_and_decode(bytes, header).await, PREVIEW_BYTES))
-}
-
 async fn row(schemas: &Schemas, Found { place, died, letter, .. }: &Found, is_replayed: bool) -> Value {
     let record = &letter.record;
     let header = |name: &str| record.headers.iter().rfind(|header| header.key == name)?.value.as_deref();
-    let key = data(schemas, record.key.as_deref(), header(KEY_HEADER)).await;
-    let value = data(schemas, record.value.as_deref(), header(VALUE_HEADER)).await;
+    let key = schemas.data(record.key.as_deref(), header(KEY_HEADER), PREVIEW_BYTES).await;
+    let value = schemas.data(record.value.as_deref(), header(VALUE_HEADER), PREVIEW_BYTES).await;
     json!({
         "id": place.to_string(), "died": died.map(Timestamp::get), "replayed": is_replayed, "topic": short(&letter.topic),
         "partition": letter.partition.map(PartitionIndex::get), "offset": letter.offset.map(Offset::get),
