@@ -212,7 +212,7 @@ fn stalled_member(
     }));
     let is_hosted = member.is_some_and(|member| member.member_id.starts_with("semel-messaging."));
     let finding = finding.evidence(is_hosted.then(|| {
-        "if it is a work queue, the record may be delayed by a nack or extended by its handler, or the user's queue_bytes may be full"
+        "if it is a Process stream, the record may be delayed by a nack or extended by its handler, or the user's queue_bytes may be full"
             .to_owned()
     }));
     let show = case
