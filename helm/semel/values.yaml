@@ -164,6 +164,8 @@ rest:
   enabled: false
   # The public DNS names under which it is reached without TLS, such as that of an Ingress.
   allowedHosts: []
+  # The origins of the web pages that may call it (CORS), such as https://app.example.com.
+  allowedOrigins: []
 
 # The object store for tiered topics and backups.
 objectStore:

@@ -24,6 +24,26 @@ fn logins_acls_and_quotas_apply() -> Result<()> {
 }
 
 #[test]
+fn a_topic_takes_keys_and_headers_from_webhooks() -> Result<()> {
+    run("senders", &["semel.http.idempotency.key", "semel.http.headers"])
+}
+
+#[test]
+fn one_event_stream_serves_a_topic_and_resumes_exactly() -> Result<()> {
+    run("streams", &[])
+}
+
+#[test]
+fn a_page_in_chromium_follows_a_topic_through_restarts_behind_nginx() -> Result<()> {
+    run("browser", &[])
+}
+
+#[test]
+fn queues_are_managed_and_worked_on() -> Result<()> {
+    run("queues", &[])
+}
+
+#[test]
 fn a_webhook_is_stored_once_through_broker_kills() -> Result<()> {
     run("webhook", &["2"])
 }

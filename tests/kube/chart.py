@@ -30,6 +30,7 @@ REFUSED = [
     ("broker.external.enabled=true,broker.external.type=LoadBalancer,broker.external.host=kafka.example.com", "of each broker, such as kafka-{id}"),
     ("broker.moveRate=50M", "at '/broker/moveRate': got string, want null or integer"),
     ("broker.rackFrom=zone", "at '/broker/rackFrom': 'zone' does not match pattern"),
+    ("rest.allowedOrigins={*}", "at '/rest/allowedOrigins/0': '*' does not match pattern"),
     ("spread.zones=required", "Kubernetes v1.34.0 doesn't tell pods their zone", "--kube-version=1.34.0"),
     ("tls.mode=accept", "tls.mode needs a certificate"),
     ("tls.mode=accept,tls.secretName=tls", "the default listener would require TLS immediately"),

@@ -37,6 +37,9 @@ advertised = "{{ include "semel.fullname" .root }}-broker-{id}.{{ include "semel
 [rest]
 listen = "{{ include "semel.anyHost" .root }}:9490"
 allowed-hosts = {{ concat (list $service (printf "%s.svc.%s" $service .root.Values.clusterDomain)) (.root.Values.rest.allowedHosts | default list) | toJson }}
+{{- with .root.Values.rest.allowedOrigins }}
+allowed-origins = {{ toJson . }}
+{{- end }}
 {{- end }}
 {{- $security := merge dict (include "semel.listenerSettings" .root | fromYaml) (include "semel.nodeSettings" .root | fromYaml) (include "semel.aclSettings" .root | fromYaml) }}
 {{- if not .root.Values.broker.rebalance }}{{ $_ := set $security "semel.auto.reassign.balance" "false" }}{{ end }}

@@ -83,7 +83,7 @@ class Api:
         body = json.load(response)
         assert response.status == status, f"{method} {path[:100]}: {response.status} {str(body)[:500]}"
         assert ("Retry-After" in response.headers) == body.get("retriable", False)
-        route = re.sub("^[^/]+", "/v1/topics/{topic}", path.split("?")[0])
+        route = re.sub("^[^/]+", "/v1/topics/{topic}", re.sub("^/v1/queues/[^/]+", "/v1/queues/{queue}", path.split("?")[0]))
         described = self.resolve(self.document["paths"][route][method]["responses"][str(status)])
         self.conform(body, described["content"][response.headers["Content-Type"]]["schema"])
         return body

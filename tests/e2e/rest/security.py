@@ -76,6 +76,11 @@ for reader in (bob, carol):
     reader.post("orders/batches", [{"value": "x"}], 403, Idempotency_Key="k")
     reader.get("absent", 403)
 
+operator("queue create billing --topic orders")
+for method, path in ("post", "/v1/queues/billing/receive"), ("get", "/v1/queues/billing"), ("delete", "/v1/queues/billing"):
+    assert bob.checked(method, path, bob.open(method.upper(), path), 403)["code"] == "GROUP_AUTHORIZATION_FAILED"
+assert bob.get("/v1/queues") == {"queues": []} and Api(address, trust).get("/v1/queues", 401)
+
 streams = [reader.events(RECORDS) for reader in (with_token("dave", 4), bob, carol)]
 assert all(next(stream)["id"] == "0" for stream in streams)
 operator("user delete bob --yes")

@@ -10,6 +10,7 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from http.client import HTTPException
+from itertools import islice
 
 from confluent_kafka import Consumer, TopicPartition
 
@@ -77,6 +78,8 @@ consumer = Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": "count"
 # The first two kills spare this broker, and move some of its streams to other leaders.
 streams = [apis[2].events(f"hooks/records?partition={partition}") for partition in range(3 if KILLS <= 2 else 0)]
 assert all(next(stream)["id"] == "-1" for stream in streams)
+whole = apis[2].events("hooks/records")
+assert KILLS > 2 or next(whole)["event"] == "position"
 with ThreadPoolExecutor(SENDERS) as pool:
     senders = pool.map(send, range(SENDERS))
     try:
@@ -98,6 +101,9 @@ assert sorted(stored) == sorted(acknowledged.items()), set(stored) ^ set(acknowl
 for partition, stream in enumerate(streams):
     offsets = (int(event["id"]) for event in stream if "data" in event)
     assert all(next(offsets) == offset for _, (of, offset) in stored if of == partition)
+records = (json.loads(event["data"]) for event in whole if "data" in event and "event" not in event)
+streamed = ((record["value"], (record["partition"], record["offset"])) for record in records if record["value"] != "end")
+assert sorted(islice(streamed, len(stored)), key=lambda record: record[1][0]) == stored
 expected = [value for value, (partition, _) in stored if partition == 0][:10_000]
 for api in apis:
     events = api.events(f"hooks/records?partition=0&limit={len(expected)}")

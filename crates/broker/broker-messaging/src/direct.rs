@@ -6,7 +6,11 @@ use semel_acl::{Operation, Resource};
 use semel_broker_grpc::Gate;
 use semel_broker_ops::{Quotas, RequestContext};
 use semel_budget::{Principal, Share};
-use semel_metadata::version;
+use semel_metadata::{
+    ClusterImage, Topic,
+    config::topic::{SEMEL_HTTP_HEADERS, SEMEL_HTTP_IDEMPOTENCY_KEY},
+    version,
+};
 use semel_model::{PartitionIndex, TopicId, TopicPartition};
 use semel_proto::v1::{
     self, Error, ErrorCode,
@@ -35,10 +39,21 @@ pub struct DirectCall {
     pub(crate) call: Call,
 }
 
+/// What a topic takes from a request that publishes over HTTP.
+pub struct WebhookSettings {
+    /// `semel.http.idempotency.key`; empty if it is not set.
+    pub key: Arc<str>,
+    /// `semel.http.headers`; empty if it is not set.
+    pub headers: Arc<str>,
+    /// Whether `key` is set, and the topic checks idempotency keys.
+    pub checks_keys: bool,
+}
+
 /// Reads one partition at its leader, with the caller's rights and quotas.
+#[derive(Clone)]
 pub struct PartitionReader {
     call: Call,
-    fetcher: Fetcher,
+    fetcher: Arc<Fetcher>,
     topic: String,
     partition: TopicPartition,
     isolation: v1::Isolation,
@@ -57,6 +72,12 @@ impl DirectCall {
         principal(self.context())
     }
 
+    /// The calls of JobService.
+    #[must_use]
+    pub fn jobs(&self) -> crate::Jobs {
+        crate::Jobs::new(self.gate.clone(), self.call.clone())
+    }
+
     /// The broker's quotas.
     #[must_use]
     pub fn quotas(&self) -> &Arc<Quotas> {
@@ -65,7 +86,19 @@ impl DirectCall {
 
     /// The number of a topic's partitions.
     pub async fn partition_count(&self, topic: &str) -> Result<i32, Error> {
-        Ok(self.find(topic, Operation::Describe).await?.1)
+        self.find(topic, Operation::Describe, |_, topic| topic.partition_count()).await
+    }
+
+    /// The settings of a topic that the caller may write to.
+    pub async fn webhook_settings(&self, topic: &str) -> Result<WebhookSettings, Error> {
+        let settings = |image: &ClusterImage, topic: &Topic| {
+            let [key, headers] = [SEMEL_HTTP_IDEMPOTENCY_KEY, SEMEL_HTTP_HEADERS]
+                .map(|setting| topic.configs.get(setting.name()).cloned().unwrap_or_default());
+            let checks_keys =
+                !key.is_empty() && self.call.node.ops.cluster.checks_idempotency_keys(image, topic);
+            WebhookSettings { key, headers, checks_keys }
+        };
+        self.find(topic, Operation::Write, settings).await
     }
 
     /// Stores all of the records, which are for one topic, or none.
@@ -100,14 +133,15 @@ impl DirectCall {
         isolation: v1::Isolation,
         memory: Share,
     ) -> Result<PartitionReader, Error> {
-        let (id, count) = self.find(topic, Operation::Read).await?;
+        let (id, count) =
+            self.find(topic, Operation::Read, |_, topic| (topic.id, topic.partition_count())).await?;
         if !(0..count).contains(&index) {
             return Err(not_found(format!("topic {topic} has no partition {index}")));
         }
         let call = Call { response_share: Some(ResponseShare(memory)), ..self.call.clone() };
         let partition = TopicPartition { topic: id, partition: PartitionIndex(index) };
         Ok(PartitionReader {
-            fetcher: Fetcher::new(call.clone()),
+            fetcher: Arc::new(Fetcher::new(call.clone())),
             call,
             topic: topic.to_owned(),
             partition,
@@ -115,15 +149,63 @@ impl DirectCall {
         })
     }
 
-    async fn find(&self, name: &str, operation: Operation) -> Result<(TopicId, i32), Error> {
+    async fn find<T>(
+        &self,
+        name: &str,
+        operation: Operation,
+        select: impl FnOnce(&ClusterImage, &Topic) -> T,
+    ) -> Result<T, Error> {
         self.call.rights().require(operation, Resource::topic(name))?;
         let image = self.call.image_with(|image| image.topic_by_name(name).is_some()).await;
         let topic = image.topic_by_name(name).ok_or_else(|| unknown_topic(name))?;
-        Ok((topic.id, topic.partition_count()))
+        Ok(select(&image, topic))
     }
 }
 
 impl PartitionReader {
+    /// A reader of another partition of the topic. The two share their calls to leaders.
+    #[must_use]
+    pub fn of_partition(&self, index: i32) -> Self {
+        Self {
+            partition: TopicPartition { partition: PartitionIndex(index), ..self.partition },
+            ..self.clone()
+        }
+    }
+
+    /// The id of its topic.
+    #[must_use]
+    pub const fn topic_id(&self) -> TopicId {
+        self.partition.topic
+    }
+
+    /// The index of its partition.
+    #[must_use]
+    pub const fn index(&self) -> i32 {
+        self.partition.partition.get()
+    }
+
+    /// Whether it returns open and aborted transactions.
+    #[must_use]
+    pub const fn isolation(&self) -> v1::Isolation {
+        self.isolation
+    }
+
+    /// The number of its topic's partitions; 0 once the topic is deleted.
+    #[must_use]
+    pub fn partition_count(&self) -> usize {
+        self.call.node.image().topic(self.partition.topic).map_or(0, |topic| topic.partitions.len())
+    }
+
+    /// Waits until its topic has more than `count` partitions.
+    pub async fn until_more_partitions(&self, count: usize) {
+        let mut changes = self.call.node.ops.cluster.changes();
+        while self.partition_count() <= count {
+            if changes.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+        }
+    }
+
     /// The offset of a named position.
     pub async fn offset_of(&self, position: Position) -> Result<i64, Error> {
         let (call, at) = (&self.call, Some(At::Position(position.into())));

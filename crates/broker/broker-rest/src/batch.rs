@@ -1,18 +1,16 @@
-//! The JSON of a batch. Lists are bounded while they are parsed, as a few bytes of JSON can take many more in memory.
-
-use std::{fmt, marker::PhantomData};
+//! The JSON of new records: those of a batch, and the outputs of a job.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use bytes::Bytes;
 use semel_proto::v1;
 use semel_record::idempotency::{EXPECTED_OFFSET, IDEMPOTENCY_KEY};
-use serde::{
-    Deserialize, Deserializer,
-    de::{self, SeqAccess, Visitor},
-};
+use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-use crate::problem::Problem;
+use crate::{
+    json_input::{BoundedList, object},
+    problem::Problem,
+};
 
 const RECORDS_MAX: usize = 10_000;
 /// Of all records together.
@@ -28,6 +26,8 @@ struct BatchJson<'a> {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RecordJson<'a> {
+    /// Only of an output.
+    topic: Option<String>,
     key: Option<String>,
     key_base64: Option<String>,
     #[serde(borrow, default, deserialize_with = "even_if_null")]
@@ -48,6 +48,26 @@ struct HeaderJson {
     value_base64: Option<String>,
 }
 
+/// The records and headers of one request so far.
+#[derive(Default)]
+pub(crate) struct RecordCount {
+    records: usize,
+    headers: usize,
+}
+
+impl RecordCount {
+    fn add(&mut self, record: &v1::PublishRecord) -> Result<(), String> {
+        self.records += 1;
+        self.headers += record.headers.len();
+        if self.records > RECORDS_MAX || self.headers > HEADERS_MAX {
+            return Err(format!(
+                "a request may have at most {RECORDS_MAX} records and {HEADERS_MAX} headers"
+            ));
+        }
+        Ok(())
+    }
+}
+
 /// The most memory that the records of such a body take.
 pub(crate) fn decoded_bytes_max(body_bytes: usize) -> usize {
     body_bytes + body_bytes.saturating_mul(64).min(24 << 20)
@@ -61,18 +81,21 @@ pub(crate) fn parse(
 ) -> Result<Vec<v1::PublishRecord>, Problem> {
     let batch: BatchJson<'_> = object(body)
         .map_err(|why| Problem::invalid(format!(r#"the body must be {{"records": [...]}}: {why}"#)))?;
-    let (mut records, mut headers) = (Vec::with_capacity(batch.records.0.len()), 0);
+    let (mut records, mut count) = (Vec::with_capacity(batch.records.0.len()), RecordCount::default());
     for (index, json) in batch.records.0.into_iter().enumerate() {
-        let record = record(json, template, has_key).map_err(|why| {
+        let record = record(json, Some(template), has_key).map_err(|why| {
             Problem::invalid(format!("record {index}: {why}")).with("record_indexes", Some(vec![index]))
         })?;
-        headers += record.headers.len();
-        if headers > HEADERS_MAX {
-            return Err(Problem::invalid(format!("a batch may have at most {HEADERS_MAX} headers")));
-        }
+        count.add(&record).map_err(Problem::invalid)?;
         records.push(record);
     }
     Ok(records)
+}
+
+/// An output of a job.
+pub(crate) fn output(json: &RawValue, count: &mut RecordCount) -> Result<v1::PublishRecord, String> {
+    let record = record(json, None, false)?;
+    count.add(&record).map(|()| record)
 }
 
 /// Errors: the name is one that leaders act on, which would bypass the checks of the request's own key and offset.
@@ -88,8 +111,19 @@ pub(crate) fn record_header(name: String, value: Option<Bytes>) -> Result<v1::He
     }
 }
 
-fn record(json: &RawValue, template: &v1::PublishRecord, has_key: bool) -> Result<v1::PublishRecord, String> {
+/// An output has no `template`.
+fn record(
+    json: &RawValue,
+    template: Option<&v1::PublishRecord>,
+    has_key: bool,
+) -> Result<v1::PublishRecord, String> {
     let record: RecordJson<'_> = object(json.get().as_bytes())?;
+    let (topic, partition) = match (record.topic, template) {
+        (Some(topic), None) => (topic, None),
+        (None, Some(template)) => (template.topic.clone(), template.partition),
+        (None, None) => return Err("it has no topic".to_owned()),
+        (Some(_), Some(_)) => return Err("it cannot have a topic, as the path names that".to_owned()),
+    };
     match record.idempotency_key.as_deref() {
         Some("") => return Err("idempotency_key is empty".to_owned()),
         Some(_) if has_key => {
@@ -97,7 +131,7 @@ fn record(json: &RawValue, template: &v1::PublishRecord, has_key: bool) -> Resul
         }
         _ => {}
     }
-    if record.partition.zip(template.partition).is_some_and(|(own, all)| own != all) {
+    if record.partition.zip(partition).is_some_and(|(own, all)| own != all) {
         return Err("its partition differs from that of the request".to_owned());
     }
     let value = match record.value.map(RawValue::get) {
@@ -113,16 +147,22 @@ fn record(json: &RawValue, template: &v1::PublishRecord, has_key: bool) -> Resul
     };
     let header = |json: &RawValue| {
         let HeaderJson { name, value, value_base64 } = object(json.get().as_bytes())?;
-        record_header(name, bytes("value", value, value_base64)?)
+        let value = bytes("value", value, value_base64)?;
+        // An output may have its job's headers. This one is renamed if the output's topic checks keys.
+        if template.is_none() && name == IDEMPOTENCY_KEY {
+            return Ok(v1::Header { key: name, value });
+        }
+        record_header(name, value)
     };
     Ok(v1::PublishRecord {
         key: bytes("key", record.key, record.key_base64)?,
         value: bytes("value", value, record.value_base64)?,
         headers: record.headers.into_iter().flat_map(|list| list.0).map(header).collect::<Result<_, _>>()?,
         idempotency_key: record.idempotency_key.unwrap_or_default(),
-        partition: record.partition.or(template.partition),
+        partition: record.partition.or(partition),
         timestamp_ms: record.timestamp_ms,
-        ..template.clone()
+        topic,
+        ..Default::default()
     })
 }
 
@@ -135,43 +175,6 @@ fn bytes(field: &str, text: Option<String>, base64: Option<String>) -> Result<Op
     }
 }
 
-/// Serde would also take a struct's fields from an array.
-fn object<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, String> {
-    if !json.trim_ascii_start().starts_with(b"{") {
-        return Err("expected a JSON object".to_owned());
-    }
-    serde_json::from_slice(json).map_err(|error| error.to_string())
-}
-
 fn even_if_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de RawValue>, D::Error> {
     Deserialize::deserialize(deserializer).map(Some)
-}
-
-struct BoundedList<T, const MAX: usize>(Vec<T>);
-
-struct BoundedListVisitor<T, const MAX: usize>(PhantomData<T>);
-
-impl<'de, T: Deserialize<'de>, const MAX: usize> Deserialize<'de> for BoundedList<T, MAX> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_seq(BoundedListVisitor::<T, MAX>(PhantomData)).map(Self)
-    }
-}
-
-impl<'de, T: Deserialize<'de>, const MAX: usize> Visitor<'de> for BoundedListVisitor<T, MAX> {
-    type Value = Vec<T>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an array")
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Vec<T>, A::Error> {
-        let mut list = Vec::new();
-        while let Some(element) = elements.next_element()? {
-            if list.len() == MAX {
-                return Err(de::Error::custom(format_args!("the array has more than {MAX} elements")));
-            }
-            list.push(element);
-        }
-        Ok(list)
-    }
 }

@@ -1,55 +1,55 @@
-//! A partition as server-sent events. An event's id is its record's offset.
+//! A response of server-sent events, and how it reports errors.
 
-use std::{convert::Infallible, future::ready, io::Write as _, time::Duration};
+use std::{convert::Infallible, future::ready, time::Duration};
 
 use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
-use hyper::header::HeaderValue;
+use hyper::{StatusCode, header::HeaderValue};
 
-use crate::{
-    cursor::{Cursor, Page},
-    headers::EVENT_STREAM,
-    problem::Problem,
-    response::response,
-};
+use crate::{event_id::EventId, feed::Feed, headers::EVENT_STREAM, problem::Problem, response::response};
 
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
-const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-pub(crate) async fn serve(mut cursor: Cursor) -> Result<Response, Problem> {
+pub(crate) async fn serve(mut feed: Feed) -> Result<Response, Problem> {
     // Before the response begins, so that an error has its status.
-    let first = cursor.next_page(Duration::ZERO, as_events).await?;
-    let chunks = stream::once(ready(first)).chain(stream::unfold(Some(cursor), next_chunk));
-    let mut response = response(EVENT_STREAM, Body::from_stream(chunks.map(Ok::<_, Infallible>)));
-    // Otherwise nginx holds events back until its buffer is full.
-    response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
-    Ok(response)
+    let first = feed.next_events(Duration::ZERO).await?;
+    let chunks = stream::once(ready(first)).chain(stream::unfold(Some(feed), next_chunk));
+    Ok(event_response(Body::from_stream(chunks.map(Ok::<_, Infallible>))))
 }
 
-async fn next_chunk(cursor: Option<Cursor>) -> Option<(Bytes, Option<Cursor>)> {
-    let mut cursor = cursor.filter(|cursor| cursor.remaining > 0 && !cursor.request.stop.is_cancelled())?;
-    Some(match cursor.next_page(KEEP_ALIVE_INTERVAL, as_events).await {
-        Ok(events) => (events, Some(cursor)),
-        // A browser that reconnects and gets 503 gives up for good.
-        Err(problem) if problem.is_retriable() => {
-            tokio::time::sleep(RETRY_DELAY).await;
-            (format!(": retrying after {}\n\n", problem.to_json()).into(), Some(cursor))
-        }
-        Err(problem) => (format!("event: problem\ndata: {}\n\n", problem.to_json()).into(), None),
+/// The response to a request that cannot resume at `id`. After any status but 200, `EventSource` neither reconnects nor says why.
+pub(crate) fn refuse_resumption(id: &EventId, problem: Problem) -> Result<Response, Problem> {
+    if problem.is_retriable() {
+        return Ok(event_response(retry_comment(&problem).into()));
+    }
+    // Streams of one partition were released with these statuses, and a browser needs 401 to ask for a login.
+    if id.topic.is_none() || problem.status == StatusCode::UNAUTHORIZED {
+        return Err(problem);
+    }
+    Ok(event_response(problem_event(&problem).into()))
+}
+
+fn event_response(body: Body) -> Response {
+    let mut response = response(EVENT_STREAM, body);
+    // Otherwise nginx holds events back until its buffer is full.
+    response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
+    response
+}
+
+async fn next_chunk(feed: Option<Feed>) -> Option<(Bytes, Option<Feed>)> {
+    let mut feed = feed.filter(|feed| !feed.has_ended())?;
+    Some(match feed.next_events(KEEP_ALIVE_INTERVAL).await {
+        Ok(events) => (events, Some(feed)),
+        Err(problem) if problem.is_retriable() => (retry_comment(&problem).into(), Some(feed)),
+        Err(problem) => (problem_event(&problem).into(), None),
     })
 }
 
-fn as_events(page: &Page<'_>) -> serde_json::Result<Vec<u8>> {
-    if page.records.is_empty() {
-        // With the id, a client that began at `latest` misses nothing if it reconnects before its first record.
-        return Ok(format!(": keep-alive\nid: {}\n\n", page.next_offset - 1).into());
-    }
-    let mut events = Vec::new();
-    for record in &page.records {
-        write!(events, "id: {}\ndata: ", record.0.offset).map_err(serde_json::Error::io)?;
-        serde_json::to_writer(&mut events, record)?;
-        events.extend_from_slice(b"\n\n");
-    }
-    Ok(events)
+fn retry_comment(problem: &Problem) -> String {
+    format!(": retrying after {}\n\n", problem.to_json())
+}
+
+fn problem_event(problem: &Problem) -> String {
+    format!("event: problem\ndata: {}\n\n", problem.to_json())
 }

@@ -11,11 +11,15 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Backend,
+    cors::{self, AllowedOrigin},
+    event_id::EventId,
+    events,
+    headers::accepts_events,
     login::{LISTENER, Login},
     parameters::{Parameters, single_header},
     problem::Problem,
-    publish, read,
-    request::TopicRequest,
+    publish, queues, read,
+    request::ApiRequest,
     response::json_response,
     route::{OPENAPI, Operation},
 };
@@ -23,10 +27,17 @@ use crate::{
 pub(crate) struct Handler {
     backend: Backend,
     origins: OriginPolicy,
+    allowed_origins: Vec<AllowedOrigin>,
     request_bytes: Budget,
     response_bytes: Budget,
     read_bytes: Budget,
     stop: CancellationToken,
+}
+
+enum Route {
+    Preflight(Response),
+    /// With the topic or queue in the path.
+    Operation(Operation, String),
 }
 
 #[tonic::async_trait]
@@ -34,19 +45,19 @@ impl http::Handler for Handler {
     async fn respond(&self, client: &Client, request: Request) -> Response {
         let (started, (head, incoming)) = (Instant::now(), request.into_parts());
         let mut body = RequestBody::new(incoming, &head.headers, self.backend.messaging.message_bytes_max());
-        let route = self
-            .origins
-            .check(&head.headers)
-            .map_err(Problem::from)
-            .and_then(|()| Operation::of(head.method.as_str(), head.uri.path()));
-        let (name, result) = match route {
-            Ok((operation, topic)) => {
-                (operation.name(), self.serve(client, operation, topic, &head, &mut body).await)
+        let listed_origin = cors::listed_origin(&self.allowed_origins, &head.headers);
+        let (name, result) = match self.route(&head, listed_origin.is_some()) {
+            Ok(Route::Preflight(response)) => ("preflight", Ok(response)),
+            Ok(Route::Operation(operation, name)) => {
+                (operation.name(), self.serve(client, operation, name, &head, &mut body).await)
             }
             Err(problem) => ("unknown", Err(problem)),
         };
         body.discard().await;
-        let response = result.unwrap_or_else(Problem::into_response);
+        let mut response = result.unwrap_or_else(Problem::into_response);
+        if let Some(origin) = listed_origin {
+            cors::share_with(origin, &mut response);
+        }
         let metrics = &self.backend.metrics;
         metrics.requests.with_label_values(&[name, response.status().as_str()]).inc();
         metrics.request_seconds.with_label_values(&[name]).observe(started.elapsed().as_secs_f64());
@@ -55,10 +66,16 @@ impl http::Handler for Handler {
 }
 
 impl Handler {
-    pub(crate) fn new(backend: Backend, origins: OriginPolicy, stop: CancellationToken) -> Self {
+    pub(crate) fn new(
+        backend: Backend,
+        origins: OriginPolicy,
+        allowed_origins: Vec<AllowedOrigin>,
+        stop: CancellationToken,
+    ) -> Self {
         let largest_request = backend.messaging.message_bytes_max().saturating_mul(4);
         Self {
             origins,
+            allowed_origins,
             request_bytes: Budget::new("rest_request_bytes", buffer_bytes().max(largest_request)),
             response_bytes: Budget::new("rest_response_bytes", buffer_bytes()),
             read_bytes: Budget::new("rest_read_bytes", buffer_bytes()),
@@ -67,32 +84,63 @@ impl Handler {
         }
     }
 
+    fn route(&self, head: &Parts, is_listed_origin: bool) -> Result<Route, Problem> {
+        if is_listed_origin {
+            self.origins.check_host(&head.headers)?;
+            if let Some(response) = cors::preflight(head) {
+                return Ok(Route::Preflight(response));
+            }
+        } else {
+            self.origins.check(&head.headers)?;
+        }
+        Operation::of(head.method.as_str(), head.uri.path())
+            .map(|(operation, name)| Route::Operation(operation, name))
+    }
+
     async fn serve(
         &self,
         client: &Client,
         operation: Operation,
-        topic: String,
+        name: String,
         head: &Parts,
         body: &mut RequestBody,
     ) -> Result<Response, Problem> {
         let parameters = Parameters::parse(head.uri.query().unwrap_or_default(), operation.parameters())?;
-        let admitted = self.admit(client, head, topic, parameters);
+        let resumed = if operation == Operation::Read {
+            EventId::of_request(&head.headers, &parameters)?
+        } else {
+            None
+        };
+        let admitted = self.admit(client, head, name, parameters);
         match operation {
             Operation::OpenApi => Ok(json_response(OPENAPI)),
             Operation::DescribeTopic => {
-                let TopicRequest { call, topic, .. } = admitted.await?;
+                let ApiRequest { call, name: topic, .. } = admitted.await?;
                 let partitions = call.partition_count(&topic).await?;
                 Ok(json_response(json!({ "topic": topic, "partitions": partitions }).to_string() + "\n"))
             }
             Operation::Read => {
-                let request = admitted.await?;
-                let memory = self.read_bytes.of(request.call.principal());
-                read::serve(request, &head.headers, memory).await
+                let read = async {
+                    let request = admitted.await?;
+                    let memory = self.read_bytes.of(request.call.principal());
+                    read::serve(request, &head.headers, resumed.clone(), memory).await
+                };
+                match (Box::pin(read).await, &resumed) {
+                    (Err(problem), Some(id)) if accepts_events(&head.headers) => {
+                        events::refuse_resumption(id, problem)
+                    }
+                    (result, _) => result,
+                }
             }
             Operation::Publish | Operation::PublishBatch => {
                 let request = admitted.await?;
                 let memory = self.request_bytes.of(request.call.principal());
                 publish::serve(&request, operation, &head.headers, body, &memory).await
+            }
+            Operation::Queue(operation) => {
+                let request = admitted.await?;
+                let memory = self.request_bytes.of(request.call.principal());
+                Box::pin(queues::serve(&request, operation, &head.headers, body, &memory)).await
             }
         }
     }
@@ -101,9 +149,9 @@ impl Handler {
         &self,
         client: &Client,
         head: &Parts,
-        topic: String,
+        name: String,
         parameters: Parameters,
-    ) -> Result<TopicRequest, Problem> {
+    ) -> Result<ApiRequest, Problem> {
         let login = Login::of(&self.backend, client, &head.headers).await?;
         let user_agent = single_header(&head.headers, "User-Agent").ok().flatten().unwrap_or_default().into();
         let context = RequestContext {
@@ -121,6 +169,6 @@ impl Handler {
         call.quotas().throttle(call.context(), QuotaKind::RequestTime).await;
         let response_memory = self.response_bytes.of(call.principal());
         let (stop, client) = (self.stop.clone(), client.clone());
-        Ok(TopicRequest { topic, parameters, call, login, response_memory, stop, client })
+        Ok(ApiRequest { name, parameters, call, login, response_memory, stop, client })
     }
 }

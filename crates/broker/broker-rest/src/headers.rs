@@ -1,6 +1,9 @@
-//! The request headers `Accept`, `Last-Event-ID` and `Idempotency-Key`.
+//! The request headers `Accept` and `Idempotency-Key`, and those that are refused.
 
-use hyper::{HeaderMap, StatusCode, header::ACCEPT};
+use hyper::{
+    HeaderMap, StatusCode,
+    header::{ACCEPT, ACCEPT_ENCODING},
+};
 use semel_proto::error::reason;
 use semel_record::idempotency::KEY_BYTES_MAX;
 
@@ -17,13 +20,25 @@ pub(crate) fn accepts_events(headers: &HeaderMap) -> bool {
     })
 }
 
-/// The offset after `Last-Event-ID`.
-pub(crate) fn resumed_offset(headers: &HeaderMap) -> Result<Option<i64>, Problem> {
-    let Some(id) = single_header(headers, "Last-Event-ID")?.filter(|id| !id.is_empty()) else {
-        return Ok(None);
-    };
-    let next = id.parse::<i64>().ok().and_then(|id| id.checked_add(1)).filter(|next| *next >= 0);
-    next.map(Some).ok_or_else(|| Problem::invalid("Last-Event-ID must be the id of an event"))
+/// Errors: a header would change the meaning of the body.
+pub(crate) fn refuse_encodings(headers: &HeaderMap) -> Result<(), Problem> {
+    if single_header(headers, "Content-Encoding")?.is_some_and(|name| !name.eq_ignore_ascii_case("identity"))
+    {
+        let detail = "Content-Encoding is not supported: send the body uncompressed";
+        let problem =
+            Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "UNSUPPORTED_COMPRESSION_TYPE", detail);
+        return Err(problem.with_header(ACCEPT_ENCODING, "identity"));
+    }
+    if single_header(headers, "Transfer-Encoding")?.is_some_and(|name| !name.eq_ignore_ascii_case("chunked"))
+    {
+        return Err(Problem::invalid("the only supported Transfer-Encoding is chunked"));
+    }
+    Ok(())
+}
+
+/// Whether the request has a precondition.
+pub(crate) fn is_conditional(headers: &HeaderMap) -> bool {
+    ["If-Match", "If-None-Match", "Semel-Expected-Offset"].into_iter().any(|name| headers.contains_key(name))
 }
 
 /// The IETF draft has a quoted string (RFC 9651), and most senders write a bare one. Both name the same key.

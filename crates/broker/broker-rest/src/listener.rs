@@ -14,7 +14,7 @@ use semel_transport::{
 use serde::Deserialize;
 use tokio_util::sync::CancellationToken;
 
-use crate::{RestMetrics, handler::Handler, login};
+use crate::{RestMetrics, cors::AllowedOrigin, handler::Handler, login};
 
 /// The port of an address that has none.
 pub const DEFAULT_PORT: u16 = 9490;
@@ -30,6 +30,8 @@ pub struct RestConfig {
     pub listen: Option<String>,
     /// The public DNS names under which it is reached without TLS. Ports do not count.
     pub allowed_hosts: Vec<String>,
+    /// The origins of the web pages that may call the API, besides its own.
+    pub allowed_origins: Vec<AllowedOrigin>,
 }
 
 /// What the listener needs of a running broker.
@@ -50,18 +52,27 @@ pub struct Backend {
 pub struct RestListener {
     listener: Listener,
     origins: OriginPolicy,
+    allowed_origins: Vec<AllowedOrigin>,
 }
 
 impl RestListener {
     /// Binds `address`.
-    pub async fn bind(address: &str, allowed_hosts: &[String]) -> io::Result<Self> {
+    pub async fn bind(
+        address: &str,
+        allowed_hosts: &[String],
+        allowed_origins: &[AllowedOrigin],
+    ) -> io::Result<Self> {
         let tls = tls::own().map(|tls| (tls.clone(), Speaks::ToRequested));
         let origins = OriginPolicy {
             is_encrypted: tls.is_some(),
             allowed_hosts: allowed_hosts.to_vec(),
             ..OriginPolicy::default()
         };
-        Ok(Self { listener: Listener::new(net::bind(address).await?, tls, LIMITS)?, origins })
+        Ok(Self {
+            listener: Listener::new(net::bind(address).await?, tls, LIMITS)?,
+            origins,
+            allowed_origins: allowed_origins.to_vec(),
+        })
     }
 
     /// Its URL for clients on this host.
@@ -77,6 +88,7 @@ impl RestListener {
         if !address.ip().is_loopback() && !login::is_required(&backend.authenticator) {
             tracing::warn!(%address, "the HTTP API requires no login; see docs/how-to/http.md");
         }
-        self.listener.serve(Arc::new(Handler::new(backend, self.origins, stop.clone())), stop)
+        self.listener
+            .serve(Arc::new(Handler::new(backend, self.origins, self.allowed_origins, stop.clone())), stop)
     }
 }

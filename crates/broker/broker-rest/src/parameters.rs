@@ -47,6 +47,11 @@ impl Parameters {
         self.all(name).next()
     }
 
+    pub(crate) fn text(&self, name: &'static str) -> Result<Option<&str>, Problem> {
+        let text = self.get(name).map(|value| str::from_utf8(value)).transpose();
+        text.map_err(|_| Problem::invalid(format!("{name} is not valid UTF-8")))
+    }
+
     pub(crate) fn number<T: FromStr + PartialOrd + Display>(
         &self,
         name: &'static str,

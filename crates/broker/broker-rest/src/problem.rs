@@ -69,7 +69,12 @@ impl Problem {
 
     /// Whether the same request is safe, and may succeed later.
     pub(crate) fn is_retriable(&self) -> bool {
-        matches!(self.status.as_u16(), 408 | 409 | 429 | 503)
+        match self.status {
+            StatusCode::CONFLICT => {
+                matches!(self.code.as_str(), reason::IDEMPOTENCY_KEY_PENDING | reason::IDEMPOTENCY_KEY_MOVED)
+            }
+            other => matches!(other.as_u16(), 408 | 429 | 503),
+        }
     }
 
     pub(crate) fn to_json(&self) -> Value {
@@ -130,9 +135,10 @@ impl From<OriginError> for Problem {
                 "HOST_NOT_ALLOWED",
                 "the Host header is not allowed: use an IP address, or add the name to rest.allowed-hosts",
             ),
-            OriginError::CrossOrigin => {
-                forbidden("ORIGIN_NOT_ALLOWED", "requests from web pages of another origin are not allowed")
-            }
+            OriginError::CrossOrigin => forbidden(
+                "ORIGIN_NOT_ALLOWED",
+                "requests from web pages of another origin are not allowed, unless it is in rest.allowed-origins",
+            ),
         }
     }
 }
@@ -159,13 +165,19 @@ impl From<serde_json::Error> for Problem {
 fn status_of(error: &Error) -> StatusCode {
     use ErrorCode as E;
     match (error.reason.as_str(), error.error_code()) {
-        (reason::IDEMPOTENCY_KEY_PENDING | reason::IDEMPOTENCY_KEY_MOVED, _) => StatusCode::CONFLICT,
+        (reason::IDEMPOTENCY_KEY_PENDING | reason::IDEMPOTENCY_KEY_MOVED, _)
+        | (_, E::TopicAlreadyExists | E::DuplicateResource) => StatusCode::CONFLICT,
         (reason::UNEXPECTED_OFFSET, _) => StatusCode::PRECONDITION_FAILED,
         (reason::IDEMPOTENCY_KEYS_FULL, _) | (_, E::ThrottlingQuotaExceeded) => StatusCode::TOO_MANY_REQUESTS,
         (reason::IDEMPOTENCY_KEYS_OFF | reason::IDEMPOTENCY_KEY_INVALID, _)
-        | (_, E::InvalidRequest | E::InvalidTopicException | E::UnsupportedVersion) => {
-            StatusCode::BAD_REQUEST
-        }
+        | (
+            _,
+            E::InvalidRequest
+            | E::InvalidConfig
+            | E::InvalidGroupId
+            | E::InvalidTopicException
+            | E::UnsupportedVersion,
+        ) => StatusCode::BAD_REQUEST,
         _ if error.retriable => StatusCode::SERVICE_UNAVAILABLE,
         (_, E::InvalidRecord | E::InvalidTimestamp | E::PolicyViolation) => StatusCode::UNPROCESSABLE_ENTITY,
         (_, E::UnknownTopicOrPartition) => StatusCode::NOT_FOUND,
@@ -174,6 +186,7 @@ fn status_of(error: &Error) -> StatusCode {
         (
             _,
             E::TopicAuthorizationFailed
+            | E::GroupAuthorizationFailed
             | E::ClusterAuthorizationFailed
             | E::TransactionalIdAuthorizationFailed,
         ) => StatusCode::FORBIDDEN,

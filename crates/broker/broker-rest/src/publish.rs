@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::response::Response;
 use bytes::Bytes;
-use hyper::{HeaderMap, StatusCode, header};
+use hyper::{HeaderMap, StatusCode};
 use semel_broker_messaging::Conditions;
 use semel_broker_ops::QuotaKind;
 use semel_budget::Share;
@@ -15,12 +15,13 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     batch::{self, record_header},
-    headers::idempotency_key,
+    headers::{idempotency_key, is_conditional, refuse_encodings},
     parameters::{Parameters, single_header},
     problem::Problem,
-    request::TopicRequest,
-    response::json_response,
+    request::ApiRequest,
+    response::{json_line, json_response},
     route::Operation,
+    webhook,
 };
 
 const TIMEOUT_MS: u64 = 10_000;
@@ -43,18 +44,23 @@ struct StoredBatch {
 }
 
 pub(crate) async fn serve(
-    request: &TopicRequest,
+    request: &ApiRequest,
     operation: Operation,
     headers: &HeaderMap,
     body: &mut RequestBody,
     memory: &Share,
 ) -> Result<Response, Problem> {
-    let TopicRequest { topic, parameters, call, .. } = request;
+    let ApiRequest { name: topic, parameters, call, .. } = request;
     // Each record gets a copy of it.
     if topic.len() > TOPIC_BYTES_MAX {
         return Err(Problem::invalid(format!("a topic's name has at most {TOPIC_BYTES_MAX} characters")));
     }
-    refuse_unsupported(headers)?;
+    refuse_encodings(headers)?;
+    if is_conditional(headers) {
+        return Err(Problem::invalid(
+            "conditional headers are not supported: use the parameter expected_offset",
+        ));
+    }
     let key = single_header(headers, "Idempotency-Key")?.map(idempotency_key).transpose()?;
     let time_limit =
         Duration::from_millis(parameters.number("timeout_ms", 1..=TIMEOUT_MS_MAX)?.unwrap_or(TIMEOUT_MS));
@@ -64,6 +70,8 @@ pub(crate) async fn serve(
         None => parameters.partition()?,
     };
     let template = v1::PublishRecord { topic: topic.clone(), partition, ..Default::default() };
+    let settings = call.webhook_settings(topic).await?;
+    webhook::check(&settings)?;
     // Before anything is sent, so that the refusal can invite a retry.
     timeout(time_limit, call.quotas().throttle(call.context(), QuotaKind::Produce)).await.map_err(|_| {
         Problem::new(
@@ -76,21 +84,29 @@ pub(crate) async fn serve(
     let mut held = memory.charge(0);
     let body = body.read(&mut held).await?;
     let (records, request_key) = if operation == Operation::PublishBatch {
-        // A client that reads no results must not be given more of them.
-        drop(
-            timeout(time_limit, request.response_memory.acquire(1))
-                .await
-                .map_err(|_| Problem::out_of_memory())?,
-        );
+        request.await_response_memory(time_limit).await?;
         if !held.try_grow(batch::decoded_bytes_max(body.len())) {
             return Err(Problem::out_of_memory());
         }
         let has_key = key.is_some();
-        (request.compute(body.len(), move || batch::parse(&body, &template, has_key)).await??, key)
+        let records = request.compute(body.len(), move || batch::parse(&body, &template, has_key)).await??;
+        if webhook::requires_key(&settings) && !has_key {
+            webhook::check_batch(&records)?;
+        }
+        (records, key)
     } else {
-        let record =
-            v1::PublishRecord { value: Some(body), idempotency_key: key.unwrap_or_default(), ..template };
-        (vec![with_parameters(record, parameters)?], None)
+        let idempotency_key = if webhook::requires_key(&settings) {
+            let (setting, headers, body) = (settings.key.clone(), headers.clone(), body.clone());
+            request.compute(body.len(), move || webhook::key_of(&setting, &headers, &body, key)).await??
+        } else {
+            key.unwrap_or_default()
+        };
+        let mut record = with_parameters(
+            v1::PublishRecord { value: Some(body), idempotency_key, ..template },
+            parameters,
+        )?;
+        record.headers.extend(webhook::kept_headers(&settings.headers, headers));
+        (vec![record], None)
     };
     let conditions = Conditions { request_key: request_key.as_deref(), expected_offset };
     let results = call.publish(records, conditions, Instant::now() + time_limit).await?;
@@ -106,36 +122,10 @@ fn encode(operation: Operation, results: Vec<v1::PublishResult>) -> serde_json::
         duplicate,
     };
     let mut results = results.into_iter().map(stored);
-    let mut json = match operation {
-        Operation::PublishBatch => serde_json::to_vec(&StoredBatch { results: results.collect() })?,
-        _ => serde_json::to_vec(&results.next())?,
-    };
-    json.push(b'\n');
-    Ok(json)
-}
-
-/// Headers that would change the meaning of the request.
-fn refuse_unsupported(headers: &HeaderMap) -> Result<(), Problem> {
-    if single_header(headers, "Content-Encoding")?.is_some_and(|name| !name.eq_ignore_ascii_case("identity"))
-    {
-        let detail = "Content-Encoding is not supported: send the body uncompressed";
-        let problem =
-            Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "UNSUPPORTED_COMPRESSION_TYPE", detail);
-        return Err(problem.with_header(header::ACCEPT_ENCODING, "identity"));
+    match operation {
+        Operation::PublishBatch => json_line(&StoredBatch { results: results.collect() }),
+        _ => json_line(&results.next()),
     }
-    if single_header(headers, "Transfer-Encoding")?.is_some_and(|name| !name.eq_ignore_ascii_case("chunked"))
-    {
-        return Err(Problem::invalid("the only supported Transfer-Encoding is chunked"));
-    }
-    if ["If-Match", "If-None-Match", "Semel-Expected-Offset"]
-        .into_iter()
-        .any(|name| headers.contains_key(name))
-    {
-        return Err(Problem::invalid(
-            "conditional headers are not supported: use the parameter expected_offset",
-        ));
-    }
-    Ok(())
 }
 
 fn with_parameters(record: v1::PublishRecord, parameters: &Parameters) -> Result<v1::PublishRecord, Problem> {

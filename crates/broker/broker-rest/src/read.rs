@@ -5,43 +5,70 @@ use std::time::Duration;
 use axum::response::Response;
 use hyper::HeaderMap;
 use semel_budget::Share;
+use semel_proto::v1;
+use serde::Serialize;
 
 use crate::{
     cursor::{Cursor, Page},
+    event_id::EventId,
     events,
-    headers::{accepts_events, resumed_offset},
+    feed::Feed,
+    headers::accepts_events,
     problem::Problem,
-    request::TopicRequest,
-    response::json_response,
+    read_options::ReadOptions,
+    record_json::{Encoded, Encoding},
+    request::ApiRequest,
+    response::{json_line, json_response},
 };
 
 const LIMIT: usize = 100;
-const LIMIT_MAX: usize = 10_000;
 const WAIT_MS_MAX: u64 = 60_000;
 
+#[derive(Serialize)]
+struct PageJson<'a> {
+    records: Vec<Encoded<'a, v1::Record>>,
+    next_offset: i64,
+    start_offset: i64,
+    end_offset: i64,
+}
+
+/// `resumed` is from the request's `Last-Event-ID`.
 pub(crate) async fn serve(
-    request: TopicRequest,
+    request: ApiRequest,
     headers: &HeaderMap,
+    resumed: Option<EventId>,
     memory: Share,
 ) -> Result<Response, Problem> {
-    let limit = request.parameters.number("limit", 1..=LIMIT_MAX)?;
+    let options = ReadOptions::of(&request.parameters)?;
     let wait_ms = request.parameters.number("wait_ms", 0..=WAIT_MS_MAX)?;
-    let resumed = resumed_offset(headers)?;
     match (accepts_events(headers), wait_ms, resumed) {
-        (true, None, _) => {
-            events::serve(Cursor::open(request, memory, resumed, limit.unwrap_or(usize::MAX)).await?).await
-        }
+        (true, None, resumed) => events::serve(Feed::open(request, options, resumed, memory).await?).await,
         (true, Some(_), _) => Err(Problem::invalid("wait_ms does not apply to an event stream")),
         (false, _, Some(_)) => Err(Problem::invalid("Last-Event-ID needs Accept: text/event-stream")),
         (false, _, None) => {
-            let mut cursor = Cursor::open(request, memory, None, limit.unwrap_or(LIMIT)).await?;
-            Ok(json_response(cursor.next_page(Duration::from_millis(wait_ms.unwrap_or(0)), as_json).await?))
+            serve_page(request, options, Duration::from_millis(wait_ms.unwrap_or(0)), memory).await
         }
     }
 }
 
-fn as_json(page: &Page<'_>) -> serde_json::Result<Vec<u8>> {
-    let mut json = serde_json::to_vec(page)?;
-    json.push(b'\n');
-    Ok(json)
+async fn serve_page(
+    mut request: ApiRequest,
+    options: ReadOptions,
+    wait: Duration,
+    memory: Share,
+) -> Result<Response, Problem> {
+    let (partition, limit) = (request.required_partition().await?, options.limit.unwrap_or(LIMIT));
+    let reader = request.call.reader(&request.name, partition, options.isolation, memory).await?;
+    let mut cursor = Cursor::open(reader, options.start).await?;
+    let fetched = cursor.poll(&request, limit, wait).await;
+    request.login.review().await?;
+    let page = cursor.page(fetched?, limit);
+    let json = request.compute(page.estimated_bytes(), move || as_json(&page, options.encoding)).await??;
+    Ok(json_response(request.charged(json)))
+}
+
+fn as_json(page: &Page, encoding: Encoding) -> serde_json::Result<Vec<u8>> {
+    let &Page { next_offset, start_offset, end_offset, .. } = page;
+    let records = page.records.iter().map(|record| Encoded(record, encoding)).collect();
+    json_line(&PageJson { records, next_offset, start_offset, end_offset })
 }

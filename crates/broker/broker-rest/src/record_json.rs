@@ -4,6 +4,8 @@ use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use semel_proto::v1;
 use serde::{Serialize, Serializer, ser::SerializeMap};
 
+use crate::{parameters::Parameters, problem::Problem};
+
 /// How keys and values are written.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Encoding {
@@ -19,6 +21,17 @@ impl Serialize for Encoded<'_, v1::Record> {
         let (&Self(record, encoding), mut map) = (self, serializer.serialize_map(None)?);
         map.serialize_entry("offset", &record.offset)?;
         map.serialize_entry("timestamp_ms", &record.timestamp_ms.unwrap_or(-1))?;
+        encoding.write(&mut map, ["key", "key_base64"], record.key.as_deref())?;
+        encoding.write(&mut map, ["value", "value_base64"], record.value.as_deref())?;
+        map.serialize_entry("headers", &Encoded(&record.headers, encoding))?;
+        map.end()
+    }
+}
+
+/// Only its content.
+impl Serialize for Encoded<'_, v1::ReceivedRecord> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let (&Self(record, encoding), mut map) = (self, serializer.serialize_map(None)?);
         encoding.write(&mut map, ["key", "key_base64"], record.key.as_deref())?;
         encoding.write(&mut map, ["value", "value_base64"], record.value.as_deref())?;
         map.serialize_entry("headers", &Encoded(&record.headers, encoding))?;
@@ -42,6 +55,11 @@ impl Serialize for Encoded<'_, v1::Header> {
 }
 
 impl Encoding {
+    /// The parameter `encoding`.
+    pub(crate) fn of(parameters: &Parameters) -> Result<Self, Problem> {
+        parameters.choice("encoding", [("auto", Self::Auto), ("base64", Self::Base64)])
+    }
+
     fn write<M: SerializeMap>(
         self,
         map: &mut M,
@@ -65,7 +83,12 @@ fn text(bytes: &[u8]) -> Option<&str> {
 
 /// About the length of its JSON.
 pub(crate) fn estimated_bytes(record: &v1::Record) -> usize {
+    content_bytes(record.key.as_deref(), record.value.as_deref(), &record.headers)
+}
+
+/// About the length of these as JSON.
+pub(crate) fn content_bytes(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[v1::Header]) -> usize {
     let length = |bytes: Option<&[u8]>| 32 + bytes.map_or(0, <[u8]>::len);
-    let headers = record.headers.iter().map(|header| header.key.len() + length(header.value.as_deref()));
-    length(record.key.as_deref()) + length(record.value.as_deref()) + headers.sum::<usize>()
+    let headers = headers.iter().map(|header| header.key.len() + length(header.value.as_deref()));
+    length(key) + length(value) + headers.sum::<usize>()
 }

@@ -1,10 +1,13 @@
-//! What publishing and reading have in common.
+//! What all operations have in common.
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use semel_broker_messaging::DirectCall;
 use semel_broker_ops::CLIENT_THREADS;
 use semel_budget::Share;
 use semel_transport::http::Client;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::{login::Login, parameters::Parameters, problem::Problem};
@@ -12,9 +15,10 @@ use crate::{login::Login, parameters::Parameters, problem::Problem};
 /// JSON of up to this size is parsed or written on a network thread.
 const INLINE_BYTES_MAX: usize = 16 << 10;
 
-/// An authenticated request about a topic.
-pub(crate) struct TopicRequest {
-    pub(crate) topic: String,
+/// An authenticated request to the API.
+pub(crate) struct ApiRequest {
+    /// The topic or queue in the path.
+    pub(crate) name: String,
     pub(crate) parameters: Parameters,
     pub(crate) call: DirectCall,
     pub(crate) login: Login,
@@ -23,13 +27,13 @@ pub(crate) struct TopicRequest {
     pub(crate) client: Client,
 }
 
-impl TopicRequest {
+impl ApiRequest {
     /// The `partition` parameter, which a topic with one partition does not need.
     pub(crate) async fn required_partition(&self) -> Result<i32, Problem> {
         if let Some(partition) = self.parameters.partition()? {
             return Ok(partition);
         }
-        match self.call.partition_count(&self.topic).await? {
+        match self.call.partition_count(&self.name).await? {
             1 => Ok(0),
             count => Err(Problem::invalid(format!(
                 "the topic has {count} partitions: set the parameter partition"
@@ -55,6 +59,14 @@ impl TopicRequest {
             .offload(self.call.context().into(), timed)
             .await
             .map_err(|failure| failure.to_grpc().into())
+    }
+
+    /// A client that reads no responses must not be given more of them.
+    pub(crate) async fn await_response_memory(&self, time_limit: Duration) -> Result<(), Problem> {
+        timeout(time_limit, self.response_memory.acquire(1))
+            .await
+            .map(drop)
+            .map_err(|_| Problem::out_of_memory())
     }
 
     /// Counts a part of the response until it is sent.

@@ -1,7 +1,14 @@
-//! The headers of every response.
+//! The form and the headers of every response.
 
 use axum::{body::Body, response::Response};
 use hyper::header::{self, HeaderValue};
+use serde::Serialize;
+
+pub(crate) fn json_line(value: &impl Serialize) -> serde_json::Result<Vec<u8>> {
+    let mut json = serde_json::to_vec(value)?;
+    json.push(b'\n');
+    Ok(json)
+}
 
 pub(crate) fn json_response(body: impl Into<Body>) -> Response {
     response("application/json", body.into())

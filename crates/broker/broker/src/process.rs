@@ -94,7 +94,7 @@ async fn serve(file: &File, rest: &RestConfig, telemetry: &semel_telemetry::Guar
     let (http_address, grpc_address) = (http.local_addr()?, grpc.local_addr()?);
     let rest = match &rest.listen {
         Some(listen) => Some(
-            RestListener::bind(listen, &rest.allowed_hosts)
+            RestListener::bind(listen, &rest.allowed_hosts, &rest.allowed_origins)
                 .await
                 .context("cannot listen for the HTTP API")?,
         ),

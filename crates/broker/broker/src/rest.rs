@@ -5,12 +5,18 @@ use semel_config::{Key, Kind, Sources};
 
 const LISTEN: &str = "rest.listen";
 const ALLOWED_HOSTS: &str = "rest.allowed-hosts";
+const ALLOWED_ORIGINS: &str = "rest.allowed-origins";
 
 /// The keys of [`RestConfig`].
 #[must_use]
-pub fn keys() -> [Key; 2] {
-    // `Kind::Listen` needs a default, and a default would turn the listener on.
-    [Key::new(LISTEN, Kind::Text), Key::new(ALLOWED_HOSTS, Kind::Addresses(DEFAULT_PORT))]
+pub fn keys() -> [Key; 3] {
+    [
+        // `Kind::Listen` needs a default, and a default would turn the listener on.
+        Key::new(LISTEN, Kind::Text),
+        Key::new(ALLOWED_HOSTS, Kind::Addresses(DEFAULT_PORT)),
+        // The only kind of list that keeps a URL as it is. `RestConfig` checks the entries.
+        Key::new(ALLOWED_ORIGINS, Kind::Paths),
+    ]
 }
 
 /// Applies `--rest`, and completes the address. A bare port is on `host`.
@@ -33,7 +39,9 @@ pub fn settle_address(sources: &mut Sources, flag: Option<&str>, host: &str) {
 pub(crate) fn is_configured(sources: &mut Sources) -> bool {
     let is_on = sources.origin(LISTEN).is_some();
     if !is_on {
-        sources.ignore(ALLOWED_HOSTS, "rest.listen is not set");
+        for key in [ALLOWED_HOSTS, ALLOWED_ORIGINS] {
+            sources.ignore(key, "rest.listen is not set");
+        }
     }
     is_on
 }

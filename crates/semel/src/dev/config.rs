@@ -60,8 +60,11 @@ pub(crate) struct Arguments {
     /// Public DNS names under which the HTTP API is reached, separated by commas
     #[arg(long, value_name = "NAMES")]
     rest_allowed_hosts: Option<String>,
+    /// Origins of web pages that may call the HTTP API, each as SCHEME://HOST:PORT, separated by commas
+    #[arg(long, value_name = "ORIGINS")]
+    rest_allowed_origins: Option<String>,
     /// Do not start the HTTP API
-    #[arg(long, conflicts_with_all = ["rest", "rest_allowed_hosts"])]
+    #[arg(long, conflicts_with_all = ["rest", "rest_allowed_hosts", "rest_allowed_origins"])]
     pub(crate) no_rest: bool,
     /// The address advertised to Kafka clients, such as a container's mapped port; listeners then default to all interfaces
     #[arg(long, value_name = "HOST:PORT")]
@@ -216,6 +219,11 @@ impl Arguments {
         sources.set_flag("grpc.advertised", "--grpc-advertised", self.grpc_advertised.as_ref());
         sources.set_flag("http.listen", "--http", self.http.as_ref());
         sources.set_flag("rest.allowed-hosts", "--rest-allowed-hosts", self.rest_allowed_hosts.as_ref());
+        sources.set_flag(
+            "rest.allowed-origins",
+            "--rest-allowed-origins",
+            self.rest_allowed_origins.as_ref(),
+        );
         rest::settle_address(sources, self.rest.as_deref(), "127.0.0.1");
         if self.no_rest {
             sources.ignore("rest.listen", "--no-rest is given");

@@ -23,5 +23,5 @@ pub(super) async fn by_default(node: &Node) -> Option<RestListener> {
 
 async fn bind(listen: &str, node: &Node) -> std::io::Result<RestListener> {
     let hosts: Vec<_> = node.rest.allowed_hosts.iter().chain(&node.grpc.advertised).cloned().collect();
-    RestListener::bind(listen, &hosts).await
+    RestListener::bind(listen, &hosts, &node.rest.allowed_origins).await
 }

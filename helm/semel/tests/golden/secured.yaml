@@ -372,6 +372,7 @@ data:
     [rest]
     listen = "0.0.0.0:9490"
     allowed-hosts = ["semel.log","semel.log.svc.cluster.local","hooks.example.com"]
+    allowed-origins = ["https://app.example.com"]
     
     [settings]
     "authorizer.class.name" = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
@@ -1559,7 +1560,7 @@ spec:
         app.kubernetes.io/component: broker
       annotations:
         # Without the controllers' addresses: brokers learn of new ones by themselves.
-        checksum/config: 93905caf5f925b83c253904d899bd1eeda564e6cb28f0e1d2cc9c71b75351df7
+        checksum/config: 5cad95c52fa6f29599a8bfd24b426be55123157eef71e9f1ebef5a163f38704a
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false

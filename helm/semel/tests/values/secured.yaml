@@ -43,4 +43,4 @@ console:
     clientAuth: post
     logout: true
 schemaRegistry: {enabled: true}
-rest: {enabled: true, allowedHosts: [hooks.example.com]}
+rest: {enabled: true, allowedHosts: [hooks.example.com], allowedOrigins: ["https://app.example.com"]}
