@@ -33,7 +33,7 @@ pub(crate) fn describe_topic(image: &ClusterImage, topic: &Topic) -> v1::Topic {
     v1::Topic {
         name: topic.name.as_str().to_owned(),
         topic_id: topic.id.to_string(),
-        internal: topic.name.is_internal(),
+        internal: topic.name.is_internal() || semel_metadata::queue::name_of(topic).is_some(),
         partitions: topic
             .iter()
             .map(|(id, partition)| v1::Partition {

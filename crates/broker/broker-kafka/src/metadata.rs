@@ -166,7 +166,7 @@ fn known(call: &Call, image: &ClusterImage, topic: &Topic) -> MetadataResponseTo
     MetadataResponseTopic {
         name: Some(KString::from(topic.name.as_str())),
         topic_id: topic.id,
-        is_internal: topic.name.is_internal(),
+        is_internal: topic.name.is_internal() || semel_metadata::queue::name_of(topic).is_some(),
         partitions: topic
             .iter()
             .map(|(id, partition)| (id, partition, leader_of(call, image, partition)))
@@ -326,7 +326,7 @@ pub(crate) fn describe_topic_partitions(
         }
         response.topics.push(DescribeTopicPartitionsResponseTopic {
             topic_id: topic.id,
-            is_internal: topic.name.is_internal(),
+            is_internal: topic.name.is_internal() || semel_metadata::queue::name_of(topic).is_some(),
             topic_authorized_operations: call.rights.operations(Resource::topic(&name)),
             partitions: described,
             ..entry(&name, ErrorCode::None)

@@ -18,6 +18,7 @@ use semel_broker_grpc::{Gate, LocalLog, context_of_head};
 use semel_broker_ops::{Operations, RequestContext};
 use semel_budget::Budget;
 use semel_proto::{
+    jobs_v1::job_service_server,
     queue_v1::queue_service_server,
     v1::{self, ErrorCode, messaging_service_server},
 };
@@ -26,6 +27,7 @@ use semel_telemetry::trace_context;
 use semel_transport::grpc::Server;
 use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
 use tonic::{
     Request, Response, Status, Streaming,
     body::Body,
@@ -40,6 +42,7 @@ use crate::{
     codec::Undecoded,
     deadline,
     direct::DirectCall,
+    jobs,
     node::Node,
     orphans::abort_orphaned_transactions,
     publish::publish,
@@ -54,9 +57,11 @@ const STREAMS_MAX: usize = 10_000;
 /// all clones are one.
 #[derive(Clone)]
 pub struct MessagingApi {
-    gate: Arc<Gate<Node>>,
+    pub(crate) gate: Arc<Gate<Node>>,
     admission: Arc<Admission>,
     streams: Budget,
+    /// Cancelled after the last call, which may wait for a queue.
+    drained: CancellationToken,
 }
 
 impl MessagingApi {
@@ -67,20 +72,34 @@ impl MessagingApi {
             gate: Arc::default(),
             admission: Arc::new(Admission::new(message_bytes_max, request_bytes_max)),
             streams: Budget::new("subscriptions", STREAMS_MAX),
+            drained: CancellationToken::new(),
         }
     }
 
-    /// Adds MessagingService and QueueService to a server.
+    /// Adds MessagingService, QueueService and JobService to a server.
     #[must_use]
     pub fn add_to(&self, server: Server) -> Server {
-        server.add_service(Routes::<false>(self.clone())).add_service(Routes::<true>(self.clone()))
+        server
+            .add_service(Routes::<0>(self.clone()))
+            .add_service(Routes::<1>(self.clone()))
+            .add_service(Routes::<2>(self.clone()))
     }
 
     /// Begins to serve. Must be called once, within a runtime.
     /// With `log`, the partitions that this broker leads are reached without a connection.
     #[doc(hidden)]
-    pub fn open_with(&self, operations: Operations, log: Option<LocalLog>) {
-        let node = Arc::new(Node::new(operations, log));
+    pub fn open_with(
+        &self,
+        operations: Operations,
+        log: Option<LocalLog>,
+        registry: &semel_metrics::Registry,
+    ) {
+        let node = Arc::new(Node::new(operations, log, registry));
+        tokio::spawn(
+            self.drained
+                .clone()
+                .run_until_cancelled_owned(critical::task("queues", jobs::own_queues(node.clone()))),
+        );
         let (orphans, closed) = (abort_orphaned_transactions(&node), self.gate.closed());
         tokio::spawn(async move {
             closed.run_until_cancelled(critical::task("orphaned transactions", orphans)).await
@@ -105,19 +124,23 @@ impl MessagingApi {
     /// Refuses new calls, and gives the others a few seconds: streams commit what is acknowledged and leave their groups.
     pub async fn close(&self) {
         self.gate.close().await;
+        self.drained.cancel();
     }
 }
 
 /// Takes the place of the generated server, which would decode a request before it is measured.
 #[derive(Clone)]
-struct Routes<const IS_QUEUE: bool>(MessagingApi);
+struct Routes<const SERVICE: usize>(MessagingApi);
 
-impl<const IS_QUEUE: bool> NamedService for Routes<IS_QUEUE> {
-    const NAME: &'static str =
-        if IS_QUEUE { queue_service_server::SERVICE_NAME } else { messaging_service_server::SERVICE_NAME };
+impl<const SERVICE: usize> NamedService for Routes<SERVICE> {
+    const NAME: &'static str = [
+        messaging_service_server::SERVICE_NAME,
+        queue_service_server::SERVICE_NAME,
+        job_service_server::SERVICE_NAME,
+    ][SERVICE];
 }
 
-impl<const IS_QUEUE: bool> Service<http::Request<Body>> for Routes<IS_QUEUE> {
+impl<const SERVICE: usize> Service<http::Request<Body>> for Routes<SERVICE> {
     type Response = http::Response<Body>;
     type Error = Infallible;
     type Future = Responding;
@@ -131,7 +154,7 @@ impl<const IS_QUEUE: bool> Service<http::Request<Body>> for Routes<IS_QUEUE> {
             "/semel.v1.MessagingService/Publish" => serve_publish(&self.0, request),
             "/semel.v1.MessagingService/Subscribe" => serve_stream::<Cumulative>(&self.0, request),
             "/semel.queue.v1.QueueService/Process" => serve_stream::<Process>(&self.0, request),
-            _ => ready(Ok(Status::unimplemented("").into_http())).boxed(),
+            _ => jobs::service::route(&self.0, request),
         }
     }
 }
@@ -150,21 +173,21 @@ fn serve_stream<M: Mode>(api: &MessagingApi, request: http::Request<Body>) -> Re
 
 /// One call whose headers have arrived.
 #[derive(Clone)]
-struct Handler {
-    api: MessagingApi,
-    context: RequestContext,
-    deadline: Option<Instant>,
-    admitted: Admitted,
+pub(crate) struct Handler {
+    pub(crate) api: MessagingApi,
+    pub(crate) context: RequestContext,
+    pub(crate) deadline: Option<Instant>,
+    pub(crate) admitted: Admitted,
 }
 
 /// The handler of a stream.
 struct Streamed<M>(Handler, PhantomData<M>);
 
-type Responding = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
+pub(crate) type Responding = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
 type Responses<M> = BoxStream<'static, Result<<M as Mode>::Response, Status>>;
 
 impl Handler {
-    fn new(
+    pub(crate) fn new(
         api: &MessagingApi,
         mut request: http::Request<Body>,
         is_stream: bool,

@@ -158,7 +158,7 @@ impl Call {
     }
 }
 
-fn leader_address(image: &ClusterImage, of: TopicPartition) -> Result<Arc<str>, Error> {
+pub(crate) fn leader_address(image: &ClusterImage, of: TopicPartition) -> Result<Arc<str>, Error> {
     let topic = image.topic(of.topic).ok_or_else(|| not_found("the topic was deleted"))?;
     let leader = topic.partition(of.partition).and_then(|partition| image.broker(partition.leader?));
     leader.map(|leader| leader.grpc_address.clone()).ok_or_else(|| {

@@ -8,7 +8,7 @@ use prost::{
     encoding::{DecodeContext, WireType, decode_key, skip_field},
 };
 use semel_proto::{
-    queue_v1,
+    jobs_v1, queue_v1,
     v1::{self, Error},
 };
 use tonic::{
@@ -27,6 +27,7 @@ pub(crate) enum Element {
     Position,
     Topic,
     Answer,
+    Name,
 }
 
 impl Element {
@@ -37,6 +38,7 @@ impl Element {
             Self::Position => (100_000, "positions"),
             Self::Topic => (10_000, "topics"),
             Self::Answer => (100_000, "acks, nacks and extensions"),
+            Self::Name => (10_000, "names or ids"),
         }
     }
 }
@@ -81,18 +83,42 @@ impl Measured for queue_v1::ProcessRequest {
     ];
 }
 
+macro_rules! measured {
+    ($($request:ident: $fields:expr;)*) => {
+        $(impl Measured for jobs_v1::$request {
+            const FIELDS: &'static [Field] = $fields;
+        })*
+    };
+}
+
+measured! {
+    ReceiveRequest: &[];
+    SettleRequest: &[
+        repeated(2, Element::Answer, &[repeated(2, Element::Record, RECORD)]),
+        repeated(3, Element::Answer, &[]),
+        repeated(4, Element::Answer, &[]),
+        repeated(5, Element::Answer, &[]),
+    ];
+    PutQueueRequest: &[Field { number: 2, element: None, within: &[repeated(1, Element::Topic, &[])] }];
+    DescribeQueuesRequest: &[repeated(1, Element::Name, &[])];
+    DeleteQueueRequest: &[];
+    ListJobsRequest: &[];
+    RedriveRequest: &[repeated(2, Element::Name, &[])];
+    DiscardRequest: &[repeated(2, Element::Name, &[])];
+}
+
 /// The memory that a request's records and headers take once it is decoded, besides their bytes.
 ///
 /// Errors: INVALID_REQUEST, if it is malformed or has too many of some [`Element`].
 pub(crate) fn measure<M: Measured>(message: &[u8]) -> Result<u32, Error> {
-    let mut counts = [0; 5];
+    let mut counts = [0; 6];
     count(message, M::FIELDS, &mut counts)?;
     let bytes = counts[Element::Record as usize] * size_of::<v1::PublishRecord>()
         + counts[Element::Header as usize] * size_of::<v1::Header>();
     Ok(bytes as u32)
 }
 
-fn count(mut message: &[u8], fields: &[Field], counts: &mut [usize; 5]) -> Result<(), Error> {
+fn count(mut message: &[u8], fields: &[Field], counts: &mut [usize; 6]) -> Result<(), Error> {
     while !message.is_empty() {
         let Some((number, content)) = next_field(&mut message).map_err(malformed)? else { continue };
         let Some(field) = fields.iter().find(|field| field.number == number) else { continue };

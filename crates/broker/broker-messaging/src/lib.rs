@@ -1,10 +1,10 @@
-//! `MessagingService` and `QueueService`: Publish, Subscribe and Process for callers that have only generated stubs and one address.
+//! `MessagingService`, `JobService` and `QueueService`: publishing, subscribing and queues for callers that have only generated stubs and one address.
 //!
 //! The broker that takes a call acts as the caller's client. It routes by its own copy of the metadata, and calls the public services
 //! of leaders and coordinators on the caller's behalf, so they apply the caller's ACLs and quotas.
 //!
 //! This crate must never:
-//! - read or write a record, or commit an offset, with the node's rights;
+//! - read or write a record, or commit an offset, with the node's rights, except as the owner of a queue;
 //! - answer with a status that invites a retry if that retry could store a record twice.
 //!
 //! Invariants:
@@ -12,7 +12,7 @@
 //! - Subscribe delivers no record twice in one stream;
 //! - a stream commits nothing after a commit whose outcome is unknown.
 //!
-//! Start with [`MessagingApi`], then `publish.rs` and `subscribe/mod.rs`.
+//! Start with [`MessagingApi`], then `publish.rs`, `jobs/mod.rs` and `subscribe/mod.rs`.
 
 mod admission;
 mod api;
@@ -23,6 +23,7 @@ mod compat;
 mod deadline;
 mod direct;
 mod error;
+mod jobs;
 mod node;
 mod orphans;
 mod placement;
@@ -38,6 +39,7 @@ mod weak_map;
 pub use api::MessagingApi;
 #[doc(hidden)]
 pub use {
-    direct::{DirectCall, PartitionReader},
+    direct::{DirectCall, PartitionReader, WebhookSettings},
+    jobs::Jobs,
     publish::{Conditions, PublishError},
 };

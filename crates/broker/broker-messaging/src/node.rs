@@ -15,11 +15,11 @@ use semel_transport::grpc::{Channel, ChannelPool};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::{pool::Pool, weak_map::WeakMap};
+use crate::{jobs::Owners, pool::Pool, weak_map::WeakMap};
 
 /// Bytes of records that all streams hold for their callers.
 const READ_AHEAD_BYTES: usize = 128 << 20;
-/// Bytes of records and outputs that Process streams hold until their commit.
+/// Bytes of records and outputs that Process streams and Settle calls hold until their commit.
 pub(crate) const QUEUE_BYTES: usize = 256 << 20;
 /// Calls to leaders beyond the first of each Publish. Each costs both nodes far more than the few bytes that ask for it.
 const APPENDS_MAX: usize = 1024;
@@ -30,6 +30,10 @@ const LOOKUPS_MAX: usize = 128;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Traffic {
     Appends,
+    /// Receive calls, which may take all the streams of a connection.
+    Polls,
+    /// The other calls to the owner of a queue.
+    Jobs,
     Other,
 }
 
@@ -43,6 +47,9 @@ pub(crate) struct Node {
     pub(crate) producers: Pool<IdempotentProducer>,
     pub(crate) transactionals: Pool<TransactionalProducer>,
     pub(crate) transactional_ids_made: AtomicU64,
+    pub(crate) owners: Owners,
+    /// Numbers the calls at those owners.
+    pub(crate) calls_made: AtomicU64,
     pub(crate) read_ahead: Budget,
     pub(crate) queues: Budget,
     pub(crate) appends: Budget,
@@ -56,13 +63,15 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    pub(crate) fn new(ops: Operations, log: Option<LocalLog>) -> Self {
+    pub(crate) fn new(ops: Operations, log: Option<LocalLog>, registry: &semel_metrics::Registry) -> Self {
         Self {
             ops,
             clock: RealClock::new(),
             producers: Pool::new("publish_calls"),
             transactionals: Pool::new("publish_transactions"),
             transactional_ids_made: AtomicU64::new(0),
+            owners: Owners::new(registry),
+            calls_made: AtomicU64::new(0),
             read_ahead: Budget::new("read_ahead_bytes", READ_AHEAD_BYTES),
             queues: Budget::new("queue_bytes", QUEUE_BYTES),
             appends: Budget::new("publish_appends", APPENDS_MAX),

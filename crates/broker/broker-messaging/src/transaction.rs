@@ -1,4 +1,4 @@
-//! Records and a group's offsets in one transaction, under one of the broker's transactional ids.
+//! Records and the progress of their reader in one transaction, under one of the broker's transactional ids.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -20,26 +20,35 @@ use crate::{
     append::{Appender, Effects},
     call::{Call, retry, retry_if},
     error::{classify, counted, of_member},
+    jobs::FreedRows,
     placement::PartitionRecords,
 };
 
 /// Sees the results before the commit. An error aborts the transaction.
 pub(crate) type ResultCheck = fn(&[v1::PublishResult]) -> Result<(), Error>;
 
-/// Commits the records and the offsets together, if `check` accepts the results. A transaction that is certainly aborted is run again.
+/// What says that the inputs of a transaction's records are processed.
+#[derive(Clone, Copy)]
+pub(crate) enum Progress<'a> {
+    Group(&'a v1::CommitOffsetsRequest),
+    Queue(&'a FreedRows<'a>),
+}
+
+/// Commits the records and the progress together, if `check` accepts the results. A transaction that is certainly aborted is run again.
 ///
 /// `effects` tells after an error whether it may be committed all the same.
 pub(crate) async fn transact(
     call: &Call,
     partitions: &[PartitionRecords],
-    offsets: Option<&v1::CommitOffsetsRequest>,
+    progress: Option<Progress<'_>>,
     check: ResultCheck,
     deadline: Instant,
     effects: &Effects,
 ) -> Result<Vec<v1::PublishResult>, Error> {
     let is_repeated = |error: &Error, _| runs_again(classify(error), effects);
-    let attempt =
-        || async { Transaction::begin(call, deadline).await?.run(partitions, offsets, check, effects).await };
+    let attempt = || async {
+        Transaction::begin(call, deadline).await?.run(partitions, progress, check, effects).await
+    };
     // The requests end at the deadline by themselves, with errors that say more than a timeout here would.
     let grace = Duration::from_millis(10);
     retry_if(deadline + grace, is_repeated, attempt).await
@@ -75,7 +84,7 @@ impl Transaction {
     async fn run(
         &mut self,
         partitions: &[PartitionRecords],
-        offsets: Option<&v1::CommitOffsetsRequest>,
+        progress: Option<Progress<'_>>,
         check: ResultCheck,
         effects: &Effects,
     ) -> Result<Vec<v1::PublishResult>, Error> {
@@ -84,9 +93,15 @@ impl Transaction {
             match self.core.step() {
                 TransactionStep::Init => init(&self.call, &mut self.core, self.deadline).await?,
                 TransactionStep::Write(producer, sequence) => {
+                    let deadline = match progress {
+                        Some(Progress::Queue(rows)) => {
+                            self.deadline.min(Instant::now() + rows.append_timeout)
+                        }
+                        _ => self.deadline,
+                    };
                     (results, ()) = tokio::try_join!(
-                        self.append(producer, sequence, partitions),
-                        self.add_offsets(producer, offsets)
+                        self.append(producer, sequence, partitions, deadline),
+                        self.add_progress(producer, sequence, progress, deadline)
                     )?;
                     check(&results)?;
                     self.core.written();
@@ -105,32 +120,41 @@ impl Transaction {
         producer: ProducerIdAndEpoch,
         sequence: Sequence,
         partitions: &[PartitionRecords],
+        deadline: Instant,
     ) -> Result<Vec<v1::PublishResult>, Error> {
         let appender = Appender {
             call: &self.call,
             producer_id: producer.id,
             producer_epoch: producer.epoch,
             batching: Batching::Split,
-            deadline: self.deadline,
+            deadline,
             // An append counts only by the commit.
             effects: &Effects::default(),
         };
         appender.append(partitions, vec![sequence; partitions.len()]).await
     }
 
-    /// The group's coordinator joins the transaction by itself, and refuses a member that was replaced.
-    async fn add_offsets(
+    async fn add_progress(
         &self,
         producer: ProducerIdAndEpoch,
-        offsets: Option<&v1::CommitOffsetsRequest>,
+        sequence: Sequence,
+        progress: Option<Progress<'_>>,
+        deadline: Instant,
     ) -> Result<(), Error> {
-        let Some(offsets) = offsets else { return Ok(()) };
+        let offsets = match progress {
+            None => return Ok(()),
+            Some(Progress::Queue(rows)) => {
+                return rows.append(self.core.id(), producer, sequence, deadline).await;
+            }
+            Some(Progress::Group(offsets)) => offsets,
+        };
+        // The group's coordinator joins the transaction by itself, and refuses a member that was replaced.
         let transaction = v1::TransactionalProducer {
             transactional_id: self.core.id().to_string(),
             producer: Some(to_proto(producer)),
         };
         let request = v1::CommitOffsetsRequest { transaction: Some(transaction), ..offsets.clone() };
-        retry(self.deadline, || commit_offsets(&self.call, &request)).await
+        retry(deadline, || commit_offsets(&self.call, &request)).await
     }
 
     async fn commit(

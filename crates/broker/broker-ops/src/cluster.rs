@@ -5,7 +5,7 @@ use std::sync::Arc;
 use semel_broker_membership::Membership;
 use semel_metadata::{
     ClusterImage, Partition, Topic,
-    config::{broker::SEMEL_TRANSACTION_VERSION, resolve_topic, topic::SEMEL_IDEMPOTENCY_KEYS},
+    config::{Effective, broker::SEMEL_TRANSACTION_VERSION, resolve_topic, topic::SEMEL_IDEMPOTENCY_KEYS},
     feature::{TRANSACTION_VERSION, feature},
     version,
 };
@@ -47,9 +47,15 @@ impl Cluster {
     /// Whether the leaders of a topic act on the header `idempotency-key`.
     #[must_use]
     pub fn checks_idempotency_keys(&self, image: &ClusterImage, topic: &Topic) -> bool {
-        let statics = self.membership.settings.statics();
         image.metadata_version() >= version::IDEMPOTENCY_KEYS
-            && resolve_topic(image, self.broker_id(), statics, &topic.configs).value(SEMEL_IDEMPOTENCY_KEYS)
+            && self.topic_settings(image, topic).value(SEMEL_IDEMPOTENCY_KEYS)
+    }
+
+    /// A topic's settings, with this broker's defaults.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn topic_settings(&self, image: &ClusterImage, topic: &Topic) -> Effective {
+        resolve_topic(image, self.broker_id(), self.membership.settings.statics(), &topic.configs)
     }
 
     /// The features that the cluster uses, with their levels as clients are told them.

@@ -49,6 +49,8 @@ pub use inspection::Inspection;
 pub use log_dirs::LogDirAdmin;
 pub use operations::Operations;
 pub use quotas::{Announced, QuotaKind, Quotas};
+#[doc(hidden)]
+pub use records::queue_log::QueueLog;
 pub use records::{
     Records, TopicRef,
     fetch::{Fetch, FetchOptions, FetchPosition, Fetched},
@@ -59,6 +61,8 @@ pub use records::{
 };
 #[doc(hidden)]
 pub use searches::Searches;
+#[doc(hidden)]
+pub use semel_broker_replicas::Aborted;
 pub use semel_broker_replicas::{
     Acks, Claim, Demands, Duplicate, Ending, Failure, Found, Isolation, Position, Protocol, ServedBy, Slice,
     appended, storage_failure,

@@ -24,6 +24,7 @@ impl Partition {
     ) -> Result<Append, Failure> {
         let (principal, connection) = (&crate::reserve::anonymous(), None);
         let options = AppendOptions {
+            leader_epoch: None,
             principal,
             connection,
             is_slow: false,

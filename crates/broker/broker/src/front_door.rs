@@ -115,10 +115,15 @@ impl FrontDoor {
         self.authentication.open(authenticator, failure_delay);
     }
 
-    pub(crate) fn open(&self, operations: Operations, leader: Arc<Leader>) {
+    pub(crate) fn open(
+        &self,
+        operations: Operations,
+        leader: Arc<Leader>,
+        registry: &semel_metrics::Registry,
+    ) {
         self.leader.open(leader);
         self.api.gate.open(Arc::new(operations.clone()));
-        self.messaging.open_with(operations, Some(self.api.local_log()));
+        self.messaging.open_with(operations, Some(self.api.local_log()), registry);
     }
 
     /// See [`Gate::close`].

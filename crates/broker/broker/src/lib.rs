@@ -220,7 +220,7 @@ impl Broker {
         tasks.spawn_critical("backups", &layers.stop, backups.run(layers.stop.clone()));
         let failure_delay = membership.settings.duration(CONNECTION_FAILED_AUTHENTICATION_DELAY_MS);
         door.open_logins(logins.clone(), failure_delay);
-        door.open(operations, layers.leader.clone());
+        door.open(operations, layers.leader.clone(), &registry);
         let kafka_task = tokio::spawn(critical::until("kafka listeners", &stop_listeners, serving));
         let is_heard = registry.gauge(
             "broker_controllers_answer",

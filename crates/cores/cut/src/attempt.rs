@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use semel_metadata::{ClusterImage, CoordinatorKind};
+use semel_metadata::ClusterImage;
 use semel_model::{BrokerId, Offset, TopicId, TopicPartition};
 
 use crate::{
@@ -22,7 +22,7 @@ pub(crate) type Starts = BTreeMap<TopicPartition, Offset>;
 
 /// A consistent cut. It counts once all its records are [copied](crate::copy).
 pub(crate) struct Cut {
-    /// The metadata from between the ends of `__consumer_offsets` and the others.
+    /// The metadata from between the ends of [`survey::progress`] and the others.
     pub(crate) image: ClusterImage,
     /// All partitions of that metadata, except those of `__transaction_state` and of deleted topics.
     pub(crate) partitions: BTreeMap<TopicPartition, PartitionCut>,
@@ -98,11 +98,11 @@ impl<'a> Attempt<'a> {
         self.held_since = (!self.coordinators.is_empty()).then(|| self.host.monotonic());
         let unmarked = self.drain(self.hold).await?;
         loop {
-            self.note_ends(&image, survey::partitions_of(&image, CoordinatorKind::Group)).await?;
+            self.note_ends(&image, survey::progress(&image)).await?;
             image = self.read_index(Some(&image)).await?;
             check_markers(&image, &unmarked)?;
-            // `__consumer_offsets` may have been created just now.
-            if survey::partitions_of(&image, CoordinatorKind::Group).all(|id| self.ends.contains_key(&id)) {
+            // One may have been created just now.
+            if survey::progress(&image).all(|id| self.ends.contains_key(&id)) {
                 break;
             }
         }

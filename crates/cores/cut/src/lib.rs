@@ -6,7 +6,7 @@
 //! 1. **Prepare.** Wait for the commit markers that are owed, without pausing anything, and note where the partitions start. Whatever is
 //!    down or stuck fails the attempt here, at no cost to clients.
 //! 2. **Hold and drain.** Every transaction shard parks new commits, and answers when it owes no commit marker.
-//! 3. **Note the ends of `__consumer_offsets`**, then read the metadata.
+//! 3. **Note the ends of `__consumer_offsets` and of the state of queues**, then read the metadata.
 //! 4. **Note the ends of all other partitions.** A plain offset commit follows the reads and writes that it covers, so these have them.
 //! 5. **Release.** Each shard confirms, under a lease that the controllers have just confirmed, that its hold never lapsed.
 //! 6. **Confirm** by the metadata that the ends came from the leaders, and that no shard was added.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use semel_metadata::{ClusterImage, CoordinatorKind, Shard, Topic};
+use semel_metadata::{ClusterImage, CoordinatorKind, Shard, Topic, queue};
 use semel_model::{BrokerId, TopicId, TopicPartition};
 
 use crate::{CoordinatorCall, LeaderCall, Void};
@@ -27,10 +27,13 @@ pub(crate) fn shards(image: &ClusterImage) -> Option<(TopicId, i32)> {
     image.topic_by_name(CoordinatorKind::Transaction.topic()).map(|topic| (topic.id, topic.partition_count()))
 }
 
-pub(crate) fn partitions_of(
-    image: &ClusterImage,
-    kind: CoordinatorKind,
-) -> impl Iterator<Item = TopicPartition> {
+/// The partitions that say how far others were read: `__consumer_offsets`, and the state of queues.
+pub(crate) fn progress(image: &ClusterImage) -> impl Iterator<Item = TopicPartition> {
+    let queues = queue::all(image).map(|(_, state)| queue::partition_of(state));
+    partitions_of(image, CoordinatorKind::Group).chain(queues)
+}
+
+fn partitions_of(image: &ClusterImage, kind: CoordinatorKind) -> impl Iterator<Item = TopicPartition> {
     image.topic_by_name(kind.topic()).into_iter().flat_map(Topic::iter).map(|(id, _)| id)
 }
 

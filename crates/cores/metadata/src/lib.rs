@@ -34,6 +34,8 @@ pub mod min_isr;
 pub mod mirror;
 #[doc(hidden)]
 pub mod probes;
+#[doc(hidden)]
+pub mod queue;
 pub mod read_index;
 pub mod record;
 #[doc(hidden)]

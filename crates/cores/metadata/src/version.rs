@@ -29,8 +29,12 @@ pub const MIRRORS: i16 = RECOVERY;
 /// Topics can be tiered, and the cluster backed up. An earlier build would take tiered records for deleted.
 #[doc(hidden)]
 pub const OBJECT_STORAGE: i16 = RECOVERY;
+/// There are work queues, of which an earlier build would take inconsistent backups, and topics have settings for webhooks, which it
+/// would ignore. Kafka's tools call it 4.4-IV0.
+#[doc(hidden)]
+pub const QUEUES: i16 = 31;
 /// The newest level that this build supports.
-pub const LATEST: i16 = RECOVERY;
+pub const LATEST: i16 = QUEUES;
 
 /// A process of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

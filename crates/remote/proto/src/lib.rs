@@ -48,6 +48,11 @@ mod generated {
                 tonic::include_proto!("semel.diagnosis.v1");
             }
         }
+        pub mod jobs {
+            pub mod v1 {
+                tonic::include_proto!("semel.jobs.v1");
+            }
+        }
         pub mod keys {
             pub mod v1 {
                 tonic::include_proto!("semel.keys.v1");
@@ -104,6 +109,9 @@ pub use generated::semel::diagnosis::v1 as diagnosis_v1;
 #[cfg(feature = "internal")]
 #[doc(hidden)]
 pub use generated::semel::internal::availability::v1 as availability_v1;
+/// The public package `semel.jobs.v1`.
+#[doc(hidden)]
+pub use generated::semel::jobs::v1 as jobs_v1;
 /// The public package `semel.keys.v1`, which the client does not re-export.
 #[doc(hidden)]
 pub use generated::semel::keys::v1 as keys_v1;

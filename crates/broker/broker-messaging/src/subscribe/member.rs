@@ -21,7 +21,7 @@ use crate::{
     error::{classify, of_member},
     orphans::remove_member,
     placement::{NewRecord, place},
-    transaction::{commit_offsets, transact},
+    transaction::{Progress, commit_offsets, transact},
 };
 
 /// How long a stream tries a leader or a coordinator before it ends with UNAVAILABLE.
@@ -165,9 +165,16 @@ impl Member {
             CommitRoute::Transaction => {
                 let deadline = Instant::now() + REQUEST_TIMEOUT;
                 let partitions = place(&self.call, outputs, deadline).await?;
-                transact(&self.call, &partitions, Some(crate::transaction::Progress::Group(&request)), |_| Ok(()), deadline, effects)
-                    .await
-                    .map(drop)
+                transact(
+                    &self.call,
+                    &partitions,
+                    Some(Progress::Group(&request)),
+                    |_| Ok(()),
+                    deadline,
+                    effects,
+                )
+                .await
+                .map(drop)
             }
         }
     }

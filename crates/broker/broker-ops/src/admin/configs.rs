@@ -161,6 +161,7 @@ impl Admin {
                     kind => rights.require(Right::AlterConfigs, guarded(kind, &one.name)),
                 }?;
                 self.check_changes(one.r#type(), &one.changes)?;
+                super::queues::check_settings(&self.membership.metadata.image(), one)?;
                 self.own_dead_letters(context, &rights, one)
             };
             let mut results: Vec<_> = resources.iter_mut().map(check).collect();

@@ -16,7 +16,7 @@ use semel_proto::{
     v1,
 };
 
-use super::Admin;
+use super::{Admin, queues};
 use crate::context::RequestContext;
 
 /// A log directory with a partition of this name is taken for Kafka's, and a node does not start on it.
@@ -81,7 +81,7 @@ impl Admin {
         missing
             .into_iter()
             .filter_map(|name| TopicName::new(name).ok())
-            .filter(|name| !name.is_internal())
+            .filter(|name| !name.is_internal() && !queues::is_reserved(&image, name.as_str()))
             .collect()
     }
 
@@ -111,6 +111,7 @@ impl Admin {
                         format!("{KAFKA_METADATA_TOPIC} is the name of Kafka's metadata log: choose another");
                     return Err(Failure::new(ErrorCode::InvalidRequest, why));
                 }
+                queues::check_new_topic(&image, topic)?;
                 topic.configs.iter().try_for_each(|(name, value)| self.require_registry_for(name, value))?;
                 if !is_real || image.topic_by_name(&topic.name).is_some() {
                     return Ok(());
@@ -277,6 +278,13 @@ impl Admin {
                 // Which shard holds a key follows from their number.
                 if CoordinatorKind::of_topic(&topic.name).is_some() {
                     return Err(not_by_clients(&topic.name).into());
+                }
+                if let Some(queue) = image.topic_by_name(&topic.name).and_then(semel_metadata::queue::name_of)
+                {
+                    let why = format!(
+                        "the state of the queue {queue} has one partition, which serves any number of workers"
+                    );
+                    return Err(Failure::new(ErrorCode::InvalidTopicException, why));
                 }
                 let added = image
                     .topic_by_name(&topic.name)

@@ -8,6 +8,7 @@ pub(crate) mod markers;
 mod moved_keys;
 pub(crate) mod offsets;
 pub(crate) mod produce;
+pub(crate) mod queue_log;
 pub(crate) mod visible;
 
 use semel_access::{Denied, Rights};
@@ -165,6 +166,10 @@ impl Records {
                     }
                 },
             }
+        }
+        if let Ok(partition) = &found {
+            let image = || self.membership.metadata.image();
+            queue_log::check_access(image, &rights.rights, rights.operation, partition.topic.as_str())?;
         }
         found
     }

@@ -23,7 +23,7 @@ use semel_budget::Principal;
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::config::broker::SOCKET_REQUEST_MAX_BYTES;
 use semel_metrics::Histogram;
-use semel_model::{ProducerId, Timestamp};
+use semel_model::{LeaderEpoch, ProducerId, Timestamp};
 use semel_record::{BatchHeader, ProducerSnapshotEntry};
 use tokio::time::{Instant, timeout_at};
 
@@ -56,6 +56,8 @@ pub struct Produce<'a> {
     transaction: Option<Arc<Claim>>,
     demands: Demands,
     keeps_duplicates: bool,
+    /// Set by the owner of a queue, which appends to its state topic.
+    pub(super) owner_epoch: Option<LeaderEpoch>,
     now: Timestamp,
     began: Instant,
     unverified: Vec<Asked>,
@@ -115,6 +117,7 @@ impl Records {
             transaction: transaction.map(Arc::new),
             demands: Demands::default(),
             keeps_duplicates: false,
+            owner_epoch: None,
             now: self.clock.now(),
             began,
             unverified: Vec::new(),
@@ -202,7 +205,11 @@ impl Produce<'_> {
         index: i32,
         batch: impl FnOnce(Timestamp) -> Result<Bytes, Failure>,
     ) -> Result<PendingAppend, Failure> {
-        let partition = match self.records.checked(&mut self.rights, topic, index) {
+        let found = match self.owner_epoch {
+            Some(_) => self.records.hosted(topic, index),
+            None => self.records.checked(&mut self.rights, topic, index),
+        };
+        let partition = match found {
             Err(failure) if failure.code != ErrorCode::TopicAuthorizationFailed => {
                 let header = batch(self.now).ok().and_then(|batch| BatchHeader::parse(&batch).ok());
                 self.note_refusal(header, &failure);
@@ -252,6 +259,7 @@ impl Produce<'_> {
             claim: self.transaction.as_ref(),
             demands: self.demands,
             keeps_duplicates: self.keeps_duplicates,
+            leader_epoch: self.owner_epoch,
             now: self.now,
         };
         let append = Appender(&partition).append(&batch, options);

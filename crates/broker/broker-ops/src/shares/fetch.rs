@@ -144,6 +144,7 @@ impl Shares {
             let unknown =
                 || Failure::new(ErrorCode::UnknownTopicId, format!("no topic with id {}", of.topic));
             let topic = Resource::topic(image.topic(of.topic).ok_or_else(unknown)?.name.as_str());
+            crate::records::queue_log::check_access(|| image.clone(), rights, Operation::Read, topic.name)?;
             rights.require(Operation::Read, topic).map_err(Denied::unnamed)?;
         }
         self.queue(principal, group, of)

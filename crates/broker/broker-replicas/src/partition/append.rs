@@ -57,6 +57,8 @@ pub struct AppendOptions<'a> {
     pub demands: Demands,
     /// Store every record whatever its idempotency key, and remember the keys. For a copy of a log, where a key may have been used again.
     pub keeps_duplicates: bool,
+    /// Refuse the batch unless this replica leads in that epoch. A batch that then waits for its coordinator is not checked again.
+    pub leader_epoch: Option<LeaderEpoch>,
     /// When the request came.
     pub now: Timestamp,
 }
@@ -197,6 +199,9 @@ impl Appender<'_> {
         let conditions = Conditions { keys, placement, requires_keys: demands.requires_keys };
         let mut produced = Produced { batch, acks, claim: claim.cloned(), now, conditions };
         let mut state = self.0.lock();
+        if options.leader_epoch.is_some_and(|epoch| epoch != state.store.replica.leader_epoch()) {
+            return Err(Failure::new(ErrorCode::FencedLeaderEpoch, "the partition has had another leader"));
+        }
         let memory = admission.admit_waiting(&state, &mut produced)?;
         // The store then looks up no keys. A batch that waits for its coordinator is written elsewhere, and is checked like any other.
         let unchecked_keys = (options.keeps_duplicates && memory.is_none())

@@ -10,7 +10,10 @@ use semel_metadata::{
         broker_def, broker_setting, client_metrics, dead_letters,
         group::ERRORS_DEADLETTERQUEUE_TOPIC_NAME,
         group_setting, quota, split_list,
-        topic::{CLEANUP_POLICY, SEMEL_IDEMPOTENCY_KEYS, enables_schema_validation},
+        topic::{
+            CLEANUP_POLICY, SEMEL_HTTP_HEADERS, SEMEL_HTTP_IDEMPOTENCY_KEY, SEMEL_IDEMPOTENCY_KEYS,
+            SEMEL_QUEUE_POLICY, enables_schema_validation,
+        },
         topic_def,
         validate::{canonical_broker, canonical_group, canonical_topic},
         validate_topic_together, validation_turned_off,
@@ -210,6 +213,11 @@ pub(crate) fn require_level_for(image: &ClusterImage, name: &str, value: &str) -
         version::SCHEMA_VALIDATION
     } else if enables_backups {
         version::OBJECT_STORAGE
+    } else if [SEMEL_HTTP_HEADERS.name(), SEMEL_HTTP_IDEMPOTENCY_KEY.name(), SEMEL_QUEUE_POLICY.name()]
+        .contains(&name)
+        && !value.is_empty()
+    {
+        version::QUEUES
     } else {
         version::FIRST
     };

@@ -19,6 +19,8 @@ pub mod skipped;
 mod throttled;
 pub mod topic;
 pub mod validate;
+#[doc(hidden)]
+pub mod webhooks;
 
 pub use broker::{BROKER_CONFIGS, BROKER_SETTINGS, RACK_AWARE_SELECTOR};
 pub use files::FileOwner;

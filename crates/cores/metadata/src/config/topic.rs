@@ -142,6 +142,12 @@ settings! {
     /// after flush.messages or flush.ms. `os`: once it is in the page cache, as in Kafka.
     SEMEL_DURABILITY: String =
         plain("semel.durability", "fsync").one_of(&["fsync", "interval", "os"]).live().or_broker(&[("semel.durability", 1)]);
+    /// The HTTP headers that a record keeps when it is published over the HTTP API. An entry that ends with `*` selects all headers that
+    /// begin so. Credentials are never kept.
+    SEMEL_HTTP_HEADERS: Vec<String> = plain("semel.http.headers", UNSET).live();
+    /// Where a record that is published over the HTTP API has its idempotency key: `header:NAME`, or `json:POINTER` for a field of the
+    /// body, such as `json:/id`. With several entries, the key consists of all of them.
+    SEMEL_HTTP_IDEMPOTENCY_KEY: Vec<String> = plain("semel.http.idempotency.key", UNSET).live();
     /// Whether a record with the header `idempotency-key` is stored only once in its partition. Keys written before this was turned on
     /// may not be recognized. Turning it off deletes the index of keys.
     SEMEL_IDEMPOTENCY_KEYS: bool =
@@ -158,6 +164,8 @@ settings! {
     /// The subject for semel.key.schema.validation. `topic`: `TOPIC-key`. `record`: the schema's full record name. `topic-record`:
     /// `TOPIC-RECORD`.
     SEMEL_KEY_SUBJECT_NAME_STRATEGY: String = plain("semel.key.subject.name.strategy", "topic").one_of(SUBJECT_STRATEGIES).live();
+    /// For the topics that hold the state of work queues: the queue's policy. Only `semel queue` sets it.
+    SEMEL_QUEUE_POLICY: String = plain("semel.queue.policy", UNSET).live();
     /// How the broker validates record values. `id`: the value must have the id of a schema in its subject. `payload`: it must also
     /// match that schema. Null values are not validated.
     SEMEL_VALUE_SCHEMA_VALIDATION: String = plain("semel.value.schema.validation", "none").one_of(SCHEMA_VALIDATIONS).live();

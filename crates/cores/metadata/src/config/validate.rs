@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{
     Bound, Change, Effective, InvalidConfig, Role, Setting, ShareReset, broker, broker_setting, dead_letters,
-    group, group_setting, split_list, topic_def, topic_setting,
+    group, group_setting, split_list, topic, topic_def, topic_setting, webhooks,
 };
 
 /// The most entries of `streams.rack.aware.assignment.tags`: each costs time for every task and member.
@@ -12,7 +12,16 @@ const RACK_TAGS_MAX: usize = 32;
 
 /// Checks one entry of a topic's configuration.
 pub fn canonical_topic(name: &str, value: &str) -> Result<String, InvalidConfig> {
-    known("topic", name, topic_setting(name))?.canonical(value)
+    let setting = known("topic", name, topic_setting(name))?;
+    let canonical = setting.canonical(value)?;
+    let checked = if name == topic::SEMEL_HTTP_HEADERS.name() {
+        webhooks::check_headers(&canonical)
+    } else if name == topic::SEMEL_HTTP_IDEMPOTENCY_KEY.name() {
+        webhooks::check_key(&canonical)
+    } else {
+        Ok(())
+    };
+    checked.map(|()| canonical).map_err(|expected| setting.def.out_of_bounds(value, expected))
 }
 
 /// Checks one entry of a broker's configuration (`cluster_wide`: of all brokers').

@@ -1,0 +1,381 @@
+//! JobService: any broker checks a call, and takes it to the queue's owner, which may be that broker.
+//!
+//! ```text
+//!  caller ──▶ Jobs ──(another broker's Jobs)──▶ Owner ◀──▶ driver ──▶ sources, state topic, transactions
+//! ```
+//!
+//! An owner reads with the node's rights, so every call is checked here for READ on the queue's group and on all its topics. The
+//! rules are in [`semel_messaging::jobs`].
+
+mod driver;
+mod inspect;
+mod messages;
+mod metrics;
+mod owner;
+mod reader;
+pub(crate) mod service;
+mod store;
+mod work;
+
+use std::{sync::Arc, time::Duration};
+
+use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream};
+use semel_acl::{Operation, Resource};
+use semel_broker_grpc::{Gate, stopping};
+use semel_broker_ops::QuotaKind;
+use semel_metadata::{
+    ClusterImage, Topic,
+    queue::{self, QueuePolicy},
+};
+use semel_model::TopicPartition;
+use semel_proto::{
+    jobs_v1::{self as jobs, job_service_client::JobServiceClient, put_queue_request::Mode},
+    v1::{Error, ErrorCode},
+};
+use semel_transport::grpc::Channel;
+use tokio::time::Instant;
+use tonic::{Request, Response, Status, metadata::MetadataValue};
+
+use self::{messages::shortened, owner::Owner};
+pub(crate) use self::{
+    owner::{Owners, own_queues},
+    store::FreedRows,
+};
+use crate::{
+    call::{Call, response, retry_if},
+    error::{invalid, is_transient, not_found},
+    node::{Node, Traffic},
+    placement::unknown_topic,
+    shares::principal,
+};
+
+/// Marks a call that another broker has forwarded. It is neither forwarded nor repeated again.
+const FORWARDED: &str = "semel-forwarded";
+/// How long a call is tried, besides the time that it waits for jobs.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The same for the status of one queue. Its error is then part of the response.
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(3);
+const WAIT_MS: i32 = 20_000;
+/// A Receive stops waiting so long before its caller's deadline.
+const WAIT_MARGIN: Duration = Duration::from_millis(500);
+/// A job can have a whole decompressed batch.
+const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
+
+type Client = JobServiceClient<Channel>;
+type Answer<'a, T> = BoxFuture<'a, Result<T, Error>>;
+
+/// The calls of JobService, for one caller.
+pub struct Jobs {
+    gate: Arc<Gate<Node>>,
+    call: Call,
+    deadline: Option<Instant>,
+    is_forwarded: bool,
+}
+
+#[allow(missing_docs)]
+impl Jobs {
+    pub(crate) const fn new(gate: Arc<Gate<Node>>, call: Call) -> Self {
+        Self { gate, call, deadline: None, is_forwarded: false }
+    }
+
+    pub fn receive(&self, request: jobs::ReceiveRequest) -> Answer<'_, jobs::ReceiveResponse> {
+        self.serve(async move {
+            messages::check_receive(&request)?;
+            let (request, state) = (&request, self.readable(&request.queue).await?);
+            let wait = Duration::from_millis(request.wait_ms.unwrap_or(WAIT_MS).unsigned_abs().into());
+            let until = (Instant::now() + wait).min(self.deadline_at(wait + TIMEOUT) - WAIT_MARGIN);
+            let check = || self.check_readable(&self.call.node.image(), &request.queue).map(drop);
+            let local = |owner: Arc<Owner>| {
+                async move { work::receive(&self.call, &owner, request, until, check).await }.boxed()
+            };
+            let remote = |mut owner: Client| {
+                let wait_ms = until.saturating_duration_since(Instant::now()).as_millis().try_into().ok();
+                let request = self.forward(jobs::ReceiveRequest { wait_ms, ..request.clone() });
+                async move { owner.receive(request).await }.boxed()
+            };
+            let closed = self.gate.closed();
+            let received = self.at_owner(state, Traffic::Polls, wait + TIMEOUT, &local, &remote);
+            closed.run_until_cancelled(received).await.unwrap_or_else(|| Err(stopping().to_grpc()))
+        })
+    }
+
+    pub fn settle(&self, request: jobs::SettleRequest) -> Answer<'_, jobs::SettleResponse> {
+        self.serve(async move {
+            messages::check_settle(&request)?;
+            let (request, state) = (&request, self.readable(&request.queue).await?);
+            let local =
+                |owner: Arc<Owner>| async move { work::settle(&self.call, &owner, request).await }.boxed();
+            let remote =
+                |mut owner: Client| async move { owner.settle(self.forward(request.clone())).await }.boxed();
+            self.at_owner(state, Traffic::Jobs, TIMEOUT, &local, &remote).await
+        })
+    }
+
+    pub fn list_jobs(&self, request: jobs::ListJobsRequest) -> Answer<'_, jobs::ListJobsResponse> {
+        self.serve(async move {
+            let (request, filter) = (&request, &messages::filter(&request)?);
+            let state = self.readable(&request.queue).await?;
+            let local =
+                |owner: Arc<Owner>| async move { inspect::list(&self.call, &owner, filter).await }.boxed();
+            let remote = |mut owner: Client| {
+                async move { owner.list_jobs(self.forward(request.clone())).await }.boxed()
+            };
+            self.at_owner(state, Traffic::Jobs, TIMEOUT, &local, &remote).await
+        })
+    }
+
+    pub fn redrive(&self, request: jobs::RedriveRequest) -> Answer<'_, jobs::RedriveResponse> {
+        self.serve(async move {
+            let only = messages::selection(&request.ids, request.all)?;
+            let (request, only, state) = (&request, only.as_deref(), self.readable(&request.queue).await?);
+            let local = |owner: Arc<Owner>| {
+                async move {
+                    Ok(jobs::RedriveResponse { jobs: work::redrive(&self.call, &owner, only, false).await? })
+                }
+                .boxed()
+            };
+            let remote =
+                |mut owner: Client| async move { owner.redrive(self.forward(request.clone())).await }.boxed();
+            self.at_owner(state, Traffic::Jobs, TIMEOUT, &local, &remote).await
+        })
+    }
+
+    pub fn discard(&self, request: jobs::DiscardRequest) -> Answer<'_, jobs::DiscardResponse> {
+        self.serve(async move {
+            let only = messages::selection(&request.ids, request.all)?;
+            let (request, only, state) = (&request, only.as_deref(), self.readable(&request.queue).await?);
+            let local = |owner: Arc<Owner>| {
+                async move {
+                    Ok(jobs::DiscardResponse { jobs: work::redrive(&self.call, &owner, only, true).await? })
+                }
+                .boxed()
+            };
+            let remote =
+                |mut owner: Client| async move { owner.discard(self.forward(request.clone())).await }.boxed();
+            self.at_owner(state, Traffic::Jobs, TIMEOUT, &local, &remote).await
+        })
+    }
+
+    pub fn describe_queues(
+        &self,
+        request: jobs::DescribeQueuesRequest,
+    ) -> Answer<'_, jobs::DescribeQueuesResponse> {
+        self.serve(async move {
+            let (rights, mut names) = (self.call.rights(), request.queues);
+            names.iter().try_for_each(|name| rights.require(Operation::Describe, Resource::group(name)))?;
+            let image = self
+                .call
+                .image_with(|image| names.iter().all(|name| queue::find(image, name).is_some()))
+                .await;
+            if names.is_empty() {
+                let all = queue::all(&image).map(|(name, _)| name);
+                names.extend(
+                    all.filter(|name| rights.permits(Operation::Describe, Resource::group(name)))
+                        .map(str::to_owned),
+                );
+            }
+            let mut described = Vec::with_capacity(names.len());
+            for name in &names {
+                described.push(self.describe(name, find(&image, name)?).boxed());
+            }
+            let queues: Vec<_> = stream::iter(described).buffered(64).collect().await;
+            match &queues[..] {
+                // The broker that has forwarded it tries again.
+                [jobs::Queue { error: Some(error), .. }] if self.is_forwarded => Err(error.clone()),
+                _ => Ok(jobs::DescribeQueuesResponse { queues }),
+            }
+        })
+    }
+
+    pub fn put_queue(&self, request: jobs::PutQueueRequest) -> Answer<'_, jobs::PutQueueResponse> {
+        self.serve(async move {
+            let mode = Mode::try_from(request.mode).map_err(|_| invalid("mode is unknown"))?;
+            let (name, asked) = (&request.queue, request.policy.unwrap_or_default());
+            queue::state_topic(name).map_err(invalid)?;
+            let (policy, created) = match self.put(name, &asked, mode).await {
+                // Workers that start together create their queue together.
+                Err(error) if error.error_code() == ErrorCode::TopicAlreadyExists => {
+                    self.call.image_with(|image| queue::find(image, name).is_some()).await;
+                    self.put(name, &asked, mode).await?
+                }
+                result => result?,
+            };
+            // Once the owner has loaded it, a record that is published is not skipped, and a job is retried as asked.
+            let loaded = || async {
+                let image = self.call.node.image();
+                let state = queue::find(&image, name).ok_or_else(owner::loading)?;
+                let found = self.describe(name, state).await;
+                let is_current = found.policy == QueuePolicy::of(state).as_ref().map(messages::policy);
+                found.error.or_else(|| (!is_current).then(owner::loading)).map_or(Ok(()), Err)
+            };
+            retry_if(self.deadline_at(TIMEOUT), |error, _| is_transient(error), loaded).await?;
+            Ok(jobs::PutQueueResponse { policy: Some(messages::policy(&policy)), created })
+        })
+    }
+
+    pub fn delete_queue(&self, request: jobs::DeleteQueueRequest) -> Answer<'_, jobs::DeleteQueueResponse> {
+        self.serve(async move {
+            let (call, name) = (&self.call, &request.queue);
+            call.rights().require(Operation::Delete, Resource::group(name))?;
+            let image = call.image_with(|image| queue::find(image, name).is_some()).await;
+            let deleted = call.node.ops.admin.delete_queue(&call.context, find(&image, name)?).await;
+            deleted.map(|()| jobs::DeleteQueueResponse {}).map_err(|failure| failure.to_grpc())
+        })
+    }
+}
+
+impl Jobs {
+    /// What every call is subject to.
+    fn serve<'a, T>(&'a self, work: impl Future<Output = Result<T, Error>> + Send + 'a) -> Answer<'a, T> {
+        Box::pin(async move {
+            let Call { node, context, .. } = &self.call;
+            let _in_flight = self.gate.enter().map_err(|failure| failure.to_grpc())?;
+            node.ops.quotas.throttle(context, QuotaKind::RequestTime).await;
+            work.await
+        })
+    }
+
+    /// Returns the policy, and whether the queue is new.
+    async fn put(&self, name: &str, asked: &jobs::Policy, mode: Mode) -> Result<(QueuePolicy, bool), Error> {
+        let (call, rights) = (&self.call, self.call.rights());
+        rights.require(Operation::Read, Resource::group(name))?;
+        let has_topics =
+            |image: &ClusterImage| asked.topics.iter().all(|topic| image.topic_by_name(topic).is_some());
+        let image = call
+            .image_with(|image| {
+                has_topics(image) && (mode != Mode::Alter || queue::find(image, name).is_some())
+            })
+            .await;
+        let current = if mode == Mode::Alter { Some(find(&image, name)?) } else { queue::find(&image, name) }
+            .and_then(QueuePolicy::of);
+        let new = QueuePolicy { creator: call.context.principal.to_string(), ..QueuePolicy::default() };
+        let before = current.as_ref().unwrap_or(&new);
+        let policy = messages::merged(before, asked);
+        if mode == Mode::Create && current.is_some() && policy.as_ref() != Ok(before) {
+            return Err(Error::new(
+                ErrorCode::TopicAlreadyExists,
+                format!("the queue {name} exists, with another policy"),
+            ));
+        }
+        let policy = policy?;
+        for topic in &policy.topics {
+            rights.require(Operation::Read, Resource::topic(topic))?;
+            match image.topic_by_name(topic) {
+                None if !before.topics.contains(topic) => return Err(unknown_topic(topic)),
+                Some(known) if known.name.is_internal() || queue::name_of(known).is_some() => {
+                    return Err(invalid(format!("a queue cannot read the internal topic {topic}")));
+                }
+                _ => {}
+            }
+        }
+        if policy != *before {
+            call.node
+                .ops
+                .admin
+                .put_queue(&call.context, name, &policy, current.is_none())
+                .await
+                .map_err(|failure| failure.to_grpc())?;
+        }
+        Ok((policy, current.is_none()))
+    }
+
+    async fn describe(&self, name: &str, state: &Topic) -> jobs::Queue {
+        let partition = queue::partition_of(state);
+        let local = |owner: Arc<Owner>| async move { inspect::describe(&self.call, &owner).await }.boxed();
+        let remote = |mut owner: Client| {
+            let request = self.forward(jobs::DescribeQueuesRequest { queues: vec![name.to_owned()] });
+            async move {
+                Ok(owner
+                    .describe_queues(request)
+                    .await?
+                    .map(|mut found| found.queues.pop().unwrap_or_default()))
+            }
+            .boxed()
+        };
+        self.at_owner(partition, Traffic::Jobs, DESCRIBE_TIMEOUT, &local, &remote).await.unwrap_or_else(
+            |error| jobs::Queue {
+                name: name.to_owned(),
+                policy: QueuePolicy::of(state).as_ref().map(messages::policy),
+                broker_id: state
+                    .partition(partition.partition)
+                    .and_then(|one| one.leader)
+                    .map_or(-1, |leader| leader.get()),
+                status: None,
+                error: Some(error),
+            },
+        )
+    }
+
+    /// The state partition of a queue whose jobs the caller may have.
+    async fn readable(&self, name: &str) -> Result<TopicPartition, Error> {
+        self.call.rights().require(Operation::Read, Resource::group(name))?;
+        self.check_readable(&*self.call.image_with(|image| queue::find(image, name).is_some()).await, name)
+    }
+
+    fn check_readable(&self, image: &ClusterImage, name: &str) -> Result<TopicPartition, Error> {
+        let (rights, state) = (self.call.rights(), find(image, name)?);
+        if rights.is_limited() {
+            rights.require(Operation::Read, Resource::group(name))?;
+            let topics = QueuePolicy::of(state).ok_or_else(owner::loading)?.topics;
+            topics.iter().try_for_each(|topic| rights.require(Operation::Read, Resource::topic(topic)))?;
+        }
+        Ok(queue::partition_of(state))
+    }
+
+    /// Runs a call here or at another broker, and again if the queue moves.
+    async fn at_owner<'a, T>(
+        &'a self,
+        state: TopicPartition,
+        traffic: Traffic,
+        timeout: Duration,
+        local: &(dyn Fn(Arc<Owner>) -> Answer<'a, T> + Sync),
+        remote: &(dyn Fn(Client) -> BoxFuture<'a, Result<Response<T>, Status>> + Sync),
+    ) -> Result<T, Error> {
+        let Call { node, context, .. } = &self.call;
+        // Only calls that wait for jobs count, so that a user who has too many can still settle.
+        let _permit = node
+            .owners
+            .calls
+            .of(principal(context))
+            .try_acquire((traffic == Traffic::Polls).into())
+            .ok_or_else(|| {
+                Error::new(
+                    ErrorCode::ThrottlingQuotaExceeded,
+                    "the user has too many calls that wait for jobs at this broker",
+                )
+            })?;
+        let attempt = || async {
+            let image = node.image();
+            let leader = image.partition(state).ok_or_else(|| not_found("the queue was deleted"))?.leader;
+            drop(image);
+            if leader == Some(node.ops.cluster.broker_id()) {
+                return local(node.owners.get(state.topic)?).await;
+            }
+            if self.is_forwarded {
+                return Err(owner::moved());
+            }
+            let call = |address| async {
+                let owner = JobServiceClient::new(node.channel(context, address, traffic)?);
+                response(remote(owner.max_decoding_message_size(RESPONSE_BYTES_MAX)).await)
+            };
+            self.call.at_leader(state, call).await
+        };
+        retry_if(self.deadline_at(timeout), |error, _| is_transient(error) && !self.is_forwarded, attempt)
+            .await
+    }
+
+    fn forward<T>(&self, message: T) -> Request<T> {
+        let mut request = self.call.request(message);
+        request.metadata_mut().insert(FORWARDED, MetadataValue::from_static("1"));
+        request
+    }
+
+    fn deadline_at(&self, timeout: Duration) -> Instant {
+        let own = Instant::now() + timeout;
+        self.deadline.map_or(own, |deadline| deadline.min(own))
+    }
+}
+
+fn find<'a>(image: &'a ClusterImage, name: &str) -> Result<&'a Topic, Error> {
+    queue::find(image, name).ok_or_else(|| not_found(format!("there is no queue {:?}", shortened(name))))
+}

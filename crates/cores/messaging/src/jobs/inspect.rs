@@ -1,0 +1,141 @@
+//! What operators see of a queue.
+
+use std::collections::BinaryHeap;
+
+use bytes::Bytes;
+use semel_model::{Offset, Timestamp, TopicPartition};
+
+use super::{
+    Full, JobId, Queue,
+    format::{Phase, Row, Slot},
+};
+
+/// The state of an unfinished job. `jobs.proto` describes them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum JobState {
+    Ready,
+    Running,
+    Delayed,
+    Waiting,
+    Dead,
+}
+
+/// A queue's counts and ages, as in `jobs.proto`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub struct QueueStatus {
+    /// By [`JobState`].
+    pub jobs: [i64; 5],
+    pub oldest_age_ms: i64,
+    pub oldest_ready_ms: i64,
+    pub idle_ms: i64,
+    pub full: Option<Full>,
+    pub lost: i64,
+    pub lost_at_ms: i64,
+}
+
+/// An unfinished job.
+#[derive(Clone, Debug)]
+pub struct JobEntry {
+    /// Jobs are listed in this order. Its copy and its error begin with it.
+    pub number: u64,
+    /// Its record's place.
+    pub id: JobId,
+    /// The same partition, by its topic's id.
+    pub partition: TopicPartition,
+    /// Its record's timestamp.
+    pub timestamp: i64,
+    /// Its state.
+    pub state: JobState,
+    /// Its failed attempts.
+    pub failures: u16,
+    /// When it became ready or died, or when its lease or delay ends.
+    pub at: i64,
+    /// Its record, if that is in memory.
+    pub record: Option<Bytes>,
+    /// The offset of its copy in the state topic.
+    pub copy: Option<Offset>,
+    /// The offset of its last error there.
+    pub error: Option<Offset>,
+}
+
+impl<O> Queue<O> {
+    /// Counts all jobs.
+    pub fn status(&self, now: Timestamp) -> QueueStatus {
+        let now = now.get();
+        let age = |time: i64| if time < 0 { 0 } else { (now - time).max(0) };
+        let mut status = QueueStatus::default();
+        for (slot, row) in self.table.iter() {
+            let state = self.state_of(slot, row);
+            status.jobs[state as usize] += 1;
+            if state != JobState::Dead {
+                status.oldest_age_ms = status.oldest_age_ms.max(age(row.timestamp));
+            }
+            if state == JobState::Ready {
+                status.oldest_ready_ms = status.oldest_ready_ms.max(age(row.at));
+            }
+        }
+        for source in self.sources.all.values() {
+            status.jobs[JobState::Ready as usize] += source.unread();
+            let unread_ms = source.next_timestamp.map_or(0, age);
+            status.oldest_age_ms = status.oldest_age_ms.max(unread_ms);
+            status.oldest_ready_ms = status.oldest_ready_ms.max(unread_ms);
+            status.lost += source.cursor.lost.0;
+            status.lost_at_ms = status.lost_at_ms.max(source.cursor.lost.1);
+        }
+        let idle_ms = if self.receivers.is_empty() { age(self.called_at) } else { 0 };
+        QueueStatus { idle_ms, full: self.full().filter(|_| self.sources.has_unread()), ..status }
+    }
+
+    /// The first jobs whose numbers are above `after`.
+    pub fn list(
+        &self,
+        state: Option<JobState>,
+        id: Option<JobId>,
+        after: u64,
+        limit: usize,
+    ) -> Vec<JobEntry> {
+        let only = id.map(|id| self.resolve(&[id]));
+        let mut first = BinaryHeap::with_capacity(limit + 1);
+        for (slot, row) in self.table.iter() {
+            if row.id > after
+                && (first.len() < limit || first.peek().is_some_and(|(last, _)| row.id < *last))
+                && only.as_ref().is_none_or(|only| only.contains(&(row.source, row.offset)))
+                && state.is_none_or(|state| state == self.state_of(slot, row))
+            {
+                first.push((row.id, slot));
+                if first.len() > limit {
+                    first.pop();
+                }
+            }
+        }
+        let entry = |(number, slot)| {
+            let row = self.table.get(slot)?;
+            let cursor = &self.sources.all[&row.source].cursor;
+            Some(JobEntry {
+                number,
+                id: (cursor.topic.clone(), cursor.partition.partition.get(), Offset(row.offset)),
+                partition: cursor.partition,
+                timestamp: row.timestamp,
+                state: self.state_of(slot, row),
+                failures: row.failures,
+                at: row.at,
+                record: self.table.record(slot).cloned(),
+                copy: row.copy.get(),
+                error: row.error.get(),
+            })
+        };
+        first.into_sorted_vec().into_iter().filter_map(entry).collect()
+    }
+
+    fn state_of(&self, slot: Slot, row: &Row) -> JobState {
+        match row.phase {
+            Phase::Ready if self.table.is_waiting(slot, row) => JobState::Waiting,
+            Phase::Ready | Phase::Free => JobState::Ready,
+            Phase::Delayed => JobState::Delayed,
+            Phase::Leased => JobState::Running,
+            Phase::Dead => JobState::Dead,
+        }
+    }
+}
