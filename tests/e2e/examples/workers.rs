@@ -104,7 +104,7 @@ fn create_topics(stubs: &Stubs, language: &str, replicas: i32) -> Result<()> {
 }
 
 fn start_worker(language: &str, address: SocketAddr, log: &std::path::Path) -> Result<Process> {
-    let mut command = example(language, "worker");
+    let mut command = example(language, "process");
     command.args([&address.to_string(), language, &format!("{language}.invoices")]);
     Process::spawn(language, command, log)
 }

@@ -2,7 +2,7 @@
 //
 //	go install google.golang.org/protobuf/cmd/protoc-gen-go@latest
 //	go install google.golang.org/grpc/cmd/protoc-gen-go-grpc@latest
-//	buf generate ../../../../proto --path ../../../../proto/semel/v1 --path ../../../../proto/semel/queue
+//	buf generate ../../../../proto --path ../../../../proto/semel/v1 --path ../../../../proto/semel/queue --path ../../../../proto/semel/jobs
 //	go run . 127.0.0.1:9190 TOPIC
 //
 // One node leads everything here. In a cluster AdminService.DescribeTopics tells which broker leads a partition: ask that one.

@@ -14,6 +14,11 @@ const RETRIED = [status.UNAVAILABLE, status.ABORTED, status.RESOURCE_EXHAUSTED, 
 const RETRIED_WITHOUT_DETAILS = [status.UNAVAILABLE, status.INTERNAL, status.CANCELLED, status.UNKNOWN, status.DEADLINE_EXCEEDED];
 const ATTEMPTS = 120;
 
+export function isTransient(error: unknown): boolean {
+  const { code, metadata } = error as ServiceError;
+  return (metadata?.get("grpc-status-details-bin").length ? RETRIED : RETRIED_WITHOUT_DETAILS).includes(code);
+}
+
 export async function retry(call: () => Promise<void>): Promise<void> {
   for (let failures = 1; ; failures++) {
     const started = performance.now();
@@ -22,9 +27,7 @@ export async function retry(call: () => Promise<void>): Promise<void> {
     } catch (error) {
       // A stream that lasted for minutes was working, so the count starts again.
       if (performance.now() - started > 120_000) failures = 1;
-      const { code, metadata } = error as ServiceError;
-      const retried = metadata?.get("grpc-status-details-bin").length ? RETRIED : RETRIED_WITHOUT_DETAILS;
-      if (!retried.includes(code) || failures === ATTEMPTS) throw error;
+      if (!isTransient(error) || failures === ATTEMPTS) throw error;
       console.error(`again, after ${error}`);
       await sleep(Math.min(100 * failures, 1000));
     }

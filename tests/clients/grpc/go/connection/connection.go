@@ -27,8 +27,9 @@ func Open(address string) *grpc.ClientConn {
 	return connection
 }
 
+// IsTransient reports whether a call that failed may succeed later.
 // A status without details comes from gRPC or a proxy. There, ResourceExhausted means the receive limit, which is permanent.
-func isTransient(err error) bool {
+func IsTransient(err error) bool {
 	hasDetails := len(status.Convert(err).Details()) > 0
 	switch status.Code(err) {
 	case codes.Unavailable, codes.DeadlineExceeded:
@@ -53,7 +54,7 @@ func Retry(call func() error) {
 		if time.Since(started) > 2*time.Minute {
 			failures = 1
 		}
-		if !isTransient(err) || failures == attempts {
+		if !IsTransient(err) || failures == attempts {
 			log.Fatal(err)
 		}
 		log.Println("again, after", err)

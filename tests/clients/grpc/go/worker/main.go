@@ -1,93 +1,154 @@
-// Bills orders in parallel. Each order gets exactly one invoice or one dead-letter record.
+// A worker of a named queue: it bills orders in parallel, and each order gets exactly one invoice.
 // ../main.go says how the stubs are made.
 //
-//	semel topic create orders invoices orders.dead
-//	echo 250 | semel produce orders
-//	go run ./worker 127.0.0.1:9190 orders invoices
+//	semel topic create orders invoices
+//	semel queue create billing --topic orders
+//	echo '{"order": 1, "total": 80}' | semel produce orders
+//	go run ./worker 127.0.0.1:9190 billing invoices
+//
+// Separate several addresses with commas. On SIGTERM or Ctrl-C, running jobs get 25 seconds, and are then returned to the queue.
 package main
 
 import (
 	"context"
-	"fmt"
+	"encoding/json"
 	"log"
 	"os"
-	"strconv"
+	"os/signal"
+	"strings"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
 	"semel/tests/clients/grpc/go/connection"
-	queue "semel/tests/clients/grpc/go/semel/queue/v1"
+	jobs "semel/tests/clients/grpc/go/semel/jobs/v1"
 	pb "semel/tests/clients/grpc/go/semel/v1"
 )
 
-const handlers, ackTimeout = 8, 10 * time.Second
+const concurrency, shutdownTimeout = 8, 25 * time.Second
 
-// Replace bill with your own work, and give that a timeout. Here, an order's value is the milliseconds that it takes.
-func bill(order *pb.ReceivedRecord) ([]byte, error) {
-	millis, err := strconv.Atoi(string(order.Value))
-	if err != nil {
+// Replace bill with your own work. It must return when ctx ends. Here, an order's "millis" is the time that it takes.
+func bill(ctx context.Context, job *jobs.Job) ([]byte, error) {
+	var order struct{ Order, Total, Millis int64 }
+	if err := json.Unmarshal(job.Record.Value, &order); err != nil {
 		return nil, err
 	}
-	time.Sleep(time.Duration(millis) * time.Millisecond)
-	return append([]byte("invoice for "), order.Key...), nil
-}
-
-func answer(delivery *queue.Delivery, invoices string) *queue.ProcessRequest {
-	fmt.Printf("billing %s, attempt %d\n", delivery.Record.Key, delivery.DeliveryCount)
-	invoice, err := bill(delivery.Record)
-	if err != nil {
-		return &queue.ProcessRequest{Nacks: []*queue.DeliveryNack{{Id: delivery.Id, Error: err.Error()}}}
+	select {
+	case <-time.After(time.Duration(order.Millis) * time.Millisecond):
+		return json.Marshal(map[string]int64{"order": order.Order, "due": order.Total})
+	case <-ctx.Done():
+		return nil, ctx.Err()
 	}
-	outputs := []*pb.PublishRecord{{Topic: invoices, Value: invoice}}
-	return &queue.ProcessRequest{Acks: []*queue.DeliveryAck{{Id: delivery.Id, Outputs: outputs}}}
 }
 
-// handle extends a delivery until its answer is ready.
-func handle(delivery *queue.Delivery, invoices string, send func(*queue.ProcessRequest)) {
-	done := make(chan *queue.ProcessRequest)
-	go func() { done <- answer(delivery, invoices) }()
+type worker struct {
+	brokers         []jobs.JobServiceClient
+	current         atomic.Uint32
+	queue, invoices string
+}
+
+// call tries one broker. After a transient error it returns nil, and the next call goes to the next broker.
+func call[Request, Response any](w *worker, timeout time.Duration, request *Request,
+	method func(jobs.JobServiceClient, context.Context, *Request, ...grpc.CallOption) (*Response, error)) *Response {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	current := w.current.Load()
+	response, err := method(w.brokers[int(current)%len(w.brokers)], ctx, request)
+	if err != nil {
+		if !connection.IsTransient(err) {
+			log.Fatal(err)
+		}
+		log.Println("again, after", err)
+		w.current.CompareAndSwap(current, current+1)
+		time.Sleep(200 * time.Millisecond)
+	}
+	return response
+}
+
+// settle repeats a request with one receipt until it has an outcome.
+func (w *worker) settle(timeout time.Duration, request *jobs.SettleRequest) *jobs.SettleResult {
+	request.Queue = w.queue
+	for {
+		if response := call(w, timeout, request, jobs.JobServiceClient.Settle); response != nil {
+			if result := response.Results[0]; result.Outcome != jobs.Outcome_OUTCOME_RETRY {
+				return result
+			}
+			time.Sleep(200 * time.Millisecond)
+		}
+	}
+}
+
+// extend keeps a job leased. It returns when ctx ends, or when the lease is lost.
+func (w *worker) extend(ctx context.Context, job *jobs.Job) {
+	interval := time.Duration(job.LeaseMs) * time.Millisecond / 3
 	for {
 		select {
-		case request := <-done:
-			send(request)
+		case <-ctx.Done():
 			return
-		case <-time.After(ackTimeout / 3):
-			send(&queue.ProcessRequest{Extensions: []*queue.DeliveryExtension{{Id: delivery.Id}}})
+		case <-time.After(interval):
+			request := &jobs.SettleRequest{Extensions: []*jobs.Extension{{Receipt: job.Receipt, LeaseMs: job.LeaseMs}}}
+			if w.settle(max(interval, 2*time.Second), request).Outcome != jobs.Outcome_OUTCOME_APPLIED {
+				return
+			}
 		}
 	}
 }
 
-// process runs one stream. If it fails, the next stream receives the uncommitted orders again.
-func process(semel queue.QueueServiceClient, orders, invoices string) error {
-	stream, err := semel.Process(context.Background())
-	if err != nil {
-		return err
+// handle runs a job, and keeps it leased until its result is stored.
+func (w *worker) handle(ctx context.Context, job *jobs.Job) {
+	log.Printf("billing %s, attempt %d", job.Id, job.Attempt)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() { w.extend(ctx, job); cancel() }()
+	request := &jobs.SettleRequest{}
+	if invoice, err := bill(ctx, job); err == nil {
+		request.Acks = []*jobs.Ack{{Receipt: job.Receipt, Outputs: []*pb.PublishRecord{{Topic: w.invoices, Value: invoice}}}}
+	} else if ctx.Err() == nil {
+		request.Nacks = []*jobs.Nack{{Receipt: job.Receipt, Error: err.Error()}}
+	} else {
+		request.Releases = []*jobs.Release{{Receipt: job.Receipt}}
 	}
-	var sending sync.Mutex
-	send := func(request *queue.ProcessRequest) {
-		sending.Lock()
-		defer sending.Unlock()
-		_ = stream.Send(request) // A failure ends the stream, and Recv returns the reason.
+	if result := w.settle(time.Minute, request); result.Outcome != jobs.Outcome_OUTCOME_APPLIED {
+		log.Printf("job %s: %s %s", job.Id, result.Outcome, result.Error.GetMessage())
 	}
-	send(&queue.ProcessRequest{Subscription: &queue.QueueSubscription{
-		GroupId: orders + "-workers", Topics: []string{orders}, DeadLetterTopic: orders + ".dead",
-		MaxInFlight: handlers, AckTimeoutMs: int32(ackTimeout.Milliseconds()),
-	}})
-	for {
-		response, err := stream.Recv()
-		if err != nil {
-			return err
-		}
-		for _, delivery := range response.Deliveries {
-			go handle(delivery, invoices, send) // MaxInFlight limits how many run.
-		}
-		for _, rejection := range response.Rejections {
-			log.Printf("delivery %d: %s", rejection.Id, rejection.Message)
+}
+
+// work runs one job at a time. It never cancels a Receive, whose job would then count as failed, so it asks for a short wait.
+func (w *worker) work(receiving, running context.Context) {
+	for receiving.Err() == nil {
+		request := &jobs.ReceiveRequest{Queue: w.queue, WaitMs: proto.Int32(2000)}
+		for _, job := range call(w, 30*time.Second, request, jobs.JobServiceClient.Receive).GetJobs() {
+			if receiving.Err() == nil {
+				w.handle(running, job)
+			} else {
+				w.settle(time.Minute, &jobs.SettleRequest{Releases: []*jobs.Release{{Receipt: job.Receipt}}})
+			}
 		}
 	}
 }
 
 func main() {
-	semel := queue.NewQueueServiceClient(connection.Open(os.Args[1]))
-	connection.Retry(func() error { return process(semel, os.Args[2], os.Args[3]) })
+	if len(os.Args) != 4 {
+		log.Fatal("usage: worker ADDRESSES QUEUE OUTPUT_TOPIC")
+	}
+	w := &worker{queue: os.Args[2], invoices: os.Args[3]}
+	for address := range strings.SplitSeq(os.Args[1], ",") {
+		w.brokers = append(w.brokers, jobs.NewJobServiceClient(connection.Open(address)))
+	}
+	receiving, restoreSignals := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
+	running, cancel := context.WithCancel(context.Background())
+	context.AfterFunc(receiving, func() {
+		restoreSignals() // A second signal ends the process.
+		time.AfterFunc(shutdownTimeout, cancel)
+		time.AfterFunc(shutdownTimeout+3*time.Second, func() { log.Fatal("stopping with jobs that are not settled") })
+	})
+	var workers sync.WaitGroup
+	for range concurrency {
+		workers.Go(func() { w.work(receiving, running) })
+	}
+	workers.Wait()
 }

@@ -1,0 +1,127 @@
+"""What each result of a handler does to its job, with both clients."""
+import asyncio
+import logging
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import semel
+from semel._wire import jobs
+
+from tests.rig.cluster import Cluster
+from tests.rig.wait import until
+
+from .queues import create, dev, raises, results, unfinished
+
+# A job's value, its failures at the end, and how its error begins. The queue allows two attempts.
+DEAD = {
+    "raise": (2, "ValueError: two lines\nTraceback"),
+    "fail": (1, "Fail: hopeless\nTraceback"),
+    "exit": (2, "SystemExit: 3\n"),
+    "dict": (2, "TypeError: a handler must return None, a semel.Record or a list of them, not dict\n"),
+    "strings": (2, "TypeError: expected a semel.Record, not str\n"),
+    "no json": (2, "TypeError: Object of type set is not JSON serializable\n"),
+    "too many": (2, "ValueError: more than 10000 records at once\n"),
+    "no topic": (2, ""),
+}
+FINISHED = ["retry", "postpone", "slow", "stuck"]
+
+
+class Handler:
+    def __init__(self, queue: str) -> None:
+        self.queue, self.runs = queue, []
+
+    def seconds(self, job: semel.Job) -> float:
+        """`slow` outlasts its lease, and the first attempt of `stuck` its time limit."""
+        self.runs.append(job)
+        return {("slow", 1): 2.5, ("stuck", 1): 600}.get((job.text, job.attempt), 0)
+
+    def result(self, job: semel.Job) -> object:
+        runs = sum(one.id == job.id for one in self.runs)
+        match job.text:
+            case "raise":
+                raise ValueError("two\nlines")
+            case "fail":
+                raise semel.Fail("hopeless")
+            case "exit":
+                sys.exit(3)
+            case "retry" if runs == 1:
+                raise semel.Retry("later", after=0.2)
+            case "postpone" if runs <= 2:
+                raise semel.Postpone(0.05)
+        good = semel.Record(f"{self.queue}.out", [job.text, job.attempt, runs])
+        return {"none": None, "dict": {}, "strings": [good, "text"], "no json": semel.Record(good.topic, {1}), "too many": [good] * 10_001,
+                "no topic": [good, semel.Record("missing", 1)]}.get(job.text, good)
+
+    def in_a_thread(self, job: semel.Job) -> object:
+        job.cancelled.wait(self.seconds(job))
+        return self.result(job)
+
+    async def in_a_task(self, job: semel.Job) -> object:
+        await asyncio.sleep(self.seconds(job))
+        return self.result(job)
+
+
+def run(folder: Path, programs: Path) -> None:
+    logging.disable()
+    with dev(folder, programs) as (node, client), ThreadPoolExecutor() as pool:
+        checks = [pool.submit(check, node, client, form) for form in ("sync", "asyncio")]
+        with raises(semel.Error, "cannot receive jobs of queue missing: UNKNOWN_TOPIC_OR_PARTITION"):
+            client.work("missing", print)
+        with raises(TypeError, "use semel.AsyncClient"):
+            client.work("sync", Handler("sync").in_a_task)
+        create(node, client, "cancel")
+        assert not client.create_queue("cancel", ["cancel"])
+        with raises(semel.Error):
+            client.create_queue("cancel", "cancel", lease=7)
+        asyncio.run(cancel_work(node.grpc))
+        assert [(job.state, job.failures) for job in unfinished(client, "cancel")] == [(jobs.JOB_STATE_READY, 0)]
+        for one in checks:
+            one.result()
+    logging.disable(logging.NOTSET)
+
+
+def check(node: Cluster, client: semel.Client, form: str) -> None:
+    create(node, client, form, lease=2, max_attempts=2, min_backoff=0.05)
+    client.publish_many(semel.Record(form, value, key=b"k", headers=[("h", "1"), ("h", None)]) for value in [*FINISHED, "none", *DEAD])
+    handler, options = Handler(form), {"concurrency": 8, "timeout": 3}
+    worker = semel.Client(node.grpc) if form == "sync" else semel.AsyncClient(node.grpc)
+    with ThreadPoolExecutor(1) as pool:
+        if form == "sync":
+            working = pool.submit(worker.work, form, handler.in_a_thread, **options)
+        else:
+            working = pool.submit(asyncio.run, worker.work(form, handler.in_a_task, **options))
+        try:
+            results(node, f"{form}.out", len(FINISHED))
+            until("the dead jobs", lambda: all(job.state == jobs.JOB_STATE_DEAD for job in unfinished(client, form)))
+        finally:
+            worker.stop()
+        working.result()
+    found = sorted(results(node, f"{form}.out", 1))
+    assert found == [["postpone", 1, 3], ["retry", 2, 2], ["slow", 1, 1], ["stuck", 2, 2]], found
+    dead = {job.record.value.decode(): job for job in unfinished(client, form)}
+    assert dead.keys() == DEAD.keys(), dead
+    for value, (failures, error) in DEAD.items():
+        assert dead[value].failures == failures and dead[value].last_error.startswith(error), dead[value]
+    first, second = (job for job in handler.runs if job.text == "stuck")
+    assert first.cancelled.is_set() and not second.cancelled.is_set() and first.idempotency_key == second.idempotency_key != ""
+    assert (first.topic, first.key, first.headers) == (form, b"k", (("h", b"1"), ("h", None)))
+    assert abs(first.timestamp_ms / 1000 - time.time()) < 600
+
+
+async def cancel_work(address: str) -> None:
+    events = []
+
+    async def handler(_: semel.Job) -> None:
+        working.cancel()
+        try:
+            await asyncio.sleep(600)
+        finally:
+            events.append("cleaned up")
+
+    async with semel.AsyncClient(address) as client:
+        await client.publish("cancel", 1)
+        working = asyncio.create_task(client.work("cancel", handler))
+        await asyncio.wait([working])
+        assert working.cancelled() and events == ["cleaned up"]
