@@ -2,6 +2,7 @@
 import http.client
 import json
 import signal
+import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -102,9 +103,9 @@ def begin_long_poll() -> http.client.HTTPConnection:
     def idle_ms() -> int:
         return call("get", "billing")["status"]["idle_ms"]
     until("a pause", lambda: idle_ms() > 500)
-    connection = http.client.HTTPConnection(api.address, timeout=30)
+    connection, began = http.client.HTTPConnection(api.address, timeout=30), time.monotonic()
     connection.request("POST", "/v1/queues/billing/receive", '{"wait_ms": 60000}')
-    until("the poll", lambda: idle_ms() < 500)
+    until("the poll", lambda: idle_ms() < 1000 * (time.monotonic() - began) + 250)
     return connection
 
 
