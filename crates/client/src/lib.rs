@@ -16,8 +16,8 @@
 //! - a [`Reader`] yields each offset at most once and never goes back.
 //!
 //! Start with [`Cluster`] (who leads what, and how to reach it), then [`Producer`] and [`Consumer`], then [`Transactional`]
-//! and [`Process`] for what must count once, [`Admin`], [`Group`] and [`Reader`]. The [`guide`] says what to use when.
-//! A client that logs in connects by a [`Connector`].
+//! and [`Process`] for what must count once, [`Admin`], [`Group`] and [`Reader`]. A [`Worker`] runs the jobs of a queue.
+//! The [`guide`] says what to use when. A client that logs in connects by a [`Connector`].
 
 mod acls;
 mod admin;
@@ -46,6 +46,7 @@ mod mirrors;
 mod offsets;
 mod partitioner;
 mod producer;
+mod queues;
 mod reader;
 mod recovery;
 mod replay;
@@ -56,6 +57,7 @@ mod tests;
 mod transaction;
 #[cfg(test)]
 mod transaction_tests;
+mod worker;
 
 pub use admin::{Admin, ConfigChange, Resource};
 pub use appender::{AppendError, AppendedBatch, Appender};
@@ -101,6 +103,8 @@ pub use semel_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp};
 #[doc(hidden)]
 pub use semel_proto::diagnosis_v1;
 #[doc(hidden)]
+pub use semel_proto::jobs_v1;
+#[doc(hidden)]
 pub use semel_proto::mirror_v1;
 pub use semel_proto::v1;
 #[doc(hidden)]
@@ -114,3 +118,4 @@ pub use transaction::{
     Aborted, Committed, Fatal, Fenced, GroupMetadata, Transaction, TransactionError, Transactional,
     TransactionalConfig, Unavailable, Undecided,
 };
+pub use worker::{Job, JobError, JobOutput, Worker};
