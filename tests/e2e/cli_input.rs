@@ -40,7 +40,7 @@ fn semel_json(node: &Dev, words: &str) -> Result<Value> {
     Ok(serde_json::from_str(&node.semel(&format!("{words} --output json"))?.ok()?)?)
 }
 
-fn at_terminal(node: &Dev, words: &str, answers: &str) -> Result<Output> {
+pub(crate) fn at_terminal(node: &Dev, words: &str, answers: &str) -> Result<Output> {
     let (mut python, semel) = (Command::new("python3"), node.command(words.split(' '))?);
     python.args(["-c", TERMINAL, answers]).arg(semel.get_program()).args(semel.get_args());
     tools::run(python, None, LIMIT)

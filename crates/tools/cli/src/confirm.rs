@@ -32,6 +32,8 @@ pub(crate) const DESTRUCTIVE: &[&str] = &[
     "topic restore",
     "group delete",
     "group reset-offsets",
+    "queue delete",
+    "queue discard",
     "schema delete",
     "schema import",
     "mirror cutover",

@@ -57,6 +57,7 @@ mod part;
 mod position;
 mod produce;
 mod profile;
+mod queue;
 mod quota;
 mod reassign;
 mod registry;
@@ -108,6 +109,8 @@ pub use options::{Options, parse, refine};
 use output::Io;
 pub use produce::ProduceArgs;
 pub use profile::ProfileCommand;
+#[doc(hidden)]
+pub use queue::QueueArgs;
 pub use quota::{QuotaCommand, QuotaEntity};
 pub use reassign::ReassignArgs;
 pub use scale::{MakeWayArgs, SettleArgs, Size};
@@ -208,7 +211,7 @@ pub enum Command {
     /// List, describe and abort transactions, and find hanging ones
     #[command(subcommand)]
     Txn(TxnCommand),
-    /// Diagnose why a group, a topic or a transaction is stuck, and suggest a fix
+    /// Diagnose why a group, a queue, a topic or a transaction is stuck, and suggest a fix
     #[command(subcommand)]
     Explain(ExplainCommand),
     /// Manage users and their passwords
@@ -241,10 +244,17 @@ pub enum Command {
 /// All subcommands. [`Command`] cannot grow, because programs may match all its variants.
 #[doc(hidden)]
 #[derive(Subcommand, Debug)]
+#[command(mut_subcommands(explain::with_queue))]
 #[non_exhaustive]
 pub enum AnyCommand {
+    // First, so that it takes `explain` before the released commands do.
+    #[command(flatten)]
+    Explain(explain::AnyExplain),
     #[command(flatten)]
     Released(Box<Command>),
+    /// Create, inspect and change work queues, and redrive their dead jobs
+    #[command(arg_required_else_help = true)]
+    Queue(Box<QueueArgs>),
     /// List, compare, check, register and import the schemas of a schema registry
     #[command(arg_required_else_help = true)]
     Schema(Box<SchemaArgs>),
@@ -336,12 +346,15 @@ async fn run_with(command: AnyCommand, mut global: Global, mut io: Io) -> u8 {
     let topic = released.and_then(Command::topic).map(str::to_owned);
     let connects = !matches!(released, Some(Command::Profile(_) | Command::Completion(_)));
     let waits_for_node = released.is_some_and(|command| !command.waits_for_cluster());
+    let waits_for_node = waits_for_node || matches!(command, AnyCommand::Explain(_));
     io.is_json = global.output == Output::Json;
     let result = async {
         if connects {
             prepare_login(&mut global, waits_for_node, &mut io).await?;
         }
         match command {
+            AnyCommand::Explain(command) => Box::pin(explain::run_any(command, &global, &mut io)).await?,
+            AnyCommand::Queue(args) => Box::pin(queue::run(*args, &global, &mut io)).await?,
             AnyCommand::Schema(args) => Box::pin(schema::run(*args, &global, &mut io)).await?,
             AnyCommand::Mirror(args) => Box::pin(mirror::run(*args, &global, &mut io)).await?,
             AnyCommand::AutoReassign(args) => Box::pin(auto_reassign::run(args, &global, &mut io)).await?,

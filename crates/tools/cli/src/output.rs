@@ -259,6 +259,15 @@ pub(crate) fn list(numbers: &[i32]) -> String {
     numbers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
+/// A key or value for people.
+pub(crate) fn bytes_as_text(bytes: Option<&[u8]>) -> String {
+    match bytes.map(|bytes| (bytes, std::str::from_utf8(bytes))) {
+        None => "(null)".to_owned(),
+        Some((_, Ok(text))) => escaped(text).into_owned(),
+        Some((bytes, Err(_))) => format!("({} bytes, binary) {}", bytes.len(), bytes.escape_ascii()),
+    }
+}
+
 /// "1 record", "2 records".
 pub(crate) fn many(number: i64, what: &str) -> String {
     format!("{} {what}{}", count(number), if number == 1 { "" } else { "s" })

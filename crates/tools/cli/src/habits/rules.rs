@@ -23,6 +23,7 @@ pub(super) const COMMANDS: &[(&str, &str)] = &[
     ("groups|consumer-group|consumer-groups|kafka-consumer-groups|kafka-groups", "group"),
     ("acls|kafka-acls|security acl", "acl"),
     ("users|security user|acl user", "user"),
+    ("queues", "queue"),
     ("schemas|registry schema|registry subject", "schema"),
     ("configs|kafka-configs|cluster config", "config"),
     ("quotas|cluster quotas", "quota"),
