@@ -132,9 +132,16 @@ fn one_topic_is_restored_into_the_running_cluster() -> Result<()> {
     assert_eq!(records("before")?, before);
     ensure!(semel(at, "topic configs before --changed", "")?.contains("LogAppendTime"));
 
+    semel(at, "queue create q --topic t", "")?;
     semel(at, "topic delete t", "")?;
     store.next_cut()?;
     refused(&store.backup(&format!("restore-topic t --server {at}"))?, "has no topic")?;
+    refused(
+        &store.backup(&format!("restore-topic __queue.q --as q --server {at}"))?,
+        "the state of a queue",
+    )?;
+    refused(&store.backup(&restore)?, "queue q reads topic t")?;
+    semel(at, "queue delete q", "")?;
     store.json(&format!("{restore} --groups"))?;
     assert_eq!(read(at, "t -g g")?, "3:unread,");
     Ok(())

@@ -105,6 +105,11 @@ impl<'a> TopicRestore<'a> {
             "{} belongs to the coordinators: add --groups when you restore a topic",
             topic.name
         );
+        ensure!(
+            semel_metadata::queue::name_of(topic).is_none(),
+            "{} is the state of a queue, which is restored only with the whole cluster",
+            topic.name
+        );
         let partitions = cut.partitions_of(topic).collect::<Result<Vec<_>>>()?;
         source.check_present(&partitions)?;
         let keys = RememberedKeys::find(source, cut, topic, &partitions)?;
@@ -118,6 +123,8 @@ impl<'a> TopicRestore<'a> {
             };
         if resumes {
             runtime.block_on(positions.drop_committed(cluster))?;
+        } else {
+            runtime.block_on(check_no_queue_reads(cluster, name))?;
         }
         runtime.block_on(positions.check(cluster))?;
 
@@ -307,6 +314,23 @@ impl<'a> TopicRestore<'a> {
         });
         (terminal.print)(&(lines.join("\n") + "\n"));
     }
+}
+
+/// A queue knows its finished jobs by their offsets, and the restored records get new ones.
+async fn check_no_queue_reads(cluster: &Cluster, topic: &str) -> Result<()> {
+    let queues = match cluster.admin().describe_queues(Default::default()).await {
+        Err(error) if error.code() == Some(v1::ErrorCode::UnsupportedVersion) => Vec::new(),
+        described => described?.queues,
+    };
+    for queue in queues {
+        ensure!(
+            !queue.policy.is_some_and(|policy| policy.topics.iter().any(|one| one == topic)),
+            "queue {0} reads topic {topic}, and would run all the restored records as new jobs: choose another name with --as, or \
+             first run `semel queue delete {0}`",
+            queue.name
+        );
+    }
+    Ok(())
 }
 
 /// Of the first compressed batch among the newest of the largest partition.

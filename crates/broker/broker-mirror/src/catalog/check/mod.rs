@@ -184,6 +184,12 @@ impl Check<'_> {
         let reserved =
             visible.filter(|name| self.selection.matches_topic(name) && !self.selection.has_topic(name));
         found.about(Note, "reserved_topics", "these topics belong to the source's own services, and are copied only if the pattern spells out their names", reserved);
+        let queues = self
+            .metadata
+            .topics
+            .keys()
+            .filter_map(|name| name.as_str().strip_prefix(semel_metadata::queue::PREFIX));
+        found.about(Warning, "queues", "these work queues stay at the source with their unfinished jobs, so drain them before the cutover, and after it create them here with --skip-existing", queues);
         let conflicts = self.topics.iter().filter(|&&name| {
             let id = self.metadata.topics[name].id;
             let is_copy = |copy: &MirroredTopic| match copy.mirror.as_deref() {
