@@ -18,14 +18,17 @@ const NAME_BYTES_MAX: usize = 200;
 const TOPICS_MAX: usize = 100;
 
 /// The settings that a state topic has besides the policy. Clients cannot change them.
-pub const FIXED_SETTINGS: [(&str, &str); 11] = [
+pub const FIXED_SETTINGS: [(&str, &str); 12] = [
     ("cleanup.policy", "compact"),
     // Small and often compacted, as a new owner reads the whole log.
-    ("segment.bytes", "8388608"),
+    ("segment.bytes", "17825792"),
+    // That is how long the markers of transactions stay.
+    ("delete.retention.ms", "60000"),
     ("min.cleanable.dirty.ratio", "0.1"),
     ("min.compaction.lag.ms", "0"),
     // The copies of finished jobs leave an idle queue too.
     ("max.compaction.lag.ms", "86400000"),
+    // A batch must fit into a segment.
     ("max.message.bytes", "17825792"),
     ("compression.type", "producer"),
     ("remote.storage.enable", "false"),

@@ -25,11 +25,10 @@ use crate::context::RequestContext;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// What clients may set on a state topic.
-const FREE_SETTINGS: [&str; 5] = [
+const FREE_SETTINGS: [&str; 4] = [
     "follower.replication.throttled.replicas",
     "leader.replication.throttled.replicas",
     "min.insync.replicas",
-    "segment.bytes",
     "semel.auto.reassign",
 ];
 

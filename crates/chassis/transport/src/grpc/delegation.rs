@@ -13,8 +13,12 @@ use tonic::{
 
 const HEADER: &str = "semel-on-behalf-of-bin";
 /// The services that take such calls.
-const SERVICES: [&str; 3] =
-    ["/semel.v1.LogService/", "/semel.v1.GroupService/", "/semel.v1.TransactionService/"];
+const SERVICES: [&str; 4] = [
+    "/semel.v1.LogService/",
+    "/semel.v1.GroupService/",
+    "/semel.v1.TransactionService/",
+    "/semel.jobs.v1.JobService/",
+];
 
 /// The client that a call is made for.
 #[derive(Clone, Debug, PartialEq, Eq)]

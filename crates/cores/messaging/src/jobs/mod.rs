@@ -48,7 +48,7 @@ use self::{
     sources::Sources,
     table::Table,
     transactions::Transactions,
-    writes::{Changes, Writing},
+    writes::{Changes, Stall, Writing},
 };
 
 /// Records are read ahead for so long after a worker's last call.
@@ -74,6 +74,8 @@ pub struct Queue<O> {
     random: SplitMix64,
     /// When a worker last called.
     called_at: i64,
+    advanced_at: i64,
+    stall: Stall,
     is_turn_of_sources: bool,
     is_out_of_memory: bool,
 }
@@ -118,6 +120,8 @@ impl<O> Queue<O> {
             next_id,
             random,
             called_at: now,
+            advanced_at: now,
+            stall: Stall::default(),
             is_turn_of_sources: false,
             is_out_of_memory: false,
         }
@@ -135,6 +139,7 @@ impl<O> Queue<O> {
 
     /// Does all that is due, up to a bound.
     pub fn advance(&mut self, now: Timestamp) {
+        self.watch_writes(now.get());
         self.expire(now.get());
         self.continue_redrive(now.get());
         self.dispatch(now.get());

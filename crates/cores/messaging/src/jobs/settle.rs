@@ -106,7 +106,11 @@ impl<O> Queue<O> {
                 Outcome::Applied
             }
             Settlement::Extend { lease_ms: asked } => {
-                self.change(slot, |row| (row.at, row.is_excused) = (now + asked.unwrap_or(lease_ms), false));
+                // Its worker lives, so it is no suspect any longer.
+                self.change(slot, |row| {
+                    (row.at, row.is_excused) = (now + asked.unwrap_or(lease_ms), false);
+                    row.cause = if row.cause == Cause::LeaseExpired { Cause::Other } else { row.cause };
+                });
                 Outcome::Applied
             }
             Settlement::Release { delay_ms } => {
@@ -179,6 +183,10 @@ impl<O> Queue<O> {
                 return;
             };
             match row.phase {
+                Phase::Leased if now < self.stall.grace_until => {
+                    let until = self.stall.grace_until;
+                    self.table.update(slot, |row| (row.at, row.is_excused) = (until, true));
+                }
                 Phase::Leased if row.is_excused => self.give_back(now, slot, 0),
                 Phase::Leased => {
                     let error = "the lease expired: the worker crashed, hung, or did not extend it";

@@ -197,6 +197,36 @@ fn a_job_that_crashes_its_worker_takes_no_other_with_it() {
 }
 
 #[test]
+fn long_jobs_of_a_crashed_worker_run_together_again() {
+    let mut bench = Bench::new(QueuePolicy { max_attempts: 2, ..QueuePolicy::default() }, vec![0; 3]);
+    assert_eq!(bench.receive(3).len(), 3);
+    for _ in 0..2 {
+        bench.now += 40_000;
+        bench.run();
+    }
+    for _ in 0..3 {
+        let [lease] = &bench.receive(3)[..] else { panic!("not alone") };
+        assert!(bench.receive(3).is_empty());
+        bench.settle(lease, Settlement::Extend { lease_ms: None });
+    }
+}
+
+#[test]
+fn no_lease_fails_while_the_state_cannot_be_written() {
+    let mut bench = Bench::new(QueuePolicy { max_attempts: 1, ..QueuePolicy::default() }, vec![0; 2]);
+    let leases = bench.receive(2);
+    bench.settle(&leases[0], Settlement::Ack);
+    for _ in 0..60 {
+        bench.step();
+        bench.now += 5000;
+    }
+    bench.run();
+    bench.settle(&leases[1], Settlement::Extend { lease_ms: None });
+    bench.run();
+    assert_eq!(bench.outcomes, [Outcome::Applied; 2]);
+}
+
+#[test]
 fn due_retries_and_new_records_take_turns() {
     let mut bench = Bench::new(QueuePolicy::default(), vec![0; 6]);
     bench.receive(3).iter().for_each(|lease| bench.settle(lease, Settlement::Release { delay_ms: 0 }));

@@ -21,6 +21,9 @@ pub(super) const COPY_AFTER_MS: i64 = 5000;
 /// Beyond so many bytes in memory, records are copied at once.
 const COPY_ABOVE_BYTES: usize = 8 << 20;
 
+/// No write that is faster than this counts as a stall.
+const STALL_MS_MIN: i64 = 1000;
+
 /// Records for the state topic.
 #[derive(Clone, Debug)]
 pub struct Write {
@@ -47,7 +50,27 @@ pub(super) struct Writing {
     replies: Vec<Reply>,
 }
 
+/// Whether writes were so slow that workers could not extend their leases.
+#[derive(Default)]
+pub(super) struct Stall {
+    /// When the last write began, until its end is seen.
+    writing_since: Option<i64>,
+    /// No lease expires before this.
+    pub(super) grace_until: i64,
+}
+
 impl<O> Queue<O> {
+    pub(super) fn watch_writes(&mut self, now: i64) {
+        let lease_ms = self.table.policy.lease_ms;
+        if self.stall.writing_since.is_some_and(|since| now - since > (lease_ms / 3).max(STALL_MS_MIN)) {
+            self.stall.grace_until = now + lease_ms;
+        }
+        if self.writing.is_none() {
+            self.stall.writing_since = None;
+        }
+        self.advanced_at = now;
+    }
+
     /// Whether callers should wait, because the state topic does not keep up.
     pub fn is_backlogged(&self) -> bool {
         self.staged.keys.len() >= STAGED_KEYS || self.staged.attached_bytes >= 4 * STAGED_BYTES
@@ -65,6 +88,7 @@ impl<O> Queue<O> {
             // Only a write shows that this is still the owner, whose word on a receipt counts.
             self.staged.keys.insert(Key::Row(self.table.end()));
         }
+        self.stall.writing_since = Some(self.advanced_at);
         let Changes { keys, attachments, replies, .. } = std::mem::take(&mut self.staged);
         let (mut values, mut ends) = (Vec::new(), Vec::with_capacity(keys.len()));
         for key in &keys {

@@ -113,7 +113,9 @@ impl Plan {
         }
         let has_policy = |name| before.value(CLEANUP_POLICY).iter().any(|policy| policy == name);
         let limit = |key| Some(before.value(key)).filter(|limit| *limit >= 0 && has_policy("delete"));
-        let is_compacted = has_policy("compact") && !topic.name.is_internal();
+        let is_compacted = has_policy("compact")
+            && !topic.name.is_internal()
+            && semel_metadata::queue::name_of(topic).is_none();
         // The old cluster did not act on these settings, which may be outdated.
         let was_paused = !suspended(topic, source).is_empty();
         // A backup has records that compaction has removed since, so the restored log is larger until it is compacted again.

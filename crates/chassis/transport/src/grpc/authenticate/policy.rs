@@ -27,6 +27,7 @@ impl Audience {
             "/semel.v1.",
             "/semel.recovery.v1.",
             "/semel.reassign.v1.",
+            "/semel.jobs.v1.",
             "/semel.keys.v1.",
             "/semel.queue.v1.",
             "/semel.mirror.v1.",
