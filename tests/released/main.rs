@@ -15,6 +15,7 @@ mod report;
 mod schemas;
 mod settings;
 mod stored;
+mod stored_queues;
 mod tables;
 mod upgrade;
 

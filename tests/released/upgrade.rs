@@ -12,7 +12,7 @@ use semel_tests::wait;
 use crate::{LIMIT, RELEASES, archive, released};
 
 /// The highest `metadata.version` of today's programs.
-const NEWEST_LEVEL: i32 = 30;
+const NEWEST_LEVEL: i32 = 31;
 
 /// Today's programs stand in for the released ones, on their data and at their `metadata.version`.
 #[test]

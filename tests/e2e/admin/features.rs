@@ -64,12 +64,9 @@ fn long_semel_is_upgraded_to_a_release_by_kafkas_tool() -> Result<()> {
     let described = features("describe")?.ok()?;
     ensure!(described.contains("kraft.version") && described.contains("metadata.version"), "{described}");
 
-    // The newest release whose level the cluster has.
-    let release = match levels(&mut client)?["metadata.version"] {
-        30 => "4.3",
-        level => anyhow::bail!("name the release of metadata.version {level} here"),
-    };
-    let upgrade = format!("upgrade --release-version {release}");
+    // No release of Kafka has this level as its newest.
+    let level = levels(&mut client)?["metadata.version"];
+    let upgrade = format!("upgrade --feature metadata.version={level} --feature group.version=1");
     let dry_run = format!("{upgrade} --dry-run");
     ensure!(update(&mut client, &[("group.version", 0), ("share.version", 1)], false)?.0 == E::None);
     let told = features(&dry_run)?.ok()?;

@@ -32,6 +32,7 @@ scripts! {
     go_java_python_and_kafkajs_log_in_over_tls: "connect-clients.sh",
     long_the_readmes_bank: "bank.sh",
     curl_publishes_once_and_reads: "http.sh",
+    curl_works_on_a_queue: "work-queue.sh",
     long_grpcurl_publishes_once: "grpcurl.sh",
     a_cluster_on_one_machine: "operations.sh",
     schemas_are_used_and_moved_with_kcat: "schemas.sh",

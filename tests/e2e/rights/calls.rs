@@ -24,6 +24,7 @@ fn public(method: &str) -> Option<&str> {
     method.strip_prefix("semel.v1.").or_else(|| {
         [
             "semel.diagnosis.v1.",
+            "semel.jobs.v1.",
             "semel.keys.v1.",
             "semel.mirror.v1.",
             "semel.queue.v1.",

@@ -56,6 +56,10 @@ impl Fixture {
         wait::until("a transaction", LIMIT, || {
             Ok(admin.add_partition("pending", pending, "orders", 0)?.is_none().then_some(()))
         })?;
+        if !secured.is_peer() {
+            let queue = serde_json::json!({"queue": "workers", "policy": {"topics": ["orders"]}});
+            secured.broker()?.ask(&Secured::node(), "semel.jobs.v1.JobService/PutQueue", &queue)?;
+        }
         Ok(Self { topics, producer })
     }
 

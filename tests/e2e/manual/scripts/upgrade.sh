@@ -10,4 +10,4 @@ await holds orders alice:10
 run docs/how-to/upgrade/upgrade-the-nodes.sh
 printed healthy metadata.version
 capture semel cluster features
-grep -qE 'metadata.version +30' "$OUTPUT"
+grep -qE 'metadata.version +31' "$OUTPUT"

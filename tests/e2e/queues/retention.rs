@@ -1,0 +1,115 @@
+//! What time does to a queue: retention, compaction, and topics that change.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Result, ensure};
+use semel_proto::jobs_v1::Policy;
+use semel_proto::v1::PublishRecord;
+use semel_tests::{clock, wait};
+
+use super::{LIMIT, Queue, check_outputs, publish, reading, start, value};
+use crate::messaging::stubs::record;
+
+const HOUR_MS: i64 = 3_600_000;
+
+#[test]
+fn jobs_outlive_their_topics_retention_without_a_worker() -> Result<()> {
+    let (mut node, stubs) = start(&["log.retention.check.interval.ms=100"])?;
+    let queue = Queue::create(&stubs, "q", reading("in"))?;
+    let old =
+        |number| PublishRecord { timestamp_ms: Some(clock::unix_ms() - 2 * HOUR_MS), ..record("in", number) };
+    stubs.publish((0..30).map(old).collect(), false)?;
+    let jobs = queue.take(15)?;
+    queue.finish(&jobs[..5])?;
+    queue.release(&jobs[5..10], 1000)?;
+    queue.kill(&jobs[10..], "dead")?;
+
+    // The unread ones are now past half of the retention.
+    node.semel("topic alter in --set retention.ms=3h --yes")?.ok()?;
+    wait::until("a copy of each job", LIMIT, || {
+        // Each key has five bytes, and the length of its value four.
+        let state = node.semel("consume __queue.q --exit-at-end --format %k%R")?.ok()?;
+        let latest: BTreeMap<_, _> = state.as_bytes().chunks(9).map(|record| record.split_at(5)).collect();
+        Ok((latest.iter().filter(|(key, length)| key[0] == b'p' && **length != [0; 4]).count() == 25)
+            .then_some(()))
+    })?;
+    node.semel("topic alter in --set retention.ms=1h --yes")?.ok()?;
+    wait::until("retention", LIMIT, || {
+        Ok(node.semel("consume in --exit-at-end")?.ok()?.is_empty().then_some(()))
+    })?;
+    node.kill()?;
+    node.launch()?;
+    let queue = queue.at(node.addresses().grpc)?;
+    ensure!(queue.status()?.lost == 0 && queue.redrive(&[])? == 5);
+    queue.finish(&queue.take(25)?)?;
+    check_outputs(&queue.stubs, "out", 0..30)
+}
+
+#[test]
+fn added_partitions_and_a_new_topic_of_the_same_name_are_read_and_deleted_records_are_counted() -> Result<()>
+{
+    let (node, stubs) = start(&[])?;
+    let queue = Queue::create(&stubs, "q", Policy { skip_existing: Some(true), ..reading("in") })?;
+    node.semel("topic add-partitions in --total 2")?.ok()?;
+    stubs.publish(vec![PublishRecord { partition: Some(1), ..record("in", 0) }], false)?;
+    queue.finish(&queue.take(1)?)?;
+    stubs.delete("in")?;
+    stubs.create("in", (1, 1), &[])?;
+    publish(&stubs, "in", 1..3)?;
+    queue.finish(&queue.take(2)?)?;
+    check_outputs(&stubs, "out", 0..3)?;
+
+    let full = Queue::create(&stubs, "full", Policy { max_unfinished: Some(1), ..reading("in") })?;
+    let running = full.take(1)?;
+    // A change of the policy drops what was read ahead.
+    full.put(Policy { max_attempts: Some(5), ..Default::default() })?;
+    publish(&stubs, "in", 3..5)?;
+    node.semel("topic delete-records in --partition 0 --before 3 --yes")?.ok()?;
+    full.ack_with(&running, |_| Vec::new())?;
+    ensure!(value(&full.next()?) == "4" && full.status()?.lost == 2, "{:?}", full.status());
+    Ok(())
+}
+
+#[test]
+fn the_state_is_compacted_and_loads_afterwards() -> Result<()> {
+    let (mut node, stubs) = start(&["log.cleaner.backoff.ms=100"])?;
+    let queue = Queue::create(&stubs, "q", reading("in"))?;
+    // Their copies fill two segments.
+    for number in 0..40 {
+        stubs.publish(
+            vec![PublishRecord { key: Some(vec![0; 1_000_000].into()), ..record("in", number) }],
+            false,
+        )?;
+    }
+    let jobs = queue.take(40)?;
+    queue.kill(&jobs[..3], "kept")?;
+    let dir = node.partition_dir("__queue.q", 0)?;
+    let size = || -> Result<u64> {
+        let files = std::fs::read_dir(&dir)?
+            .flatten()
+            .filter(|file| file.path().extension().is_some_and(|kind| kind == "log"));
+        Ok(files.filter_map(|file| Some(file.metadata().ok()?.len())).sum())
+    };
+    wait::until("the copies", LIMIT, || Ok((size()? > 40_000_000).then_some(())))?;
+    queue.finish(&jobs[3..])?;
+    // The active segment is not compacted, so further jobs close it.
+    let mut next = 40;
+    wait::until("compaction", LIMIT, || {
+        for number in next..next + 16 {
+            stubs.publish(
+                vec![PublishRecord { key: Some(vec![0; 1_000_000].into()), ..record("in", number) }],
+                false,
+            )?;
+        }
+        next += 16;
+        queue.finish(&queue.take(16)?)?;
+        Ok((size()? < 30_000_000).then_some(()))
+    })?;
+    node.kill()?;
+    node.launch()?;
+    let queue = queue.at(node.addresses().grpc)?;
+    ensure!(queue.counts()? == [0, 0, 0, 0, 3] && queue.list()?.iter().all(|job| job.last_error == "kept"));
+    queue.redrive(&[])?;
+    queue.finish(&queue.take(3)?)?;
+    check_outputs(&queue.stubs, "out", 0..next)
+}
