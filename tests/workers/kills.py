@@ -5,7 +5,7 @@ import random
 import time
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import semel
@@ -80,15 +80,21 @@ def owner(cluster: Cluster) -> int:
 
 @contextmanager
 def ordering(cluster: Cluster, numbers: Iterator[int]) -> Iterator[None]:
-    """About 200 orders a second. A few outlast their lease."""
+    """Keeps a backlog, but no large one, which a busy machine would take long to finish. A few orders outlast their lease."""
     producer, choices = clients.producer(cluster), random.Random(1)
 
     def order() -> None:
+        with suppress(semel.Error):
+            queue = call(client, "DescribeQueues", queues=["billing"]).queues[0]
+            if queue.HasField("status") and queue.status.ready < 100:
+                send()
+
+    def send() -> None:
         for number in itertools.islice(numbers, 20):
             millis = 2500 if number % 50 == 0 else choices.randrange(300)
             producer.produce("orders", json.dumps({"order": number, "total": 80, "millis": millis}), str(number))
 
-    with clients.repeating(order, 0.1):
+    with semel.Client(cluster.grpc, request_timeout=1) as client, clients.repeating(order, 0.1):
         yield
     if cluster.running_brokers():
         assert producer.flush(TIMEOUT_S) == 0

@@ -1,6 +1,7 @@
 """What the scenarios share: a node, queues, and workers as processes."""
 import json
 import sys
+import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -13,7 +14,7 @@ from tests.rig import ROOT, clients
 from tests.rig.cluster import Cluster
 from tests.rig.presets import QUICK_SETTINGS
 from tests.rig.shapes import Dev
-from tests.rig.wait import TIMEOUT_S, until
+from tests.rig.wait import until
 
 # Each takes ADDRESSES QUEUE OUTPUT_TOPIC. An order's `millis` is the time that it takes, except in Rust.
 WORKERS = {
@@ -39,7 +40,8 @@ def create(node: Cluster, client: semel.Client, name: str, **policy: Any) -> Non
 
 def call(client: semel.Client, method: str, **fields: Any) -> Any:
     request, response = getattr(jobs, f"{method}Request")(**fields), getattr(jobs, f"{method}Response")
-    return client._connection.call(f"jobs.v1.JobService/{method}", request, response, TIMEOUT_S)
+    return client._connection.call_with_retries(f"jobs.v1.JobService/{method}", request, response, client._request_timeout,
+                                                is_idempotent=True, abandoned=threading.Event())
 
 
 def unfinished(client: semel.Client, queue: str) -> list[Any]:
