@@ -40,6 +40,7 @@ fn the_top_level_holds_what_the_design_names() -> Result<()> {
     let files = [
         "Cargo.toml",
         "Cargo.lock",
+        "pyproject.toml",
         "README.md",
         "CHANGELOG.md",
         "SECURITY.md",

@@ -1,5 +1,7 @@
 //! The service, as a server gets it.
 
+mod job_service;
+
 use std::{
     convert::Infallible,
     marker::PhantomData,
@@ -42,7 +44,7 @@ use crate::{
     codec::Undecoded,
     deadline,
     direct::DirectCall,
-    jobs,
+    jobs::{Owners, QueueMetrics, own_queues},
     node::Node,
     orphans::abort_orphaned_transactions,
     publish::publish,
@@ -57,9 +59,10 @@ const STREAMS_MAX: usize = 10_000;
 /// all clones are one.
 #[derive(Clone)]
 pub struct MessagingApi {
-    pub(crate) gate: Arc<Gate<Node>>,
+    gate: Arc<Gate<Node>>,
     admission: Arc<Admission>,
     streams: Budget,
+    owners: Arc<Owners>,
     /// Cancelled after the last call, which may wait for a queue.
     drained: CancellationToken,
 }
@@ -72,6 +75,7 @@ impl MessagingApi {
             gate: Arc::default(),
             admission: Arc::new(Admission::new(message_bytes_max, request_bytes_max)),
             streams: Budget::new("subscriptions", STREAMS_MAX),
+            owners: Arc::new(Owners::new()),
             drained: CancellationToken::new(),
         }
     }
@@ -94,12 +98,9 @@ impl MessagingApi {
         log: Option<LocalLog>,
         registry: &semel_metrics::Registry,
     ) {
-        let node = Arc::new(Node::new(operations, log, registry));
-        tokio::spawn(
-            self.drained
-                .clone()
-                .run_until_cancelled_owned(critical::task("queues", jobs::own_queues(node.clone()))),
-        );
+        let node = Arc::new(Node::new(operations, log));
+        let queues = own_queues(node.clone(), self.owners.clone(), QueueMetrics::new(registry));
+        tokio::spawn(self.drained.clone().run_until_cancelled_owned(critical::task("queues", queues)));
         let (orphans, closed) = (abort_orphaned_transactions(&node), self.gate.closed());
         tokio::spawn(async move {
             closed.run_until_cancelled(critical::task("orphaned transactions", orphans)).await
@@ -111,7 +112,11 @@ impl MessagingApi {
     #[doc(hidden)]
     pub fn direct(&self, context: RequestContext) -> Result<DirectCall, v1::Error> {
         let node = self.gate.get().map_err(|failure| failure.to_grpc())?;
-        Ok(DirectCall { gate: self.gate.clone(), call: Call::new(node, context) })
+        Ok(DirectCall {
+            gate: self.gate.clone(),
+            owners: self.owners.clone(),
+            call: Call::new(node, context),
+        })
     }
 
     /// The largest request, in bytes.
@@ -154,7 +159,7 @@ impl<const SERVICE: usize> Service<http::Request<Body>> for Routes<SERVICE> {
             "/semel.v1.MessagingService/Publish" => serve_publish(&self.0, request),
             "/semel.v1.MessagingService/Subscribe" => serve_stream::<Cumulative>(&self.0, request),
             "/semel.queue.v1.QueueService/Process" => serve_stream::<Process>(&self.0, request),
-            _ => jobs::service::route(&self.0, request),
+            _ => job_service::route(&self.0, request),
         }
     }
 }
@@ -173,21 +178,21 @@ fn serve_stream<M: Mode>(api: &MessagingApi, request: http::Request<Body>) -> Re
 
 /// One call whose headers have arrived.
 #[derive(Clone)]
-pub(crate) struct Handler {
-    pub(crate) api: MessagingApi,
-    pub(crate) context: RequestContext,
-    pub(crate) deadline: Option<Instant>,
-    pub(crate) admitted: Admitted,
+struct Handler {
+    api: MessagingApi,
+    context: RequestContext,
+    deadline: Option<Instant>,
+    admitted: Admitted,
 }
 
 /// The handler of a stream.
 struct Streamed<M>(Handler, PhantomData<M>);
 
-pub(crate) type Responding = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
+type Responding = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
 type Responses<M> = BoxStream<'static, Result<<M as Mode>::Response, Status>>;
 
 impl Handler {
-    pub(crate) fn new(
+    fn new(
         api: &MessagingApi,
         mut request: http::Request<Body>,
         is_stream: bool,

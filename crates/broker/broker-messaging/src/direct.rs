@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use crate::{
     call::{Call, response, retry},
     error::{classify, not_found},
+    jobs::{Jobs, Owners},
     node::{Node, Traffic},
     placement::unknown_topic,
     publish::{Conditions, PublishError, publish_if},
@@ -36,6 +37,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// An authenticated caller that has not come through gRPC.
 pub struct DirectCall {
     pub(crate) gate: Arc<Gate<Node>>,
+    pub(crate) owners: Arc<Owners>,
     pub(crate) call: Call,
 }
 
@@ -74,8 +76,8 @@ impl DirectCall {
 
     /// The calls of JobService.
     #[must_use]
-    pub fn jobs(&self) -> crate::Jobs {
-        crate::Jobs::new(self.gate.clone(), self.call.clone())
+    pub fn jobs(&self) -> Jobs {
+        Jobs::new(self.gate.clone(), self.owners.clone(), self.call.clone())
     }
 
     /// The broker's quotas.

@@ -30,6 +30,7 @@ mod placement;
 mod pool;
 mod producer;
 mod publish;
+mod queue_state;
 mod request_key;
 mod shares;
 mod subscribe;

@@ -15,7 +15,7 @@ use semel_transport::grpc::{Channel, ChannelPool};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::{jobs::Owners, pool::Pool, weak_map::WeakMap};
+use crate::{pool::Pool, weak_map::WeakMap};
 
 /// Bytes of records that all streams hold for their callers.
 const READ_AHEAD_BYTES: usize = 128 << 20;
@@ -47,9 +47,6 @@ pub(crate) struct Node {
     pub(crate) producers: Pool<IdempotentProducer>,
     pub(crate) transactionals: Pool<TransactionalProducer>,
     pub(crate) transactional_ids_made: AtomicU64,
-    pub(crate) owners: Owners,
-    /// Numbers the calls at those owners.
-    pub(crate) calls_made: AtomicU64,
     pub(crate) read_ahead: Budget,
     pub(crate) queues: Budget,
     pub(crate) appends: Budget,
@@ -63,15 +60,13 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    pub(crate) fn new(ops: Operations, log: Option<LocalLog>, registry: &semel_metrics::Registry) -> Self {
+    pub(crate) fn new(ops: Operations, log: Option<LocalLog>) -> Self {
         Self {
             ops,
             clock: RealClock::new(),
             producers: Pool::new("publish_calls"),
             transactionals: Pool::new("publish_transactions"),
             transactional_ids_made: AtomicU64::new(0),
-            owners: Owners::new(registry),
-            calls_made: AtomicU64::new(0),
             read_ahead: Budget::new("read_ahead_bytes", READ_AHEAD_BYTES),
             queues: Budget::new("queue_bytes", QUEUE_BYTES),
             appends: Budget::new("publish_appends", APPENDS_MAX),

@@ -20,8 +20,8 @@ use crate::{
     append::{Appender, Effects},
     call::{Call, retry, retry_if},
     error::{classify, counted, of_member},
-    jobs::FreedRows,
     placement::PartitionRecords,
+    queue_state::FreedRows,
 };
 
 /// Sees the results before the commit. An error aborts the transaction.

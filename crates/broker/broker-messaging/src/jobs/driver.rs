@@ -8,7 +8,7 @@ use futures::{
     stream::FuturesUnordered,
 };
 use semel_broker_ops::QueueLog;
-use semel_budget::{Permit, Principal};
+use semel_budget::{Permit, Share};
 use semel_env::{Entropy as _, RealEntropy};
 use semel_messaging::jobs::{
     Abort, Fetch, Fetched, Loader, Position, Queue, Read, SourcePartition, SourceRecord, Write,
@@ -23,11 +23,14 @@ use semel_proto::v1::{Error, ErrorCode, Isolation};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::{
-    owner::{Owner, Serving, loading, moved},
+    commit::{Outputs, TransactionError, commit},
+    owner::{Owner, Serving, loading},
     reader::{Content, offload, visible},
-    store::{self, Outputs, TransactionError},
 };
-use crate::error::{classify, is_transient};
+use crate::{
+    error::{classify, is_transient},
+    queue_state::{self, moved},
+};
 
 const BACKOFF: Backoff = Backoff { first: Duration::from_millis(10), max: Duration::from_secs(1) };
 /// Between two loads that fail. One may read gigabytes before it does.
@@ -56,7 +59,7 @@ struct Driver<'a> {
     memory: Permit,
 }
 
-pub(super) async fn run(owner: Arc<Owner>, creator: Principal) {
+pub(super) async fn run(owner: Arc<Owner>, memory: Share) {
     /// Fails the calls that wait, also when the task is aborted.
     struct Unload<'a>(&'a Owner);
     impl Drop for Unload<'_> {
@@ -70,8 +73,7 @@ pub(super) async fn run(owner: Arc<Owner>, creator: Principal) {
         match Box::pin(load(&owner)).await {
             Ok((log, queue)) => {
                 *owner.state.lock() = Ok(Serving::new(queue));
-                let (_unload, memory) =
-                    (Unload(&owner), owner.node().owners.memory.of(creator.clone()).charge(0));
+                let (_unload, memory) = (Unload(&owner), memory.charge(0));
                 let why = Driver { owner: &owner, log: &log, running: FuturesUnordered::new(), memory }
                     .serve()
                     .await;
@@ -129,7 +131,7 @@ async fn load(owner: &Owner) -> Result<(QueueLog, Queue<Arc<Outputs>>), Error> {
     queue.follow(sources);
     // Before PutQueue returns, so that no later owner skips more.
     if let Some(write) = queue.begin_write() {
-        queue.written(&store::write(&log, &write, now).await?);
+        queue.written(&queue_state::write(&log, &write, now).await?);
     }
     tracing::info!(queue = owner.name, "loaded a queue");
     Ok((log, queue))
@@ -202,9 +204,7 @@ impl<'a> Driver<'a> {
         while let Some(transaction) = queue.begin_transaction() {
             let id = transaction.id;
             self.running.push(
-                store::commit(log, transaction)
-                    .map(move |result| Event::TransactionEnded(id, result))
-                    .boxed(),
+                commit(log, transaction).map(move |result| Event::TransactionEnded(id, result)).boxed(),
             );
         }
         while let Some(fetch) = queue.begin_fetch(now) {
@@ -288,7 +288,7 @@ impl<'a> Driver<'a> {
             queue.tick(now);
             (queue.status(now), queue.take_attempts())
         })?;
-        owner.node().owners.metrics.update(&owner.name, &status, attempts);
+        owner.metrics.update(&owner.name, &status, attempts);
         self.running.push(note_ends(owner, false).map(|()| Event::EndsNoted).boxed());
         Ok(())
     }
@@ -314,7 +314,7 @@ pub(super) async fn note_ends(owner: &Owner, of_all: bool) {
 async fn write_until_fenced(owner: &Owner, log: &QueueLog, write: Write) -> Result<Vec<Offset>, Error> {
     let mut failures = 0;
     loop {
-        let error = match store::write(log, &write, owner.now()).await {
+        let error = match queue_state::write(log, &write, owner.now()).await {
             Err(error) if log.is_current() => error,
             result => return result,
         };

@@ -8,7 +8,7 @@ const STATES: [&str; 5] = ["ready", "running", "delayed", "waiting", "dead"];
 const OUTCOMES: [&str; 4] = ["finished", "failed", "expired", "released"];
 
 #[derive(Clone)]
-pub(super) struct QueueMetrics {
+pub(crate) struct QueueMetrics {
     jobs: IntGaugeVec,
     attempts: IntCounterVec,
     /// The oldest job, the oldest ready job, and the lost records.
@@ -16,7 +16,7 @@ pub(super) struct QueueMetrics {
 }
 
 impl QueueMetrics {
-    pub(super) fn new(registry: &Registry) -> Self {
+    pub(crate) fn new(registry: &Registry) -> Self {
         let gauge = |name, help| registry.gauge_vec(name, help, &["queue"]);
         Self {
             jobs: registry.gauge_vec(

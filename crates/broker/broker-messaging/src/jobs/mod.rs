@@ -7,14 +7,13 @@
 //! An owner reads with the node's rights, so every call is checked here for READ on the queue's group and on all its topics. The
 //! rules are in [`semel_messaging::jobs`].
 
+mod commit;
 mod driver;
 mod inspect;
 mod messages;
 mod metrics;
 mod owner;
 mod reader;
-pub(crate) mod service;
-mod store;
 mod work;
 
 use std::{sync::Arc, time::Duration};
@@ -38,19 +37,20 @@ use tonic::{Request, Response, Status, metadata::MetadataValue};
 
 use self::{messages::shortened, owner::Owner};
 pub(crate) use self::{
+    metrics::QueueMetrics,
     owner::{Owners, own_queues},
-    store::FreedRows,
 };
 use crate::{
     call::{Call, response, retry_if},
     error::{invalid, is_transient, not_found},
     node::{Node, Traffic},
     placement::unknown_topic,
+    queue_state::moved,
     shares::principal,
 };
 
 /// Marks a call that another broker has forwarded. It is neither forwarded nor repeated again.
-const FORWARDED: &str = "semel-forwarded";
+pub(crate) const FORWARDED: &str = "semel-forwarded";
 /// How long a call is tried, besides the time that it waits for jobs.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The same for the status of one queue. Its error is then part of the response.
@@ -62,20 +62,21 @@ const WAIT_MARGIN: Duration = Duration::from_millis(500);
 const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
 
 type Client = JobServiceClient<Channel>;
-type Answer<'a, T> = BoxFuture<'a, Result<T, Error>>;
+pub(crate) type Answer<'a, T> = BoxFuture<'a, Result<T, Error>>;
 
 /// The calls of JobService, for one caller.
 pub struct Jobs {
     gate: Arc<Gate<Node>>,
+    owners: Arc<Owners>,
     call: Call,
-    deadline: Option<Instant>,
-    is_forwarded: bool,
+    pub(crate) deadline: Option<Instant>,
+    pub(crate) is_forwarded: bool,
 }
 
 #[allow(missing_docs)]
 impl Jobs {
-    pub(crate) const fn new(gate: Arc<Gate<Node>>, call: Call) -> Self {
-        Self { gate, call, deadline: None, is_forwarded: false }
+    pub(crate) const fn new(gate: Arc<Gate<Node>>, owners: Arc<Owners>, call: Call) -> Self {
+        Self { gate, owners, call, deadline: None, is_forwarded: false }
     }
 
     pub fn receive(&self, request: jobs::ReceiveRequest) -> Answer<'_, jobs::ReceiveResponse> {
@@ -333,7 +334,7 @@ impl Jobs {
     ) -> Result<T, Error> {
         let Call { node, context, .. } = &self.call;
         // Only calls that wait for jobs count, so that a user who has too many can still settle.
-        let _permit = node
+        let _permit = self
             .owners
             .calls
             .of(principal(context))
@@ -349,10 +350,10 @@ impl Jobs {
             let leader = image.partition(state).ok_or_else(|| not_found("the queue was deleted"))?.leader;
             drop(image);
             if leader == Some(node.ops.cluster.broker_id()) {
-                return local(node.owners.get(state.topic)?).await;
+                return local(self.owners.get(state.topic)?).await;
             }
             if self.is_forwarded {
-                return Err(owner::moved());
+                return Err(moved());
             }
             let call = |address| async {
                 let owner = JobServiceClient::new(node.channel(context, address, traffic)?);

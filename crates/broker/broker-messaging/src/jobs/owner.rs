@@ -1,6 +1,12 @@
 //! The queues whose state topics this broker leads, as their calls and their [drivers](super::driver) share them.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
 use parking_lot::Mutex;
 use semel_broker_ops::CLIENT_THREADS;
@@ -8,13 +14,12 @@ use semel_budget::{Budget, Principal};
 use semel_env::Clock as _;
 use semel_messaging::jobs::{CallId, Item, Lease, Outcome, Queue, Reply, SourceIndex};
 use semel_metadata::queue::{self, QueuePolicy};
-use semel_metrics::Registry;
 use semel_model::{Timestamp, TopicId, TopicPartition};
 use semel_proto::v1::{Error, ErrorCode};
 use tokio::sync::{Notify, oneshot};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{driver, metrics::QueueMetrics, reader::Reader, store::Outputs};
+use super::{commit::Outputs, driver, metrics::QueueMetrics, reader::Reader};
 use crate::{call::Call, node::Node};
 
 /// The rows and records of all queues.
@@ -25,9 +30,8 @@ const CALLS_MAX: usize = 20_000;
 /// A broker's part in the queues.
 pub(crate) struct Owners {
     by_topic: Mutex<BTreeMap<TopicId, Arc<Owner>>>,
-    pub(super) memory: Budget,
+    memory: Budget,
     pub(super) calls: Budget,
-    pub(super) metrics: QueueMetrics,
 }
 
 /// One queue at its owner.
@@ -36,6 +40,8 @@ pub(super) struct Owner {
     /// Of its state topic.
     pub(super) partition: TopicPartition,
     pub(super) reader: Arc<Reader>,
+    pub(super) metrics: QueueMetrics,
+    calls_made: AtomicU64,
     /// An error while it is not loaded.
     pub(super) state: Mutex<Result<Serving, Error>>,
     /// Tells the driver of a call.
@@ -62,12 +68,11 @@ pub(super) enum Caller {
 pub(super) type SettleResult = (Outcome, Option<Error>);
 
 impl Owners {
-    pub(crate) fn new(registry: &Registry) -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             by_topic: Mutex::default(),
             memory: Budget::new("queue_memory_bytes", MEMORY_BYTES),
             calls: Budget::new("queue_calls", CALLS_MAX),
-            metrics: QueueMetrics::new(registry),
         }
     }
 
@@ -77,15 +82,15 @@ impl Owners {
 }
 
 /// Runs the queues whose state topics this broker leads, until it is dropped.
-pub(crate) async fn own_queues(node: Arc<Node>) {
-    /// The owners refer to the node.
+pub(crate) async fn own_queues(node: Arc<Node>, owners: Arc<Owners>, metrics: QueueMetrics) {
+    /// Calls then find no owner, and the node can end.
     struct Clear<'a>(&'a Owners);
     impl Drop for Clear<'_> {
         fn drop(&mut self) {
             self.0.by_topic.lock().clear();
         }
     }
-    let (owners, _clear) = (&node.owners, Clear(&node.owners));
+    let _clear = Clear(&owners);
     let reader = Arc::new(Reader::new(Call::of_broker(node.clone())));
     let (mut changes, mut drivers) = (node.ops.cluster.changes(), BTreeMap::new());
     loop {
@@ -103,7 +108,7 @@ pub(crate) async fn own_queues(node: Arc<Node>) {
             // So that it updates no metric after this.
             let _ = driver.await;
             if let Some(owner) = owners.by_topic.lock().remove(&id) {
-                owners.metrics.remove(&owner.name);
+                metrics.remove(&owner.name);
             }
         }
         for (id, (name, state)) in led {
@@ -112,12 +117,17 @@ pub(crate) async fn own_queues(node: Arc<Node>) {
                     name: name.to_owned(),
                     partition: queue::partition_of(state),
                     reader: reader.clone(),
+                    metrics: metrics.clone(),
+                    calls_made: AtomicU64::new(0),
                     state: Mutex::new(Err(loading())),
                     wake: Notify::new(),
                 });
                 owners.by_topic.lock().insert(id, owner.clone());
                 let creator = Principal::User(QueuePolicy::of(state).unwrap_or_default().creator.into());
-                let driver = semel_runtime::critical::task("queue", driver::run(owner, creator.clone()));
+                let driver = semel_runtime::critical::task(
+                    "queue",
+                    driver::run(owner, owners.memory.of(creator.clone())),
+                );
                 AbortOnDropHandle::new(tokio::spawn(CLIENT_THREADS.run(creator, driver)))
             });
         }
@@ -148,7 +158,7 @@ impl Owner {
         caller: Caller,
         input: impl FnOnce(&mut Queue<Arc<Outputs>>, Timestamp, CallId),
     ) -> Result<CallId, Error> {
-        let id = self.node().calls_made.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        let id = self.calls_made.fetch_add(1, Ordering::Relaxed);
         self.with(|serving| {
             if let Some(error) = &serving.write_error {
                 return Err(error.clone());
@@ -216,8 +226,4 @@ impl Serving {
 
 pub(super) fn loading() -> Error {
     Error::new(ErrorCode::CoordinatorLoadInProgress, "the queue is being loaded")
-}
-
-pub(super) fn moved() -> Error {
-    Error::new(ErrorCode::NotLeaderOrFollower, "the queue is moving to another broker")
 }

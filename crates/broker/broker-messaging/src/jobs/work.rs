@@ -16,9 +16,9 @@ use tokio::{
 };
 
 use super::{
+    commit::Outputs,
     messages,
     owner::{Caller, Owner, loading},
-    store::Outputs,
 };
 use crate::{call::Call, error::invalid, placement::unknown_topic, shares::principal};
 

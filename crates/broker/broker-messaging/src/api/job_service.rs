@@ -5,15 +5,15 @@ use futures::FutureExt as _;
 use prost::Message;
 use tonic::{Request, Response, Status, body::Body, codegen::http, server::Grpc};
 
-use super::{Answer, FORWARDED, Jobs};
+use super::{Handler, MessagingApi, Responding};
 use crate::{
-    api::{Handler, MessagingApi, Responding},
     call::Call,
     codec::{Measured, Undecoded},
     error::Failed,
+    jobs::{Answer, FORWARDED, Jobs},
 };
 
-pub(crate) fn route(api: &MessagingApi, request: http::Request<Body>) -> Responding {
+pub(super) fn route(api: &MessagingApi, request: http::Request<Body>) -> Responding {
     match request.uri().path().strip_prefix("/semel.jobs.v1.JobService/").unwrap_or_default() {
         "Receive" => serve(api, request, Jobs::receive),
         "Settle" => serve(api, request, Jobs::settle),
@@ -39,8 +39,9 @@ fn serve<Q: Measured + 'static, R: Message + 'static>(
         let Handler { api, context, deadline, admitted } = handler.clone();
         async move {
             let (request, _memory) = admitted.decode(message.into_inner()).await?;
-            let jobs =
-                Jobs { call: Call::new(api.gate.get()?, context), gate: api.gate, deadline, is_forwarded };
+            let call = Call::new(api.gate.get()?, context);
+            let mut jobs = Jobs::new(api.gate, api.owners, call);
+            (jobs.deadline, jobs.is_forwarded) = (deadline, is_forwarded);
             let failed = |error| Status::from(Failed { error, is_repeatable: true, is_late: false });
             method(&jobs, request).await.map(Response::new).map_err(failed)
         }

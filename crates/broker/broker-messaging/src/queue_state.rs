@@ -1,64 +1,37 @@
-//! An owner's writes: to its state topic alone, or in a transaction with outputs.
+//! Appends to a queue's state topic by its owner: alone, or as a part of a transaction.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::try_join_all;
 use semel_broker_ops::{Failure, PendingAppend, QueueLog};
-use semel_budget::Permit;
-use semel_env::Clock as _;
 use semel_messaging::{
-    jobs::{Key, Transaction, Write},
+    jobs::{Key, Write},
     producer::ProducerIdAndEpoch,
 };
-use semel_metadata::min_isr;
 use semel_model::{Offset, Sequence, Timestamp};
-use semel_proto::v1::{self, Error, ErrorCode};
+use semel_proto::v1::{Error, ErrorCode};
 use semel_record::BatchBuilder;
 use tokio::time::Instant;
 
-use crate::{
-    append::Effects,
-    call::{Call, retry_if},
-    error::is_transient,
-    placement::{Purpose, check, place},
-    transaction::{Progress, transact},
-};
+use crate::{call::retry_if, error::is_transient};
 
 /// Of one batch of copies and errors, unless it has only one.
 const ATTACHMENT_BYTES: usize = 32 << 10;
 /// For the replication of one attempt.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(20);
-/// For a whole transaction; less than its coordinator allows.
-const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(20);
-/// For the appends of a transaction that several jobs share. They are then tried apart.
-const SHARED_APPEND_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// The outputs of one acknowledgement.
-pub(super) struct Outputs {
-    pub(super) records: Vec<v1::PublishRecord>,
-    /// Their writer, and the memory of all outputs of its request.
-    pub(super) writer: Arc<(Call, Permit)>,
-}
 
 /// The keys that a transaction frees in a state topic.
 pub(crate) struct FreedRows<'a> {
-    log: &'a QueueLog,
-    keys: &'a [Key],
-    now: Timestamp,
+    pub(crate) log: &'a QueueLog,
+    pub(crate) keys: &'a [Key],
+    pub(crate) now: Timestamp,
     /// For all appends of the transaction.
     pub(crate) append_timeout: Duration,
 }
 
-/// Why a transaction has failed.
-pub(super) struct TransactionError {
-    pub(super) error: Error,
-    /// Whether it may be committed all the same.
-    pub(super) is_uncertain: bool,
-}
-
 /// One attempt, which may be repeated. Returns the offsets of the attachments.
-pub(super) async fn write(log: &QueueLog, write: &Write, now: Timestamp) -> Result<Vec<Offset>, Error> {
+pub(crate) async fn write(log: &QueueLog, write: &Write, now: Timestamp) -> Result<Vec<Offset>, Error> {
     let mut batches = vec![&write.rows[..]];
     let mut rest = &write.attachments[..];
     while !rest.is_empty() {
@@ -81,29 +54,8 @@ pub(super) async fn write(log: &QueueLog, write: &Write, now: Timestamp) -> Resu
     Ok(batches.into_iter().zip(bases).skip(1).flat_map(offsets).collect())
 }
 
-/// Commits the outputs under their writer's ACLs and quotas, together with the end of their jobs.
-pub(super) async fn commit(
-    log: &QueueLog,
-    Transaction { freed, outputs, .. }: Transaction<Arc<Outputs>>,
-) -> Result<(), TransactionError> {
-    let (call, effects) = (&outputs[0].writer.0, Effects::default());
-    let deadline = Instant::now() + TRANSACTION_TIMEOUT;
-    let append_timeout = if outputs.len() > 1 { SHARED_APPEND_TIMEOUT } else { TRANSACTION_TIMEOUT / 2 };
-    let run = async {
-        let records = outputs.iter().flat_map(|one| one.records.iter().cloned()).collect();
-        let partitions = place(call, check(call, records, Purpose::Output)?, deadline).await?;
-        let image = call.node.image();
-        let is_offline = |to| {
-            min_isr::is_under(&image, to) || image.partition(to).is_none_or(|state| state.leader.is_none())
-        };
-        if let Some(to) = partitions.iter().find(|to| is_offline(to.partition)) {
-            let why = format!("{}-{} has too few replicas in sync", to.topic, to.partition.partition);
-            return Err(Error::new(ErrorCode::NotEnoughReplicas, why));
-        }
-        let rows = FreedRows { log, keys: &freed, now: call.node.clock.now(), append_timeout };
-        transact(call, &partitions, Some(Progress::Queue(&rows)), |_| Ok(()), deadline, &effects).await
-    };
-    run.await.map(drop).map_err(|error| TransactionError { error, is_uncertain: effects.are_possible() })
+pub(crate) fn moved() -> Error {
+    Error::new(ErrorCode::NotLeaderOrFollower, "the queue is moving to another broker")
 }
 
 impl FreedRows<'_> {
@@ -121,7 +73,7 @@ impl FreedRows<'_> {
             committed(append.map_err(|failure| failure.to_grpc())?, deadline).await
         };
         retry_if(deadline, |error, _| is_transient(error) && self.log.is_current(), attempt).await?;
-        if self.log.is_current() { Ok(()) } else { Err(super::owner::moved()) }
+        if self.log.is_current() { Ok(()) } else { Err(moved()) }
     }
 }
 
