@@ -53,8 +53,10 @@ def prepare(options, chosen):
         tools.append("goload")
     if any(s.kind == "workload" and s.fleet.sync_ms for s in chosen):
         tools.append("slowsync")
-    if any(s.kind == "once" and not s.name.startswith(("mirror-", "storage-")) for s in chosen):
+    if any(s.kind == "once" and not s.name.startswith(("mirror-", "queue-", "storage-")) for s in chosen):
         tools.append("grpcload")
+    if any(s.name.startswith("queue-") for s in chosen):
+        tools += ["queueload", "nats"]
     if any(s.kind == "tenants" for s in chosen):
         tools.append("pythongrpc")
     if tools:

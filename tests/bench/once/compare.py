@@ -35,6 +35,8 @@ class Comparison:
     measure: Callable[[Any], Rounds]
     bounds: tuple[Bound, ...] = ()
     quick: bool = True
+    # Lines for the report, from the `run.Run`.
+    notes: Callable[[Any], Iterable[str]] = lambda _: ()
 
 
 def alternate(run: Any, variants: dict[str, Callable[[int], Figures]], bytes_written: int) -> Rounds:
@@ -52,9 +54,10 @@ def alternate(run: Any, variants: dict[str, Callable[[int], Figures]], bytes_wri
 
 def run_all(comparisons: Iterable[Comparison], run: Any, results: dict[str, Any]) -> None:
     for comparison in comparisons:
-        result: dict[str, Any] = {"about": comparison.about, "rounds": {}, "targets": [], "errors": {}}
+        result: dict[str, Any] = {"about": comparison.about, "notes": [], "rounds": {}, "targets": [], "errors": {}}
         results["once"][comparison.name] = result
         try:
+            result["notes"] = list(comparison.notes(run))
             result["rounds"] = comparison.measure(run)
             result["targets"] = list(targets(comparison, result["rounds"]))
         except (RuntimeError, OSError, ValueError, SystemExit) as error:
@@ -77,16 +80,20 @@ def targets(comparison: Comparison, rounds: Rounds) -> Iterator[dict[str, Any]]:
         yield {"what": what, "value": value, "bound": bound.value, "at_most": bound.is_upper, "met": is_met}
 
 
+def short(value: float) -> str:
+    return f"{value:.4g}" if value < 1000 else f"{value:.0f}"
+
+
 def show(results: dict[str, Any]) -> None:
     for name, result in results.items():
-        print(f"\n{name}: {result['about']}\n  median [least to most], and the ratio to the first variant")
+        print(f"\n{name}: {result['about']}", *result["notes"], "median [least to most], and the ratio to the first variant", sep="\n  ")
         rounds: Rounds = result["rounds"]
         for field in dict.fromkeys(field for got in rounds.values() for field in got[0]):
             having = {variant: got for variant, got in rounds.items() if field in got[0]}
             base = median(next(iter(having.values())), field)
             for variant, got in having.items():
                 values, middle = [figures[field] for figures in got], median(got, field)
-                spread = f"{middle:.4g} [{min(values):.4g} to {max(values):.4g}]"
+                spread = f"{short(middle)} [{short(min(values))} to {short(max(values))}]"
                 print(f"  {field:16} {variant:16} {spread:32} {f'{middle / base:.2f}' if base else '-'}")
         for error in result["errors"].values():
             print(f"  FAILED: {error}")

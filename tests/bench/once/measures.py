@@ -1,7 +1,7 @@
 """The list of comparisons."""
 from functools import partial
 
-from . import keys, messaging, mirror, registry, storage, validation
+from . import keys, messaging, mirror, queues, registry, storage, validation
 from .compare import Bound, Comparison
 
 THROUGHPUT = (Bound("keys", "mb_per_s", 0.7, is_upper=False),)
@@ -26,6 +26,12 @@ ALL = [
                messaging.PUBLISH_AIMS),
     Comparison("once-subscribe", "a Go client: Fetch from the leader, and Subscribe there and at another broker", messaging.subscribe,
                messaging.SUBSCRIBE_AIMS),
+    *(Comparison(f"queue-{count}b-batch{batch}", f"a named queue beside NATS JetStream, {servers}: a backlog of 1 KiB jobs, {batch} to a "
+                 "call, confirmed acknowledgements", partial(queues.rate, count=count, batch=batch), queues.RATE_AIMS, quick=False,
+                 notes=partial(queues.rate_notes, count=count))
+      for count, servers in ((1, "one server"), (3, "three replicas")) for batch in (1, queues.LARGE_BATCH)),
+    Comparison("queue-delayed", "a named queue on three brokers, before and after many 1 KiB jobs are delayed; fsync", queues.delayed,
+               queues.DELAY_BOUNDS, quick=False, notes=queues.delay_notes),
     Comparison("schema-registry", f"semel-registry with {registry.SCHEMAS:,} schemas (quick: {registry.QUICK_SCHEMAS:,}): start, memory, "
                f"lookups and registrations on {registry.CONNECTIONS} connections; one broker, fsync", registry.many, quick=False),
     Comparison("schema-validation-1k", "1 KiB records without validation, validated by id, and by payload in each format; "
