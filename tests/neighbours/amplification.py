@@ -16,7 +16,8 @@ FACTOR = 16
 # Less than one copy of a long name for each entry.
 MEMORY_GROWTH_MAX = 40 * MIB
 # If these describe little, the requests have missed the tenant's names, and the test shows nothing.
-LARGE = re.compile(r"Metadata|Fetch|OffsetFetch|Describe(Groups|Producers|Configs)|\w+GroupDescribe|\w+/(DescribeTopics|FetchOffsets)")
+LARGE = re.compile(r"Metadata|Fetch|OffsetFetch|Describe(Groups|Producers|Configs)|\w+GroupDescribe"
+                   r"|\w+/(DescribeTopics|FetchOffsets|ListJobs)")
 
 
 def run(cluster: SharedCluster, options: Namespace) -> None:

@@ -13,6 +13,7 @@ from typing import Any
 from tests.rig.net import HOST
 from tests.rig.wire.connection import framed
 
+from . import queues
 from .apis import Api
 from .clients import Console, Grpc, Kafka, Rest, StalledHttp2
 from .cluster import CONNECTIONS, MEMORY_CAP, MIB, REQUEST_BYTES, TIMEOUT_S, SharedCluster
@@ -38,7 +39,7 @@ def run(cluster: SharedCluster, options: Namespace) -> None:
              Noise.repeated_entries)
     # The quota comes last, as the tenant stays throttled.
     phases: list[tuple[str | None, Callable[[Noise], None]]]
-    phases = [("noisy", kind) for kind in (*kinds, Noise.unread_subscriptions, Noise.over_quota, Noise.wide_requests)]
+    phases = [("noisy", kind) for kind in (*queues.KINDS, *kinds, Noise.unread_subscriptions, Noise.over_quota, Noise.wide_requests)]
     phases += [(None, kind) for kind in kinds]
     with closing(Quiet(cluster)) as quiet:
         quiet.await_rounds(1)

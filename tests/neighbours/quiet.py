@@ -12,17 +12,19 @@ from .apis import Api
 from .clients import Console, Grpc, Kafka, Rest, decode
 from .cluster import MECHANISM, PASSWORD, TIMEOUT_S, SharedCluster, until
 from .shapes import Names
-from .tenant import PROCESS, PUBLISH, SUBSCRIBE
+from .tenant import APPLIED, PROCESS, PUBLISH, PUT_QUEUE, RECEIVE, SETTLE, SUBSCRIBE
 
-TOPICS = ["quiet", "quiet-copies", "quiet-jobs", "quiet-messages", "quiet-results"]
+TOPICS = ["quiet", "quiet-copies", "quiet-jobs", "quiet-messages", "quiet-results", "quiet-task-results", "quiet-tasks"]
 
 
 class Quiet:
     def __init__(self, cluster: SharedCluster) -> None:
         self.cluster, self.stopping = cluster, threading.Event()
         self.errors: list[str] = []
+        # That of its latest task.
+        self.receipt = ""
         cluster.operator(f"topic create {' '.join(TOPICS)} --partitions 1")
-        activities = (self.transactions, self.messages, self.jobs, self.connections, self.console)
+        activities = (self.transactions, self.messages, self.jobs, self.tasks, self.connections, self.console)
         self.rounds = {activity.__name__: 0 for activity in activities}
         self.threads = [threading.Thread(target=self.repeat, args=[activity], daemon=True) for activity in activities]
         for thread in self.threads:
@@ -59,7 +61,7 @@ class Quiet:
             member = kafka.call(Api("DescribeGroups"), {"groups": ["quiet"]})["groups"][0]["members"][0]["member_id"]
             state = kafka.call(Api("DescribeTransactions"), {"transactional_ids": ["quiet"]})["transaction_states"][0]
         return Names("quiet", topic["topic_id"], "quiet", "quiet", member, member,
-                     producer_id=state["producer_id"], producer_epoch=state["producer_epoch"])
+                     producer_id=state["producer_id"], producer_epoch=state["producer_epoch"], receipt=self.receipt)
 
     def transactions(self) -> Iterator[None]:
         """By librdkafka. Each writes the next number and commits the offset after the last; some abort first."""
@@ -125,6 +127,26 @@ class Quiet:
                 ack = {"acks": [{"id": delivery.id, "outputs": [{"topic": "quiet-results", "value": value}]}]}
                 requests.put(PROCESS.encode(ack if number % 3 else {"nacks": [{"id": delivery.id, "dead_letter": True}]}))
                 page = rest.call(f"quiet-results/records?partition=0&offset={offset}&wait_ms=20000")
+                assert [record["value"] for record in page["records"]] == [value], f"the results of {value} are {page}"
+                offset = page["next_offset"]
+                yield
+
+    def tasks(self) -> Iterator[None]:
+        """Publishes a job for a named queue, fails every third one once, and acknowledges it with an output, which it reads."""
+        with closing(Grpc(self.cluster, "quiet")) as client:
+            rest, offset, queue = Rest(client), 0, {"queue": "quietq"}
+            client.call(PUT_QUEUE, queue | {"policy": {"topics": ["quiet-tasks"], "min_backoff_ms": 1}})
+            for number in count():
+                value, attempts = f"task {number}", 1 if number % 3 else 2
+                client.call(PUBLISH, {"records": [{"topic": "quiet-tasks", "value": value}]})
+                for attempt in range(1, attempts + 1):
+                    (job,) = client.call(RECEIVE, queue).jobs
+                    assert (job.record.value.decode(), job.attempt) == (value, attempt), job
+                    self.receipt = job.receipt
+                    ack = {"acks": [{"receipt": job.receipt, "outputs": [{"topic": "quiet-task-results", "value": value}]}]}
+                    (result,) = client.call(SETTLE, queue | (ack if attempt == attempts else {"nacks": [{"receipt": job.receipt}]})).results
+                    assert result.outcome == APPLIED, result
+                page = rest.call(f"quiet-task-results/records?partition=0&offset={offset}&wait_ms=20000")
                 assert [record["value"] for record in page["records"]] == [value], f"the results of {value} are {page}"
                 offset = page["next_offset"]
                 yield

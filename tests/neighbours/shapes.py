@@ -30,6 +30,7 @@ class Names:
     setting: str = "retention.ms"
     producer_id: int = -1
     producer_epoch: int = -1
+    receipt: str = ""
 
 
 @cache
@@ -46,6 +47,9 @@ def values(names: Names) -> dict[str, Any]:
         rf"(ConsumerGroup\w+|GroupHeartbeat)\.{group}": names.group + "c", rf"\w*Share.*\.{group}": names.group + "s",
         rf"Streams.*\.{group}": names.group + "t", rf"(Subscribe|Process).*\.{group}": names.group + "m",
         r"dead_letter_topic": names.topic + "-dead", r"Process.*\.id": 1 << 51,
+        # A call takes a second to find that its queue does not exist, so only the list gets a long name.
+        r"queue": names.group[:100] + "q", r"queues": names.group + "q", r"receipt": names.receipt,
+        r"Receive.wait_ms|ListJobs.with_records": 1, r"JobService.*\.ids": f"{names.topic}/0/0",
         rf"{group}|coordinator_keys|FindCoordinator.key": names.group, r"OffsetFetch.*member_id": None,
         r"(Share\w+|\w*GroupHeartbeat).member_id": names.member, r"member_id": names.classic_member,
         r"generation\w*|CommitOffsets.member_epoch": 1, r"protocol_type": "consumer", r"protocols.name|protocol(_name)?": "range",

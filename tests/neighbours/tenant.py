@@ -20,6 +20,8 @@ from .shapes import LONG_NAME, PARTITIONS, Names, Shape, batch
 
 SUBSCRIBE, PUBLISH = Api("MessagingService/Subscribe"), Api("MessagingService/Publish")
 PROCESS = Api("QueueService/Process")
+PUT_QUEUE, RECEIVE, SETTLE = (Api(f"JobService/{method}") for method in ("PutQueue", "Receive", "Settle"))
+APPLIED = 1
 # Reads go first and deletions last, so that each request finds what it names. The last match counts.
 ORDER = ("", "^(?!.*(Describe|List|Fetch|Metadata|Inspect))", "Join", "End|Abort", "Init|Leave", r"Delete(?!d)",
          "DeleteGroup", "DeleteTopics")
@@ -48,7 +50,7 @@ def errors(response: Message) -> set[str]:
 
 
 def populate(cluster: SharedCluster) -> Names:
-    """Gives short names much to describe: partitions, records, producers, a group of each type, offsets and an open transaction."""
+    """Gives short names much to describe: partitions, records, producers, a group of each type, offsets, an open transaction and jobs."""
     def call(name: str, version: int, **fields: object) -> Message:
         api, response = Api(name, version), {}
         request = Shape(api, names, kind="once").message() | fields
@@ -82,7 +84,21 @@ def populate(cluster: SharedCluster) -> Names:
         names = replace(names, classic_member=member, producer_id=producer["producer_id"], producer_epoch=producer["producer_epoch"])
         call("AddPartitionsToTxn", 3)
         call("AddOffsetsToTxn", 3)
-    return names
+    with closing(Grpc(cluster, "noisy")) as client:
+        client.call(PUT_QUEUE, {"queue": "noisyq", "policy": {"topics": ["noisy"]}})
+        first, *others = lease(client, "noisyq", 10)
+        client.call(SETTLE, {"queue": "noisyq", "nacks": [{"receipt": one, "error": "e" * 2000, "dead": 1} for one in others]})
+    return replace(names, receipt=first)
+
+
+def lease(client: Grpc, queue: str, count: int) -> list[str]:
+    """The receipts of so many jobs."""
+    receipts: list[str] = []
+    while len(receipts) < count:
+        jobs = client.call(RECEIVE, {"queue": queue, "max_jobs": count - len(receipts), "lease_ms": 900_000}).jobs
+        assert jobs, f"{queue} has no jobs"
+        receipts += [job.receipt for job in jobs]
+    return receipts
 
 
 class Caller:
