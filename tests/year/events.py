@@ -11,6 +11,7 @@ from tests.rig import CheckError
 from tests.rig.cluster import Cluster
 from tests.rig.shapes import Dev
 
+from .depot import Depot
 from .site import Site
 from .teams import Team
 
@@ -20,10 +21,11 @@ OUTAGE_S = 8
 class Year:
     """`programs` are those that the cluster is upgraded to."""
 
-    def __init__(self, site: Site, programs: Path, seed: int) -> None:
+    def __init__(self, site: Site, programs: Path, seed: int, last_day: int) -> None:
         self.site, self.programs, self.random = site, programs, random.Random(seed)
         self.busy, self.seasonal = Team(site, "shop", "classic", seed), Team(site, "payroll", "consumer", seed)
         self.teams = [self.busy, self.seasonal]
+        self.depot = Depot(site, seed, last_day)
         self.experiments: list[str] = []
 
     def under_load(self, event: Callable[[], object]) -> None:
@@ -32,11 +34,13 @@ class Year:
             while not running.done():
                 self.busy.work()
                 self.seasonal.idle()
+                self.depot.work()
                 time.sleep(0.5)
             running.result()
 
     def deploy(self) -> None:
         self.random.choice([self.busy, *self.teams]).deploy()
+        self.depot.deploy()
 
     def rolling_restart(self) -> None:
         self.under_load(self.site.roll)
@@ -47,6 +51,7 @@ class Year:
             node.programs = self.programs
         self.rolling_restart()
         self.site.semel("cluster", "upgrade")
+        self.depot.open()
 
     def new_certificates(self) -> None:
         self.site.issue_certificates()
@@ -61,6 +66,7 @@ class Year:
             self.site.semel("topic", "add-partitions", topic, f"--total={team.partitions}")
         # A key moves to another partition, so its earlier orders must be done, as they are, and the shop must know the new count.
         team.deploy()
+        self.depot.add_partition()
 
     def experiment(self) -> None:
         """A topic comes, and the one before the last goes."""
@@ -93,9 +99,10 @@ class Year:
         site.await_cut()
         for team in self.teams:
             team.check()
+        self.depot.check()
         shutil.rmtree(folder, ignore_errors=True)
         (store := folder / "store").mkdir(parents=True)
-        copy = Cluster(folder, Dev(), {"semel.object.store.url": store.as_uri()}, site.programs)
+        copy = Cluster(folder, Dev(listeners=["rest"]), {"semel.object.store.url": store.as_uri()}, site.programs)
         copy.nodes[0].environment |= site.clock.environment
         if not site.backup("verify")["intact"]:
             raise CheckError("the newest cut is not intact")
@@ -103,6 +110,7 @@ class Year:
         with copy:
             for team in self.teams:
                 team.check({"bootstrap.servers": copy.bootstrap})
+            self.depot.check(copy)
         name = f"{self.busy.name}-drill"
         site.semel("backup", "restore-topic", self.busy.ledger, f"--as={name}", *site.store_flags(True))
         self.busy.check_ledger(self.busy.read(name))

@@ -12,7 +12,8 @@ from .site import Site
 MIB = 1 << 20
 # A gauge has grown if it ends so many times as high as it was once retention had set in, plus the slack of its unit.
 GROWTH = 1.5
-SLACK = {"MiB": 2, "MiB of memory": 12, "files": 40, "objects": 60, "lines a day": 20, "a second": 5, "seconds": 2, "names a day": 3}
+SLACK = {"KiB": 256, "MiB": 2, "MiB of memory": 12, "files": 40, "objects": 60, "lines a day": 20, "a second": 5, "seconds": 2,
+         "names a day": 3}
 Series = list[tuple[int, float]]
 
 
@@ -85,11 +86,11 @@ def low_point(values: Sequence[float]) -> float:
     return sorted(values)[len(values) // 10]
 
 
-def file_sizes(folder: Path) -> list[int]:
-    """The space that each file takes."""
+def file_sizes(folder: Path, suffix: str = "") -> list[int]:
+    """The space that each file with this suffix takes."""
     sizes = []
     for parent, _, names in os.walk(folder):
-        for name in names:
+        for name in (name for name in names if name.endswith(suffix)):
             with suppress(FileNotFoundError):
                 sizes.append(os.stat(f"{parent}/{name}").st_blocks * 512)
     return sizes

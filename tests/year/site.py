@@ -31,7 +31,7 @@ TIMERS = {
 BROKERS = {"auto.create.topics.enable": "false", "sasl.enabled.mechanisms": "SCRAM-SHA-512", "semel.journal.bytes": 8 << 20,
            "offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
 # A year of few records must still fill the metadata log many times.
-SHAPE = Separate(controllers=3, controller_keys={"snapshot-entries": 512, "keep-entries": 128})
+SHAPE = Separate(controllers=3, listeners=["rest"], controller_keys={"snapshot-entries": 512, "keep-entries": 128})
 CLUSTER = ["min.insync.replicas=2", "semel.backup.interval.ms=2s", "semel.topic.restore.window.ms=86400000"]
 
 

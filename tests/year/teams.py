@@ -6,38 +6,34 @@ offsets. An auditor reads the ledger. All three run for weeks, on librdkafka.
 import ctypes
 import json
 import random
-import secrets
-import ssl
 import struct
 import time
-import urllib.request
-from base64 import b64encode
 from collections import Counter
 from collections.abc import Iterable
 from contextlib import suppress
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
 from tests.rig import CheckError
 from tests.rig.wait import TIMEOUT_S
 
 from .site import Site
+from .tenant import STANDSTILL_S, Tenant, records
 
 ACCOUNTS, ORDERS_PER_ROUND, PADDING = 40, 40, "." * 1000
 LEDGER_DAYS = 30
-# The longest that an order may take, with a host lost meanwhile.
-STANDSTILL_S = 90
 # As the manual advises, against librdkafka's hang in send_offsets_to_transaction.
 WORKAROUNDS = {"metadata.recovery.strategy": "none", "connections.max.idle.ms": 5000}
 # A consumer reports its statistics each second, whatever the brokers do, unless its own threads block each other.
 DEADLOCK_S = 15
 
 
-class Team:
+class Team(Tenant):
     def __init__(self, site: Site, name: str, protocol: str, seed: int) -> None:
-        self.site, self.name, self.protocol, self.random = site, name, protocol, random.Random(f"{seed} {name}")
+        super().__init__(site, name)
+        self.protocol, self.random = protocol, random.Random(f"{seed} {name}")
         self.orders, self.ledger, self.accounts = (f"{name}-{topic}" for topic in ("orders", "ledger", "accounts"))
-        self.partitions, self.releases, self.schema_id = 2, 0, 0
+        self.partitions, self.schema_id = 2, 0
         # The model: each order's day, and each account's last order.
         self.sent: dict[int, int] = {}
         self.last_orders: dict[str, int] = {}
@@ -47,23 +43,16 @@ class Team:
         self.readers: list[Consumer] = []
         # By group: when its consumer was last polled, and for how long it has been polled since its last statistics.
         self.silences: dict[str, tuple[float, float]] = {}
-        self.users = [f"{name}-blue", f"{name}-green"]
         create = ["topic", "create", "--partitions=2", "--set=segment.ms=1d"]
         site.semel(*create, self.orders)
         site.semel(*create, self.ledger, f"--set=retention.ms={LEDGER_DAYS}d", "--set=remote.storage.enable=true",
                    "--set=local.retention.ms=2d")
         site.semel(*create, self.accounts, "--set=cleanup.policy=compact")
-        for user in self.users:
-            for role in ["--producer", f"--transactional-id={name}-"], ["--consumer", f"--group={name}-"]:
-                site.semel("acl", "grant", user, *role, f"--topic={name}-", "--prefixed")
-            site.semel("quota", "set", f"--user={user}", "--produce=10MB")
         self.deploy()
 
     def deploy(self) -> None:
         """A new release, with a new password for the user that was not in use, and now and then a new field."""
-        self.releases += 1
-        self.user, self.password = self.users[self.releases % 2], secrets.token_hex(12)
-        self.site.semel("user", "set", self.user, stdin=self.password)
+        self.new_release()
         self.close()
         self.schema_id = self.register(self.releases // 4)
         self.shop = Producer(self.connection() | {"enable.idempotence": True, "message.timeout.ms": STANDSTILL_S * 1000})
@@ -73,19 +62,8 @@ class Team:
     def register(self, added_fields: int) -> int:
         fields = [{"name": "id", "type": "long"}, *({"name": f"f{n}", "type": "int", "default": 0} for n in range(added_fields))]
         schema = json.dumps({"type": "record", "name": "Order", "fields": fields})
-        login = b64encode(f"{self.user}:{self.password}".encode()).decode()
-        request = urllib.request.Request(
-            f"https://{self.site.registry.listeners['rest']}/subjects/{self.orders}-value/versions",
-            json.dumps({"schema": schema}).encode(), {"Content-Type": "application/json", "Authorization": f"Basic {login}"})
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}),
-                                             urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=self.site.ca)))
-        with opener.open(request, timeout=TIMEOUT_S) as response:
-            return int(json.load(response)["id"])
-
-    def connection(self) -> dict[str, object]:
-        return {"bootstrap.servers": self.site.bootstrap, "security.protocol": "SASL_SSL", "ssl.ca.location": str(self.site.ca),
-                "sasl.mechanism": "SCRAM-SHA-512", "sasl.username": self.user, "sasl.password": self.password, "log_level": 0,
-                "reconnect.backoff.max.ms": 500, "topic.metadata.refresh.interval.ms": 3000}
+        url = f"https://{self.site.registry.listeners['rest']}/subjects/{self.orders}-value/versions"
+        return int(self.https(url, {"schema": schema})["id"])
 
     def consumer(self, group: str, topic: str) -> Consumer:
         def note_life(_statistics: str = "") -> None:
@@ -176,23 +154,6 @@ class Team:
         elif self.abandon_if_deadlocked("auditor", self.auditor):
             self.auditor = self.consumer("auditor", self.ledger)
 
-    def read(self, topic: str, connection: dict[str, object] | None = None) -> list[Message]:
-        """All committed records."""
-        reader = Consumer((connection or self.connection()) | {"group.id": f"{self.name}-check", "enable.partition.eof": True})
-        try:
-            unread, found = set(reader.list_topics(topic, TIMEOUT_S).topics[topic].partitions), []
-            reader.assign([TopicPartition(topic, partition, OFFSET_BEGINNING) for partition in unread])
-            deadline = time.monotonic() + TIMEOUT_S
-            while unread:
-                if time.monotonic() > deadline:
-                    raise CheckError(f"{topic} cannot be read to its end")
-                polled = reader.consume(1000, 0.1)
-                unread -= {one.partition() for one in polled if (error := one.error()) and error.code() == KafkaError._PARTITION_EOF}
-                found += records(polled)
-            return found
-        finally:
-            reader.close()
-
     def check_ledger(self, entries: Iterable[Message]) -> None:
         """Each order is there once at most, and for certain until its retention ends."""
         counts = Counter(order_of(entry.value()) for entry in entries)
@@ -211,11 +172,6 @@ class Team:
 
 def order_of(value: bytes | None) -> int:
     return int((value or b"").partition(b":")[0])
-
-
-def records(polled: Iterable[Message]) -> list[Message]:
-    """librdkafka retries whatever it reports here. If that does not help, the work stands still."""
-    return [one for one in polled if not one.error()]
 
 
 def ends(found: Iterable[Message]) -> list[TopicPartition]:
