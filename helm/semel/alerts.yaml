@@ -260,6 +260,45 @@ groups:
           summary: 'Dead-letter records of share group {{ $labels.group }} cannot be written'
           description: 'Delivery stops when a partition reaches its limit of in-flight records. The brokers'' logs report the cause.'
           runbook: docs/how-to/runbooks.md#semeldeadletterswait
+      - alert: SemelQueueNotServed
+        expr: sum by (namespace) (semel_health_causes{cause="queue_not_served"}) > 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: '{{ $value }} work queues are not served: their workers get no jobs'
+          description: 'For their names and the errors: semel cluster health.'
+          runbook: docs/how-to/runbooks.md#semelqueuenotserved
+      - alert: SemelQueueFull
+        expr: sum by (namespace) (semel_health_causes{cause="queue_full"}) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $value }} work queues are full, and take no new records'
+          description: 'New records wait in their topics, where retention can delete them. For the names: semel cluster health.'
+          runbook: docs/how-to/runbooks.md#semelqueuefull
+      - alert: SemelQueueRecordsLost
+        expr: sum by (namespace) (semel_health_causes{cause="queue_records_lost"}) > 0
+        labels: {severity: page}
+        annotations:
+          summary: '{{ $value }} work queues have lost records in the last 24 hours'
+          description: 'The records were deleted before they became jobs. For the names: semel cluster health.'
+          runbook: docs/how-to/runbooks.md#semelqueuerecordslost
+      - alert: SemelQueueHasDeadJobs
+        expr: max by (namespace, queue) (semel_queue_jobs{state="dead"}) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: 'Queue {{ $labels.queue }} has {{ $value }} dead jobs'
+          description: 'They stay until they are redriven or discarded. For their errors: semel explain queue.'
+          runbook: docs/how-to/runbooks.md#semelqueuehasdeadjobs
+      - alert: SemelQueueJobsWait
+        expr: max by (namespace, queue) (semel_queue_oldest_ready_seconds) > 900
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: 'A job of queue {{ $labels.queue }} has waited for a worker for over 15 minutes'
+          description: 'Workers are down or too few. For the cause: semel explain queue.'
+          runbook: docs/how-to/runbooks.md#semelqueuejobswait
       - alert: SemelCertificateNeedsRenewal
         expr: max by (namespace, cause) (semel_health_causes{cause=~"certificate_expiring|certificate_unusable"}) > 0
         for: 10m

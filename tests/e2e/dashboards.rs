@@ -16,7 +16,7 @@ use serde_json::Value;
 const LIMIT: Duration = Duration::from_secs(60);
 /// What Prometheus adds to each series, and `le` of histograms.
 const ADDED: [&str; 5] = ["namespace", "pod", "instance", "job", "le"];
-/// A node without logins, ACLs, dead letters, schemas, mirrors and an object store has no series of these, so their labels are taken from its catalog.
+/// A node without logins, ACLs, dead letters, schemas, queues, mirrors and an object store has no series of these, so their labels are taken from its catalog.
 const FROM_CATALOG: [&str; 9] = [
     "semel_broker_object_store_requests_total",
     "semel_broker_object_store_request_seconds",
@@ -41,7 +41,8 @@ fn scrape(http: SocketAddr) -> Result<Served> {
     let (_, catalog) = semel_tests::http::get(http, "/metrics/catalog")?;
     for line in catalog.lines() {
         if let [name, kind, labels, _] = line.split('\t').collect::<Vec<_>>()[..]
-            && (FROM_CATALOG.contains(&name) || name.starts_with("semel_broker_mirror_"))
+            && (FROM_CATALOG.contains(&name)
+                || ["semel_broker_mirror_", "semel_queue_"].iter().any(|prefix| name.starts_with(prefix)))
         {
             let series = if kind == "histogram" { format!("{name}_bucket") } else { name.to_owned() };
             served.insert(series, labels.split(',').map(str::to_owned).collect());

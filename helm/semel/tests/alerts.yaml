@@ -115,6 +115,61 @@ tests:
               summary: Dead-letter records of share group stuck cannot be written
               description: 'Delivery stops when a partition reaches its limit of in-flight records. The brokers'' logs report the cause.'
               runbook: docs/how-to/runbooks.md#semeldeadletterswait
+  - name: a queue alerts once through a change of owner, and not for a failover, delayed jobs or a short wait
+    interval: 1m
+    input_series:
+      - {series: 'semel_queue_jobs{namespace="log", queue="billing", state="dead", pod="a"}', values: 3x12 stale}
+      - {series: 'semel_queue_jobs{namespace="log", queue="billing", state="dead", pod="b"}', values: _x12 3x8}
+      - {series: 'semel_queue_jobs{namespace="log", queue="well", state="dead"}', values: 0x20}
+      - {series: 'semel_queue_jobs{namespace="log", queue="well", state="delayed"}', values: 900x20}
+      - {series: 'semel_queue_oldest_ready_seconds{namespace="log", queue="billing"}', values: 600+60x20}
+      - {series: 'semel_queue_oldest_ready_seconds{namespace="log", queue="well"}', values: 300x20}
+      - {series: 'semel_health_causes{namespace="log", cause="queue_not_served"}', values: 1x20}
+      - {series: 'semel_health_causes{namespace="shop", cause="queue_not_served"}', values: 0x13 1x6}
+      - {series: 'semel_health_causes{namespace="log", cause="queue_full", pod="a"}', values: 1x20}
+      - {series: 'semel_health_causes{namespace="log", cause="queue_full", pod="b"}', values: 1x20}
+      - {series: 'semel_health_causes{namespace="log", cause="queue_records_lost"}', values: 0x14 1x5}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: SemelQueueNotServed
+        exp_alerts:
+          - exp_labels: {severity: page, namespace: log}
+            exp_annotations:
+              summary: '1 work queues are not served: their workers get no jobs'
+              description: 'For their names and the errors: semel cluster health.'
+              runbook: docs/how-to/runbooks.md#semelqueuenotserved
+      - eval_time: 15m
+        alertname: SemelQueueFull
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: log}
+            exp_annotations:
+              summary: '2 work queues are full, and take no new records'
+              description: 'New records wait in their topics, where retention can delete them. For the names: semel cluster health.'
+              runbook: docs/how-to/runbooks.md#semelqueuefull
+      - eval_time: 15m
+        alertname: SemelQueueRecordsLost
+        exp_alerts:
+          - exp_labels: {severity: page, namespace: log}
+            exp_annotations:
+              summary: '1 work queues have lost records in the last 24 hours'
+              description: 'The records were deleted before they became jobs. For the names: semel cluster health.'
+              runbook: docs/how-to/runbooks.md#semelqueuerecordslost
+      - eval_time: 15m
+        alertname: SemelQueueHasDeadJobs
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: log, queue: billing}
+            exp_annotations:
+              summary: 'Queue billing has 3 dead jobs'
+              description: 'They stay until they are redriven or discarded. For their errors: semel explain queue.'
+              runbook: docs/how-to/runbooks.md#semelqueuehasdeadjobs
+      - eval_time: 15m
+        alertname: SemelQueueJobsWait
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: log, queue: billing}
+            exp_annotations:
+              summary: 'A job of queue billing has waited for a worker for over 15 minutes'
+              description: 'Workers are down or too few. For the cause: semel explain queue.'
+              runbook: docs/how-to/runbooks.md#semelqueuejobswait
   - name: a registry that cannot load counts, an unused one in semel dev and a short outage do not
     interval: 1m
     input_series:

@@ -4,6 +4,7 @@ mod links;
 mod logins;
 mod mirrors;
 pub(crate) mod object_storage;
+mod queues;
 mod recoveries;
 #[cfg(test)]
 mod tests;
@@ -19,6 +20,7 @@ use semel_proto::{
         DescribeQuorumResponse, NameSample, ProbeBrokerResponse, ProbeProcessResponse, ProbeShardsResponse,
         probe_broker_response::{Directory, Faults, WaitingLetters},
     },
+    jobs_v1,
     v1::{self, ControllerState, ErrorCode},
 };
 use semel_shard::route::Owner;
@@ -69,6 +71,10 @@ pub(crate) struct Facts {
     pub(super) open_nodes: BTreeSet<String>,
     /// `semel.open.listeners`.
     pub(super) intended_open: Vec<String>,
+    /// The work queues whose owners were probed, as those describe them.
+    pub(super) queues: Vec<jobs_v1::Queue>,
+    /// The queues whose owners have long failed to serve them.
+    pub(super) overdue_queues: BTreeSet<String>,
 }
 
 impl Facts {
@@ -113,6 +119,7 @@ pub(crate) fn diagnose(facts: &Facts, thresholds: &Thresholds) -> v1::CheckHealt
     diagnosis.partitions();
     diagnosis.recoveries();
     CoordinatorKind::ALL.into_iter().for_each(|kind| diagnosis.coordinators(kind));
+    diagnosis.queues();
     diagnosis.mirrors();
     diagnosis.certificates();
     diagnosis.open_listeners();

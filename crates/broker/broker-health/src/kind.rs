@@ -96,6 +96,12 @@ kinds! {
         "let its producer finish, or end it: semel txn abort ID; if it has no transactional id: semel txn find-hanging";
     DEAD_LETTERS_WAIT = "dead_letters_wait", Warning,
         "create the dead-letter topic, fix its settings, grant the missing permission, or bring back its leader; see docs/how-to/share-groups.md";
+    QUEUE_NOT_SERVED = "queue_not_served", Warning,
+        "fix the reported error; the broker retries automatically; for details: semel explain queue NAME";
+    QUEUE_FULL = "queue_full", Warning,
+        "redrive or discard its dead jobs, fix what makes its jobs fail, or raise its limit; for details: semel explain queue NAME";
+    QUEUE_RECORDS_LOST = "queue_records_lost", Warning,
+        "produce the lost records again, and raise the topics' retention or add workers; this is reported for 24 hours; for details: semel explain queue NAME";
     MIRROR_STOPPED = "mirror_stopped", Warning,
         "to compare the topics again: semel mirror resume NAME; to discard a copy and copy it again: semel topic delete TOPIC";
     MIRROR_FAILING = "mirror_failing", Warning,

@@ -12,6 +12,7 @@ mod logins;
 mod metadata_lag;
 mod monitor;
 mod probe;
+mod queues;
 mod recoveries;
 mod replicas;
 mod sample;

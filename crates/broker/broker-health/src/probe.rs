@@ -11,8 +11,10 @@ use semel_broker_membership::Membership;
 use semel_broker_replicas::{Partition, Partitions};
 use semel_env::Clock;
 use semel_identity::node;
-use semel_metadata::{ClusterImage, CoordinatorId, CoordinatorKind, config::broker::SEMEL_OPEN_LISTENERS};
-use semel_model::{MetadataIndex, causes::one_line};
+use semel_metadata::{
+    ClusterImage, CoordinatorId, CoordinatorKind, config::broker::SEMEL_OPEN_LISTENERS, queue,
+};
+use semel_model::{BrokerId, MetadataIndex, causes::one_line};
 use semel_proto::{
     diagnosis_v1::ListenerCheck,
     internal::v1::{
@@ -22,11 +24,15 @@ use semel_proto::{
         process_probe_service_client::ProcessProbeServiceClient,
         transaction_probe_service_client::TransactionProbeServiceClient,
     },
+    jobs_v1::{self, job_service_client::JobServiceClient},
     v1::{self, ErrorCode, transaction_service_client::TransactionServiceClient},
 };
 use semel_transport::grpc::{Channel, ChannelPool, OPEN_NODE_HEADER, probe_process};
 use tokio::time::Instant;
-use tonic::{Response, Status, metadata::MetadataMap};
+use tonic::{
+    Request, Response, Status,
+    metadata::{MetadataMap, MetadataValue},
+};
 
 use crate::{
     causes::{
@@ -38,6 +44,7 @@ use crate::{
     listeners::AdvertisedListener,
     logins::ListenerLogins,
     metadata_lag::MetadataLag,
+    queues::{QueueOutages, overdue_in},
     replicas::{Fault, FaultKind, of_kind},
     sample::{LISTED_MAX, sample},
 };
@@ -49,6 +56,10 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const COMMIT_TIMEOUT: Duration = Duration::from_millis(1500);
 const COMMIT_POLL: Duration = Duration::from_millis(50);
 
+/// The header by which `JobService` knows a call that it must not repeat. Without it, one queue that is loading would delay the
+/// response for all others beyond [`TIMEOUT`].
+const FORWARDED: &str = "semel-forwarded";
+
 /// Checks the health of the cluster, and reports this broker's.
 pub struct HealthCheck {
     membership: Arc<Membership>,
@@ -58,6 +69,7 @@ pub struct HealthCheck {
     inspectors: Vec<Arc<Inspector>>,
     letter_failures: LetterFailures,
     metadata_lag: MetadataLag,
+    queue_outages: QueueOutages,
     logins: ListenerLogins,
     listeners: Vec<AdvertisedListener>,
     /// Gives `max.connections` while that is reached.
@@ -95,7 +107,8 @@ impl Prober {
             let mut processes = controllers.clone();
             processes.extend(coordinators.map(|one| one.grpc_address.to_string()));
             processes.extend(peers.iter().map(|one| one.grpc_address.to_string()));
-            self.channels.retain(|address| processes.contains(address));
+            let own_address = image.broker(membership.id).map(|me| &*me.grpc_address);
+            self.channels.retain(|address| processes.contains(address) || Some(address) == own_address);
 
             let quorum = join_all(controllers.into_iter().map(|address| async move {
                 let deadline = Instant::now() + COMMIT_TIMEOUT;
@@ -122,7 +135,7 @@ impl Prober {
                     BrokerProbeServiceClient::new(channel).probe_broker(internal::ProbeBrokerRequest {}).await
                 };
                 let (probed, headers) = self.call_for_headers(&peer.grpc_address, call).await;
-                ((peer.id, probed), (peer.id, ListenerLogins::from_headers(&headers)))
+                (((peer.id, probed), (peer.id, ListenerLogins::from_headers(&headers))), overdue_in(&headers))
             }));
             let transactional_ids = async {
                 match scope {
@@ -130,12 +143,14 @@ impl Prober {
                     Scope::Monitor => BTreeMap::new(),
                 }
             };
-            let (quorum, shards, processes, brokers, transactional_ids, own, own_process) = tokio::join!(
+            let only_owner = (scope == Scope::Monitor).then_some(membership.id);
+            let (quorum, shards, processes, brokers, transactional_ids, queues, own, own_process) = tokio::join!(
                 quorum,
                 self.shards(&image),
                 processes,
                 brokers,
                 transactional_ids,
+                self.queues(&image, only_owner),
                 health.report(),
                 within(probe_process())
             );
@@ -153,6 +168,11 @@ impl Prober {
                 .filter(|(_, is_open)| *is_open)
                 .map(|((address, _), _)| address.clone())
                 .collect();
+            let failing =
+                queues.iter().filter(|one| one.broker_id == membership.id.get() && one.error.is_some());
+            health.queue_outages.observe(failing.map(|one| &*one.name), Instant::now());
+            let (brokers, overdue): (Vec<_>, Vec<_>) = brokers.into_iter().unzip();
+            let overdue = overdue.into_iter().chain([health.queue_outages.overdue(Instant::now())]);
             let own = ((membership.id, Ok(own)), (membership.id, health.logins.clone()));
             let (brokers, logins) = brokers.into_iter().chain([own]).unzip();
             Facts {
@@ -169,6 +189,8 @@ impl Prober {
                 open_nodes,
                 intended_open: membership.settings.value(SEMEL_OPEN_LISTENERS),
                 transactional_ids,
+                queues,
+                overdue_queues: overdue.flatten().collect(),
             }
         })
     }
@@ -244,6 +266,40 @@ impl Prober {
         open.filter_map(|one| Some((one.producer?.producer_id, one.transactional_id))).collect()
     }
 
+    /// Asks each owner, or only one, to describe the work queues that it leads.
+    async fn queues(&self, image: &ClusterImage, only_owner: Option<BrokerId>) -> Vec<jobs_v1::Queue> {
+        let mut owned = BTreeMap::<BrokerId, Vec<String>>::new();
+        for (name, topic) in queue::all(image) {
+            let leader = image.partition(queue::partition_of(topic)).and_then(|state| state.leader);
+            if let Some(owner) = leader.filter(|owner| only_owner.is_none_or(|only| only == *owner)) {
+                owned.entry(owner).or_default().push(name.to_owned());
+            }
+        }
+        let owners = owned.into_iter().filter_map(|(owner, names)| Some((image.broker(owner)?, names)));
+        let described = join_all(owners.map(|(owner, names)| async move {
+            let mut request = Request::new(jobs_v1::DescribeQueuesRequest { queues: names.clone() });
+            request.metadata_mut().insert(FORWARDED, MetadataValue::from_static("1"));
+            let call = |channel| async {
+                JobServiceClient::new(channel)
+                    .max_decoding_message_size(usize::MAX)
+                    .describe_queues(request)
+                    .await
+            };
+            match self.call(&owner.grpc_address, call).await {
+                Ok(response) => response.queues,
+                // One of them was deleted meanwhile.
+                Err(error) if error.error_code() == ErrorCode::UnknownTopicOrPartition => Vec::new(),
+                Err(error) => {
+                    let (broker_id, error) = (owner.id.get(), Some(error));
+                    let unserved =
+                        |name| jobs_v1::Queue { name, broker_id, error: error.clone(), ..Default::default() };
+                    names.into_iter().map(unserved).collect()
+                }
+            }
+        }));
+        described.await.concat()
+    }
+
     async fn call<T, Call>(&self, address: &str, call: impl FnOnce(Channel) -> Call) -> Probed<T>
     where
         Call: Future<Output = Result<Response<T>, Status>>,
@@ -299,6 +355,7 @@ impl HealthCheck {
             inspectors,
             letter_failures: LetterFailures::default(),
             metadata_lag: MetadataLag::default(),
+            queue_outages: QueueOutages::default(),
             logins: ListenerLogins::default(),
             listeners: Vec::new(),
             connection_limit: Box::new(|| None),
@@ -350,7 +407,9 @@ impl HealthCheck {
     #[doc(hidden)]
     #[must_use]
     pub fn report_headers(&self) -> MetadataMap {
-        self.logins.to_headers()
+        let mut headers = self.logins.to_headers();
+        self.queue_outages.add_to_headers(&mut headers, Instant::now());
+        headers
     }
 
     /// Makes `failure` a cause of ill health for as long as the result is kept.

@@ -50,6 +50,8 @@ fn healthy() -> Facts {
         logins: BTreeMap::new(),
         open_nodes: BTreeSet::new(),
         intended_open: Vec::new(),
+        queues: Vec::new(),
+        overdue_queues: BTreeSet::new(),
     }
 }
 
@@ -280,6 +282,29 @@ fn an_open_listener_counts_only_in_a_new_cluster_with_logins() {
             facts.logins.insert(ME, ListenerLogins { are_configured, open: vec!["A".into(), "GRPC".into()] });
             facts.open_nodes.insert("b1".into());
             facts.intended_open = intended.split(',').map(str::to_owned).collect();
+        };
+        check(change, expected);
+    }
+}
+
+#[test]
+fn a_queue_is_healthy_unless_it_is_full_has_lost_records_or_is_long_unserved() {
+    use jobs_v1::{Queue, QueueStatus};
+    let lost =
+        |hours: i64| QueueStatus { lost: 1, lost_at_ms: NOW - hours * 3_600_000, ..Default::default() };
+    for (status, is_overdue, expected) in [
+        (Some(QueueStatus { dead: 9, ready: 9, oldest_ready_ms: NOW, ..Default::default() }), false, ""),
+        (Some(QueueStatus { full: "why".into(), ..Default::default() }), false, "queue_full"),
+        (Some(lost(23)), false, "queue_records_lost"),
+        (Some(lost(24)), false, ""),
+        (None, false, ""),
+        (None, true, "queue_not_served"),
+        (Some(QueueStatus::default()), true, ""),
+    ] {
+        let change = |facts: &mut Facts| {
+            let error = status.is_none().then(|| v1::Error::new(ErrorCode::CoordinatorLoadInProgress, "why"));
+            facts.queues.push(Queue { name: "q".into(), status, error, ..Default::default() });
+            facts.overdue_queues.extend(is_overdue.then(|| "q".to_owned()));
         };
         check(change, expected);
     }
