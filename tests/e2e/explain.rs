@@ -1,6 +1,7 @@
 //! Each cause of `semel explain`, brought about on real processes: it is named, and the command that it gives fixes it.
 
 mod pairs;
+pub(crate) mod queues;
 
 use std::net::SocketAddr;
 use std::process::Command;
@@ -441,6 +442,17 @@ fn denials_are_named_to_who_may_see_them() -> Result<()> {
         &admin.names("txn till", "denied", &["User:alice is denied WRITE on transactional id till."])?,
         1,
     )?;
+
+    // Looking at a queue without the right to its jobs leaves no denial, which would be reported as its cause.
+    admin.run("queue create mail --topic orders")?;
+    admin.shell("echo x | semel produce orders")?.ok()?;
+    secured.grant("bob", &["DESCRIBE group:mail"])?;
+    as_user("bob").names("queue mail", "no_workers", &[])?;
+    let queue = as_user("bob").explain("queue mail")?;
+    ensure!(
+        findings(&queue, "denied").count() == 0 && queue["gaps"].to_string().contains("you need READ"),
+        "{queue}"
+    );
 
     ensure!(write(&mut alice, "orders", &[&vec![0; 2 << 20]])? == E::MessageTooLarge);
     admin.names("topic orders", "writes_refused", &["of user alice"])?;

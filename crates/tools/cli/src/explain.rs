@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
-use semel_client::Cluster;
-use semel_explain::{Error, Explanation, Kind, Options};
+use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
+use semel_client::{Cluster, jobs_v1::DescribeQueuesRequest};
+use semel_explain::{Cause, Error, Explanation, Finding, Kind, Options, quoted};
 use semel_input::escaped;
 use tokio::task::JoinSet;
 
 use crate::{DEFAULT_SERVER, Global, failure::Failure, flags, output::Io};
+
+/// How long the search for a queue may delay the report about a group.
+const HINT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The subcommands of `semel explain`.
 #[derive(Subcommand, Debug)]
@@ -39,6 +42,25 @@ pub enum ExplainCommand {
     },
 }
 
+/// `semel explain` with all its subcommands. [`ExplainCommand`] cannot grow, because programs may match all its variants.
+#[doc(hidden)]
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum AnyExplain {
+    Released(ExplainCommand),
+    Queue(QueueArgs),
+}
+
+#[doc(hidden)]
+#[derive(Args, Debug)]
+pub struct QueueArgs {
+    /// The queue's name
+    queue: String,
+    /// How long a job may be ready, a transaction may last, or no worker may call, before it is reported as stuck, such as 2m; a bare number is seconds
+    #[arg(long, value_name = "DURATION", default_value_t = Options::default().stuck_after.as_secs(), value_parser = flags::any_seconds)]
+    stuck_after: u64,
+}
+
 /// The thresholds of `semel explain`.
 #[derive(Args, Debug)]
 pub struct ExplainThresholds {
@@ -47,12 +69,65 @@ pub struct ExplainThresholds {
     stuck_after: u64,
 }
 
+/// Declares `queue` in the released `explain`, and leaves other commands as they are.
+pub(crate) fn with_queue(command: clap::Command) -> clap::Command {
+    if command.get_name() != "explain" {
+        return command;
+    }
+    let queue = QueueArgs::augment_args(clap::Command::new("queue"));
+    command.subcommand(queue.about("Explain why the jobs of a work queue do not finish"))
+}
+
+/// It only parses: the released commands and [`with_queue`] declare what it takes.
+impl Subcommand for AnyExplain {
+    fn augment_subcommands(root: clap::Command) -> clap::Command {
+        root
+    }
+
+    fn augment_subcommands_for_update(root: clap::Command) -> clap::Command {
+        root
+    }
+
+    fn has_subcommand(name: &str) -> bool {
+        name == "explain"
+    }
+}
+
+impl FromArgMatches for AnyExplain {
+    fn from_arg_matches(root: &ArgMatches) -> Result<Self, clap::Error> {
+        let missing = || clap::Error::new(clap::error::ErrorKind::MissingSubcommand);
+        let explain = root.subcommand_matches("explain").ok_or_else(missing)?;
+        match explain.subcommand_matches("queue") {
+            Some(queue) => QueueArgs::from_arg_matches(queue).map(Self::Queue),
+            None => ExplainCommand::from_arg_matches(explain).map(Self::Released),
+        }
+    }
+
+    fn update_from_arg_matches(&mut self, root: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(root).map(|parsed| *self = parsed)
+    }
+}
+
+pub(crate) async fn run_any(command: AnyExplain, global: &Global, io: &mut Io) -> Result<(), Failure> {
+    let QueueArgs { queue, stuck_after } = match command {
+        AnyExplain::Released(command) => return run(command, global, io).await,
+        AnyExplain::Queue(args) => args,
+    };
+    let cluster = connect(global).await?;
+    let explanation =
+        semel_explain::queue(&cluster, &queue, &options(stuck_after, global)).await?.ok_or_else(|| {
+            let advice = format!("list the existing ones: semel queue list{}", global.server_flag());
+            Failure::advised(format!("queue {queue} does not exist"), advice)
+        })?;
+    if io.is_json {
+        return io.json(&serde_json::json!(explanation));
+    }
+    io.print(&render(&explanation.summary, &explanation.findings, &explanation.gaps))
+}
+
 pub(crate) async fn run(command: ExplainCommand, global: &Global, io: &mut Io) -> Result<(), Failure> {
     let cluster = connect(global).await?;
-    let options = |thresholds: ExplainThresholds| Options {
-        stuck_after: Duration::from_secs(thresholds.stuck_after),
-        server: Some(global.server.join(",")).filter(|server| server != DEFAULT_SERVER),
-    };
+    let options = |thresholds: ExplainThresholds| options(thresholds.stuck_after, global);
     let explained = match command {
         ExplainCommand::Group { group, thresholds } => {
             semel_explain::group(&cluster, &group, &options(thresholds)).await
@@ -64,11 +139,45 @@ pub(crate) async fn run(command: ExplainCommand, global: &Global, io: &mut Io) -
             semel_explain::transaction(&cluster, &id, &options(thresholds)).await
         }
     };
+    let group = match &explained {
+        Err(Error::NotFound { kind: Kind::Group, name }) => Some(name),
+        // These two are found for a group that does not exist as well.
+        Ok(Explanation { kind: Kind::Group, name, findings, .. }) => findings
+            .iter()
+            .any(|one| matches!(one.cause, Cause::Denied | Cause::NoCoordinator))
+            .then_some(name),
+        _ => None,
+    };
+    if let Some(name) = group
+        && is_queue(&cluster, name).await
+    {
+        let advice = format!(
+            "a work queue has this name: semel explain queue {}{}",
+            quoted(name),
+            global.server_flag()
+        );
+        if let Err(error) = &explained {
+            return Err(Failure::advised(error.to_string(), advice));
+        }
+        io.tell_line(&advice);
+    }
     let explanation = explained.map_err(|error| failure(error, global))?;
     if io.is_json {
         return io.json(&serde_json::json!(explanation));
     }
-    io.print(&render(&explanation))
+    io.print(&render(&explanation.summary, &explanation.findings, &explanation.gaps))
+}
+
+fn options(stuck_after: u64, global: &Global) -> Options {
+    Options {
+        stuck_after: Duration::from_secs(stuck_after),
+        server: Some(global.server.join(",")).filter(|server| server != DEFAULT_SERVER),
+    }
+}
+
+async fn is_queue(cluster: &Cluster, name: &str) -> bool {
+    let (admin, request) = (cluster.admin(), DescribeQueuesRequest { queues: vec![name.to_owned()] });
+    matches!(tokio::time::timeout(HINT_TIMEOUT, admin.describe_queues(request)).await, Ok(Ok(_)))
 }
 
 /// Starts with each server at the same time, so that a broker that hangs does not delay the diagnosis.
@@ -98,19 +207,19 @@ fn failure(error: Error, global: &Global) -> Failure {
     )
 }
 
-fn render(explanation: &Explanation) -> String {
-    let mut text = format!("{}\n", escaped(&explanation.summary));
-    for finding in &explanation.findings {
+fn render(summary: &str, findings: &[Finding], gaps: &[String]) -> String {
+    let mut text = format!("{}\n", escaped(summary));
+    for finding in findings {
         text += &format!("\n{}: {}\n", finding.severity.name(), finding.cause.name());
-        if finding.message != explanation.summary {
+        if finding.message != summary {
             text += &labelled("cause", [&finding.message]);
         }
         text += &labelled("evidence", &finding.evidence);
         text += &labelled("remedy", [&finding.remedy]);
         text += &labelled("run", &finding.commands);
     }
-    if !explanation.gaps.is_empty() {
-        text += &format!("\nincomplete:\n{}", labelled("gap", &explanation.gaps));
+    if !gaps.is_empty() {
+        text += &format!("\nincomplete:\n{}", labelled("gap", gaps));
     }
     text
 }
@@ -124,7 +233,7 @@ fn labelled<'a>(label: &str, lines: impl IntoIterator<Item = &'a String>) -> Str
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
-    use semel_explain::{Cause, Finding, Severity};
+    use semel_explain::Severity;
 
     use super::*;
 
@@ -138,7 +247,7 @@ mod tests {
             remedy: "Start its consumers.".into(),
             commands: vec!["semel group delete g".into()],
         };
-        let (summary, gaps) = (finding.message.clone(), vec!["Its topics could not be checked.".into()]);
+        let (summary, gaps) = (finding.message.clone(), ["Its topics could not be checked.".into()]);
         expect![[r"
             Group g\n  run       rm has no members.
 
@@ -151,12 +260,6 @@ mod tests {
             incomplete:
               gap       Its topics could not be checked.
         "]]
-        .assert_eq(&render(&Explanation {
-            kind: Kind::Group,
-            name: "g".into(),
-            summary,
-            findings: vec![finding],
-            gaps,
-        }));
+        .assert_eq(&render(&summary, &[finding], &gaps));
     }
 }

@@ -1,9 +1,13 @@
 //! The facts that an explanation is made from: plain data, as the nodes gave it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use semel_client::{
     diagnosis_v1::{RefusedRequests, TopicReader},
+    jobs_v1,
     mirror_v1::MirrorStatus,
     storage_v1::PartitionTiering,
     v1,
@@ -25,6 +29,17 @@ pub(crate) struct Group {
     pub(crate) inspection: v1::GroupInspection,
     /// With the members' assignments; `None` if they could not be had.
     pub(crate) description: Option<v1::DescribeGroupResponse>,
+}
+
+/// A work queue, as its owner describes it.
+#[derive(Clone, Debug)]
+pub(crate) struct Queue {
+    pub(crate) policy: jobs_v1::Policy,
+    pub(crate) status: Result<jobs_v1::QueueStatus, v1::Error>,
+    /// The oldest jobs of each state.
+    pub(crate) sample: Vec<jobs_v1::JobDescription>,
+    /// By how many the ready jobs grew, and in what time. Measured only for an old backlog.
+    pub(crate) trend: Option<(i64, Duration)>,
 }
 
 /// A partition that the subject uses.
@@ -105,6 +120,21 @@ impl Group {
 
     pub(crate) fn position(&self, topic: &str, partition: i32) -> Option<&v1::group_inspection::Position> {
         position(&self.inspection, topic, partition)
+    }
+}
+
+impl Queue {
+    /// One that no broker described, for this reason.
+    pub(crate) fn unreachable(why: String) -> Self {
+        let status = Err(v1::Error::new(v1::ErrorCode::RequestTimedOut, why));
+        Self { policy: jobs_v1::Policy::default(), status, sample: Vec::new(), trend: None }
+    }
+
+    /// Whether no job is running, and no worker has called for this long.
+    pub(crate) fn lacks_workers(&self, long: Duration) -> bool {
+        self.status.as_ref().is_ok_and(|status| {
+            status.running == 0 && Duration::from_millis(status.idle_ms.unsigned_abs()) >= long
+        })
     }
 }
 

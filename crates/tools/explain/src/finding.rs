@@ -19,6 +19,18 @@ pub struct Explanation {
     pub gaps: Vec<String>,
 }
 
+/// The explanation of a work queue. It is no [`Explanation`], because [`Kind`] cannot grow; its JSON is the same.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "kind", rename = "queue")]
+#[non_exhaustive]
+pub struct QueueExplanation {
+    pub name: String,
+    pub summary: String,
+    pub findings: Vec<Finding>,
+    pub gaps: Vec<String>,
+}
+
 /// The kinds of things that can be explained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -178,6 +190,26 @@ causes! {
     TieredUploadFailing = "tiered_upload_failing",
     /// A group's next records are only in the object store.
     ReadingTiered = "reading_tiered",
+    /// A work queue is loading, or its broker has an error.
+    QueueNotServed = "queue_not_served",
+    /// A work queue cannot read partitions of its topics.
+    PartitionsUnreadable = "partitions_unreadable",
+    /// A work queue takes no new records.
+    QueueFull = "queue_full",
+    /// No worker calls a work queue.
+    NoWorkers = "no_workers",
+    /// A job that fails or is dead holds up the later jobs with its key.
+    KeyBlocked = "key_blocked",
+    /// Jobs have failed, and will be retried.
+    JobsFailing = "jobs_failing",
+    /// A work queue runs as many jobs as its policy allows, and more are ready.
+    MaxRunningReached = "max_running_reached",
+    /// Jobs have long been ready, although workers call.
+    Backlog = "backlog",
+    /// A work queue has dead jobs.
+    DeadJobs = "dead_jobs",
+    /// Records were deleted before a work queue read them.
+    QueueRecordsLost = "queue_records_lost",
 }
 
 impl Severity {

@@ -1,6 +1,7 @@
 //! Asking the cluster for evidence. Only the subject itself must be had; whatever else fails becomes a gap.
 
 mod brokers;
+mod queue;
 
 use std::{collections::BTreeSet, pin::Pin, time::Duration};
 
@@ -13,6 +14,7 @@ use semel_client::{
 use semel_metadata::{CoordinatorKind, shard_of};
 use semel_model::causes::one_line;
 
+pub(crate) use self::queue::queue;
 use crate::{
     evidence::{Evidence, Group, Partition, Subject, producer_id},
     words,
@@ -43,7 +45,7 @@ pub(crate) fn group<'a>(
                 .map(|one| one.query(vec![group.position(&one.topic, one.index()).map_or(0, |at| at.offset)]))
                 .collect();
         }
-        gathering.state_partition(CoordinatorKind::Group, name).await;
+        gathering.state_partition(CoordinatorKind::Group.topic(), name).await;
         if let Subject::Found(group) = &subject {
             Box::pin(gathering.other_partitions(&group.inspection.pending_offsets)).await;
         }
@@ -82,7 +84,7 @@ pub(crate) fn transaction<'a>(
         {
             gathering.around_transaction(transaction).await;
         }
-        gathering.state_partition(CoordinatorKind::Transaction, name).await;
+        gathering.state_partition(CoordinatorKind::Transaction.topic(), name).await;
         let request =
             DescribeActivityRequest { transactional_id: Some(name.to_owned()), ..Default::default() };
         Ok((subject, gathering.finish(request).await))

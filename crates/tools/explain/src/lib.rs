@@ -1,4 +1,4 @@
-//! Why a group, a topic or a transaction is stuck: the cause in a sentence, the evidence, and the command that fixes it.
+//! Why a group, a queue, a topic or a transaction is stuck: the cause in a sentence, the evidence, and the command that fixes it.
 //!
 //! `gather` asks the cluster through [`semel_client`], under the caller's own rights, and `causes` is a pure function from that
 //! evidence to an [`Explanation`]. The command line and the console only print it. This crate must never change anything in the cluster.
@@ -29,6 +29,8 @@ use semel_client::Cluster;
 #[doc(hidden)]
 pub use addresses::address_notes;
 pub use command::quoted;
+#[doc(hidden)]
+pub use finding::QueueExplanation;
 pub use finding::{Cause, Explanation, Finding, Kind, Severity};
 pub use lag::{Lag, lag};
 
@@ -80,6 +82,17 @@ pub async fn topic(cluster: &Cluster, name: &str, options: &Options) -> Result<E
 pub async fn transaction(cluster: &Cluster, name: &str, options: &Options) -> Result<Explanation, Error> {
     let (transaction, evidence) = gather::transaction(cluster, name).await?;
     causes::of_transaction(name, &transaction, &evidence, options).ok_or_else(|| not_found(Kind::Txn, name))
+}
+
+/// Explains a work queue; `None` if there is none with this name. Needs DESCRIBE on the group of that name.
+#[doc(hidden)]
+pub async fn queue(
+    cluster: &Cluster,
+    name: &str,
+    options: &Options,
+) -> Result<Option<QueueExplanation>, semel_client::Error> {
+    let gathered = gather::queue(cluster, name, options.stuck_after).await?;
+    Ok(gathered.map(|(queue, evidence)| causes::of_queue(name, &queue, &evidence, options)))
 }
 
 fn not_found(kind: Kind, name: &str) -> Error {

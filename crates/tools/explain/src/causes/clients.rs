@@ -7,7 +7,7 @@ use semel_metadata::config::quota::{self, Entity, Who};
 
 use super::{Case, Draft, grouped, isolation::is_client_of, members::identity};
 use crate::{
-    evidence::Group,
+    evidence::{Group, Queue},
     finding::{Cause, Kind, Severity},
     words::{capitalized, client, list, many, span},
 };
@@ -46,6 +46,20 @@ pub(super) fn of_group(case: &Case<'_>, group: &Group) -> Vec<Draft> {
         let is_member = group.members().iter().any(|member| is_client_of(member, Some(throttled)));
         is_member && throttle.topics.iter().any(|topic| topics.contains(&**topic))
     }));
+    findings
+}
+
+/// While workers call, a user who is denied may be no worker: listing jobs, and reading the topics directly, need the same rights.
+pub(super) fn of_queue(case: &Case<'_>, queue: &Queue) -> Vec<Draft> {
+    let lacks_workers = queue.lacks_workers(case.options.stuck_after);
+    let mut findings = denied(case, |denial| {
+        lacks_workers
+            && (&*denial.resource_type, &*denial.operation) == ("topic", "READ")
+            && queue.policy.topics.contains(&denial.resource_name)
+    });
+    if !lacks_workers {
+        findings.iter_mut().for_each(|draft| draft.finding.severity = Severity::Note);
+    }
     findings
 }
 
@@ -141,6 +155,8 @@ pub(super) fn denied(case: &Case<'_>, related: impl Fn(&v1::Denial) -> bool) -> 
 /// For each right that a user lacks, one of its denials and the finding.
 fn denied_rights<'a>(case: &Case<'a>, related: impl Fn(&v1::Denial) -> bool) -> Vec<(&'a v1::Denial, Draft)> {
     let own_type = match case.kind {
+        // The ACLs of a queue are those of the group with its name.
+        _ if case.is_queue => "group",
         Kind::Group => "group",
         Kind::Topic => "topic",
         Kind::Txn => "transactional-id",

@@ -12,7 +12,10 @@ use crate::{
 };
 
 /// Causes that are found from the subject's own partitions, or that block no client.
-const SKIPPED: [&str; 16] = [
+const SKIPPED: [&str; 19] = [
+    "queue_not_served",
+    "queue_full",
+    "queue_records_lost",
     "cleanup_policy_unknown",
     "retention_paused",
     "mirror_stopped",
@@ -95,7 +98,10 @@ pub(super) fn add(case: &Case<'_>, drafts: &mut Vec<Draft>) {
         let effect = if needs_quorum || stops_coordinator { Effect::Blocks } else { Effect::MayBlock };
         drafts.push(draft(case, report, effect).evidence(controllers.clone().map(line)).evidence(lease));
     }
-    drafts.extend(unreachable_addresses(case));
+    // Workers use no Kafka listener.
+    if !case.is_queue {
+        drafts.extend(unreachable_addresses(case));
+    }
 }
 
 /// What the health check knows about why these partitions fail.
@@ -123,6 +129,8 @@ fn of_coordinator(
         },
         // The producer needs a group coordinator if it sends offsets to its transactions.
         (Kind::Txn, false) => Effect::MayBlock,
+        // A queue commits its jobs' outputs in transactions.
+        (_, true) if case.is_queue => Effect::MayBlock,
         (_, true) if case.evidence.partitions.iter().any(Partition::is_held) => Effect::MayBlock,
         _ => Effect::Nearby,
     };

@@ -3,11 +3,13 @@
 mod clients;
 mod health;
 mod isolation;
+mod jobs;
 mod members;
 mod mirrors;
 mod offsets;
 mod outages;
 mod partitions;
+mod queue;
 mod ranking;
 mod refusals;
 #[cfg(test)]
@@ -23,8 +25,8 @@ use self::{isolation::Isolation, ranking::Draft};
 use crate::{
     Options,
     command::CommandLine,
-    evidence::{Evidence, Group, Partition, Subject},
-    finding::{Cause, Explanation, Finding, Kind, Severity},
+    evidence::{Evidence, Group, Partition, Queue, Subject},
+    finding::{Cause, Explanation, Finding, Kind, QueueExplanation, Severity},
     words::many,
 };
 
@@ -35,6 +37,8 @@ const GAPS_MAX: usize = 20;
 /// The question, and the evidence for its answer.
 struct Case<'a> {
     kind: Kind,
+    /// A work queue has no [`Kind`] of its own. It needs what its topics need, so its `kind` is that of a topic.
+    is_queue: bool,
     name: &'a str,
     evidence: &'a Evidence,
     options: &'a Options,
@@ -131,9 +135,33 @@ pub(crate) fn of_transaction(
     Some(case.conclude(findings.concat(), standing))
 }
 
+pub(crate) fn of_queue(
+    name: &str,
+    subject: &Queue,
+    evidence: &Evidence,
+    options: &Options,
+) -> QueueExplanation {
+    let case = Case { is_queue: true, ..Case::new(Kind::Topic, name, evidence, options) };
+    let (own, standing) = match &subject.status {
+        Ok(status) => (
+            [queue::all(&case, subject, status), jobs::all(&case, subject, status)].concat(),
+            format!("it has {}", queue::counts(status)),
+        ),
+        Err(error) => (vec![queue::not_served(&case, error)], "it is not served".to_owned()),
+    };
+    let findings = [
+        own,
+        partitions::unavailable(&case),
+        transactions::in_the_way(&case, None),
+        clients::of_queue(&case, subject),
+    ];
+    let Explanation { name, summary, findings, gaps, .. } = case.conclude(findings.concat(), &standing);
+    QueueExplanation { name, summary, findings, gaps }
+}
+
 impl<'a> Case<'a> {
     const fn new(kind: Kind, name: &'a str, evidence: &'a Evidence, options: &'a Options) -> Self {
-        Self { kind, name, evidence, options, isolation: BTreeMap::new() }
+        Self { kind, is_queue: false, name, evidence, options, isolation: BTreeMap::new() }
     }
 
     fn isolation(&self, partition: &Partition) -> Isolation {
@@ -158,7 +186,7 @@ impl<'a> Case<'a> {
 
     /// `group billing`
     fn subject(&self) -> String {
-        format!("{} {}", self.kind, self.name)
+        if self.is_queue { format!("queue {}", self.name) } else { format!("{} {}", self.kind, self.name) }
     }
 
     fn command(&self, subcommand: &'static str) -> CommandLine {
@@ -213,6 +241,7 @@ impl<'a> Case<'a> {
             return format!("It is not known whether anything blocks {subject}: {state}. {first}{more}");
         }
         let (own, unseen) = match self.kind {
+            _ if self.is_queue => ("workers, jobs, limits, ", "quotas, "),
             Kind::Group => (
                 "members, offsets, ",
                 "requests that the coordinator refused (such as joins and offset commits), ",
@@ -223,15 +252,19 @@ impl<'a> Case<'a> {
                 "requests that the coordinator refused (such as an invalid transaction timeout), ",
             ),
         };
-        let verdict = if findings.is_empty() && self.kind == Kind::Topic {
+        let verdict = if findings.is_empty() && self.kind == Kind::Topic && !self.is_queue {
             format!("Nothing blocks {subject}")
         } else if findings.is_empty() {
             format!("No cause was found for {subject}")
         } else {
             format!("No blocking cause was confirmed for {subject}, but see the notes")
         };
+        let clients = match self.is_queue {
+            true => " and ACL denials",
+            false => ", refused reads and writes, ACL denials, quotas and advertised addresses",
+        };
         format!(
-            "{verdict}: {state}. Checked: {own}partitions, transactions, cluster health, refused reads and writes, ACL denials, quotas and advertised addresses. \
+            "{verdict}: {state}. Checked: {own}partitions, transactions, cluster health{clients}. \
              Not visible: {unseen}failed logins and clients' own errors; check the clients' logs for these."
         )
     }

@@ -2,6 +2,7 @@
 
 mod mirrors;
 mod pairs;
+mod queues;
 mod tiering;
 
 use expect_test::expect;

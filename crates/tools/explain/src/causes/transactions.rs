@@ -94,7 +94,7 @@ fn waiting(case: &Case<'_>, group: Option<&Group>, partition: &Partition) -> Opt
             .iter()
             .any(|reader| reader.topic == partition.topic && reader.read_committed);
         let are_all_uncommitted = !case.evidence.readers.is_empty() && case.evidence.gaps.is_empty();
-        return Some(if is_seen {
+        return Some(if is_seen || case.is_queue {
             Waiting::Proven
         } else if are_all_uncommitted {
             Waiting::NotYet

@@ -9,7 +9,7 @@ use semel_client::{
     storage_v1::TopicTiering,
     v1,
 };
-use semel_metadata::{CoordinatorKind, shard_of};
+use semel_metadata::shard_of;
 use tokio::time::{Instant, sleep};
 
 use super::{Gathering, NEEDS_CLUSTER, is_unknown_topic, within};
@@ -23,10 +23,10 @@ const STALLED: Duration = Duration::from_secs(3);
 const STALL_POLL: Duration = Duration::from_millis(250);
 
 impl Gathering<'_> {
-    pub(super) async fn state_partition(&mut self, kind: CoordinatorKind, key: &str) {
-        let what = format!("Its partition of {}", kind.topic());
+    pub(super) async fn state_partition(&mut self, topic: &str, key: &str) {
+        let what = format!("Its partition of {topic}");
         let topics = self
-            .optional(&what, self.cluster.admin().describe_topics(vec![kind.topic().to_string()]))
+            .optional(&what, self.cluster.admin().describe_topics(vec![topic.to_owned()]))
             .await
             .unwrap_or_default();
         let Some(topic) = topics.first() else { return };
