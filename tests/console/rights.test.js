@@ -1,4 +1,5 @@
-// A cluster with logins and ACLs. `admin` may do everything and `nobody` nothing; the topic `salaries` has one record.
+// A cluster with logins and ACLs. `admin` may do everything and `nobody` nothing; the topic `salaries` has one record, and the queue
+// `payroll`.
 
 import assert from "node:assert/strict";
 import { audit, follow, MARKUP, pageTest, press, rows, sees, setting, submit, visit } from "./browser.js";
@@ -31,11 +32,18 @@ pageTest("a user without rights sees nothing and changes nothing", `${home}/topi
   await submit(page, { Name: "mine" }, "Create");
   await sees(page.locator("dialog"), DENIED);
   await page.keyboard.press("Escape");
-  for (const [section, text] of Object.entries({ Groups: "No groups", Users: DENIED, ACLs: DENIED, Quotas: DENIED, Overview: DENIED })) {
+  for (const [section, text] of Object.entries({
+    Groups: "No groups",
+    Queues: "No queues",
+    Users: DENIED,
+    ACLs: DENIED,
+    Quotas: DENIED,
+    Overview: DENIED,
+  })) {
     await follow(page, section);
     await sees(page, text);
   }
-  for (const path of ["/brokers/1", "/brokers/1/settings"]) {
+  for (const path of ["/brokers/1", "/brokers/1/settings", "/queues/payroll"]) {
     await visit(page, home + path);
     await sees(page, DENIED);
   }

@@ -14,6 +14,8 @@ use semel_tests::typed::Client;
 use semel_tests::{requests, tools, wait};
 use tempfile::TempDir;
 
+use crate::explain::queues::{failure, work};
+
 const LIMIT: Duration = Duration::from_secs(240);
 
 /// A `semel console`, which ends when it is dropped.
@@ -102,7 +104,7 @@ fn each_user_acts_under_their_own_rights_in_chromium() -> Result<()> {
     ])?;
     let server = node.addresses().grpc;
     let users = ["admin", "nobody"].map(|user| format!("user set {user} --password-file password"));
-    let data = ["topic create salaries -p 1", "produce salaries"];
+    let data = ["topic create salaries -p 1", "produce salaries", "queue create payroll --topic salaries"];
     for words in users.iter().map(String::as_str).chain(data) {
         let mut command = Command::new(binary("semel")?);
         command.current_dir(dir.path()).env("XDG_CONFIG_HOME", dir.path());
@@ -113,6 +115,36 @@ fn each_user_acts_under_their_own_rights_in_chromium() -> Result<()> {
     let console = Console::start(server, &[], &dir.path().join("console.log"))?;
     let read_only = Console::start(server, &["--read-only"], &dir.path().join("read-only.log"))?;
     let mut command = browser_tests("rights.test.js", &console);
+    command.env("READ_ONLY_URL", &read_only.url);
+    let output = tools::run(command, None, LIMIT)?;
+    ensure!(output.code == Some(0), "{}{}", output.stdout, output.stderr);
+    Ok(())
+}
+
+#[test]
+fn queues_are_shown_and_their_dead_jobs_redriven_in_chromium() -> Result<()> {
+    let node = Dev::start_with(&crate::console::FEW_SHARDS)?;
+    let (server, orders) = (node.addresses().grpc, node.scratch().join("orders"));
+    let order = |number| format!(r#"{{"order": {number}, "total": 80}}"#) + "\n";
+    fs::write(&orders, (0..66).map(order).collect::<String>())?;
+    let queues = ["queue create billing --topic orders", "queue create mail --topic orders"];
+    for words in ["topic create orders -p 1", "produce orders"].into_iter().chain(queues) {
+        let mut command = Command::new(binary("semel")?);
+        command.arg(format!("--server={server}")).args(words.split(' '));
+        tools::run(command, Some(&orders), LIMIT)?.ok()?;
+    }
+    let missing = failure(
+        "KeyError: 'customer'\nTraceback (most recent call last):\n  File \"worker.py\", line 4, in bill",
+        true,
+    );
+    // The same as in browser.js.
+    let markup = failure(r#"<img src=x onerror="alert(1)"></td><script>alert(2)</script>&amp;'"#, true);
+    let down = failure("ConnectionError: the database is down", false);
+    work(server, "billing", 6, &[missing.clone(), missing.clone(), missing, markup, down])?;
+
+    let console = Console::start(server, &[], &node.scratch().join("console.log"))?;
+    let read_only = Console::start(server, &["--read-only"], &node.scratch().join("read-only.log"))?;
+    let mut command = browser_tests("queues.test.js", &console);
     command.env("READ_ONLY_URL", &read_only.url);
     let output = tools::run(command, None, LIMIT)?;
     ensure!(output.code == Some(0), "{}{}", output.stdout, output.stderr);

@@ -19,7 +19,7 @@ export interface Get {
   "/api/shards": { query: {}; response: Shards };
   /** Each call adds a point, at most one a second. The first call of a session has none yet. */
   "/api/traffic": { query: {}; response: { points: TrafficPoint[] } };
-  "/api/explain": { query: { kind: "group" | "topic" | "txn"; name: string }; response: Explanation };
+  "/api/explain": { query: { kind: "group" | "queue" | "topic" | "txn"; name: string }; response: Explanation };
 
   "/api/topics": { query: Paging<"name" | "partitions" | "problems"> & { internal?: boolean }; response: Page<TopicRow> };
   /** `offset` and `limit` page the partitions. */
@@ -57,6 +57,14 @@ export interface Get {
   "/api/groups": { query: Paging<"name" | "type" | "state" | "members" | "lag"> & { type?: GroupType; state?: string }; response: Page<GroupRow> & { /** There are too many offsets: some groups lack their lag. */ truncated: boolean } };
   /** `offset` and `limit` page the partitions. Each call adds a point to `lagHistory`, at most one a second. */
   "/api/group": { query: { id: string; offset?: number; limit?: number }; response: Group };
+
+  /** Null for a cluster of an earlier release. */
+  "/api/queues": { query: Paging<never>; response: Page<QueueRow> | null };
+  "/api/queue": { query: { name: string }; response: Queue };
+  /** Up to 50 jobs, the oldest first. `page` is an earlier response's `nextPage`. */
+  "/api/queue/jobs": { query: { name: string; state?: JobState; page?: string }; response: { rows: JobRow[]; nextPage: string | null } };
+  /** One job, with up to 8 MiB of its key and of its value. */
+  "/api/queue/job": { query: { name: string; id: string }; response: Job };
 
   /** Topics that look like dead-letter topics by name (dlq, dlt, dead), or in which letters were replayed. Any topic may be one. */
   "/api/dead-letter-topics": { query: {}; response: { topics: string[] } };
@@ -102,8 +110,11 @@ export interface Post {
 
   "/api/group/reset": { body: Reset; response: { changes: ResetChange[]; applied: boolean } };
   "/api/group/delete": { body: { id: string; confirm: string }; response: {} };
+  /** `jobs` counts those that were dead; the others are skipped. */
+  "/api/queue/redrive": { body: DeadJobs; response: { jobs: number } };
+  "/api/queue/discard": { body: DeadJobs; response: { jobs: number } };
   /** Each letter is replayed exactly once. `letters` are `PARTITION/OFFSET`. Without `preview` it needs the `ends` of its preview. */
-  "/api/dead-letters/replay": { body: { topic: string; preview: boolean; ends?: string; letters?: string[]; to?: string; uncertain?: boolean } & LetterFilter; response: Replayed };
+  "/api/dead-letters/replay": { body: { topic: string; preview: boolean; ends?: string; letters?: string[]; to?: string; uncertain?: boolean; force?: boolean } & LetterFilter; response: Replayed };
 
   /** Creates the user, or changes its password. */
   "/api/user/set": { body: { name: string; password: string }; response: {} };
@@ -176,8 +187,27 @@ export interface ShardMap {
 export interface TrafficPoint { time: number; recordsIn: number; bytesIn: number; bytesOut: number; produceP50Ms: number | null; produceP99Ms: number | null }
 
 /** What `semel explain --output json` prints, with the same names. */
-export interface Explanation { kind: "group" | "topic" | "txn"; name: string; summary: string; findings: Finding[]; gaps: string[] }
+export interface Explanation { kind: "group" | "queue" | "topic" | "txn"; name: string; summary: string; findings: Finding[]; gaps: string[] }
 export interface Finding { cause: string; severity: "critical" | "warning" | "note"; message: string; evidence: string[]; remedy: string; commands: string[] }
+
+/** A queue has either `status` or `error`. */
+export interface QueueRow {
+  name: string;
+  topics: string[];
+  broker: number | null;
+  error: string | null;
+  status: { ready: number; running: number; delayed: number; waiting: number; dead: number; oldestAgeMs: number | null; full: string | null } | null;
+}
+export interface Queue extends QueueRow {
+  policy: { skipExisting: boolean; leaseMs: number; maxAttempts: number; minBackoffMs: number; maxBackoffMs: number; orderByKey: boolean; deadBlocksKey: boolean; maxRunning: number; maxUnfinished: number; maxUnfinishedBytes: number };
+}
+export type JobState = "ready" | "running" | "delayed" | "waiting" | "dead";
+/** `time` is when its lease expires, its next attempt is due, or it died. `timestamp` is its record's. */
+export interface JobRow { id: string; state: JobState; failures: number; lastError: string | null; time: number | null; timestamp: number | null; key: Data | null; value: Data | null }
+/** With the first 200 headers, and 4 KiB of each. */
+export interface Job extends JobRow { headers: LogRecord["headers"]; headerCount: number }
+/** Either `ids` or `all`. */
+export interface DeadJobs { name: string; confirm: string; ids?: string[]; all?: boolean }
 
 export interface TopicRow {
   name: string;
@@ -440,8 +470,8 @@ export interface DeadLetter {
   key: Data | null;
   value: Data | null;
 }
-/** `topics`: how many go to each. `uncertain`: how many were left out. `groups`: those that had failed. */
-export interface Replayed { replayed: number; topics: Record<string, number>; uncertain: number; groups: string[]; ends: string; /** Why letters were left out, and how to replay them. */ unverified: string | null; /** As in `DeadLetters`. */ complete: boolean }
+/** `topics`: how many go to each. `uncertain`: how many were left out. `groups`: those that had failed. `withheld`: how many were left out because of `risks`, without `force`. */
+export interface Replayed { replayed: number; topics: Record<string, number>; uncertain: number; groups: string[]; withheld: number; risks: string[]; notes: string[]; ends: string; /** Why letters were left out, and how to replay them. */ unverified: string | null; /** As in `DeadLetters`. */ complete: boolean }
 
 export interface User { name: string; mechanisms: string[] }
 export interface Acl {

@@ -11,7 +11,7 @@ use axum::{
 
 use crate::{
     api::{
-        auto_reassign, brokers, cluster, dead_letters, groups, mirrors, reset, security, storage,
+        auto_reassign, brokers, cluster, dead_letters, groups, mirrors, queues, reset, security, storage,
         topic_changes, topics, traffic, transactions,
     },
     assets, auth, guard,
@@ -71,6 +71,12 @@ pub(crate) fn router(shared: &Arc<Shared>) -> Router {
         .route("/api/group", get(groups::describe))
         .route("/api/group/reset", post(reset::offsets))
         .route("/api/group/delete", post(groups::delete))
+        .route("/api/queues", get(queues::list))
+        .route("/api/queue", get(queues::describe))
+        .route("/api/queue/jobs", get(queues::jobs))
+        .route("/api/queue/job", get(queues::job))
+        .route("/api/queue/redrive", post(queues::redrive))
+        .route("/api/queue/discard", post(queues::discard))
         .route("/api/dead-letter-topics", get(dead_letters::topics))
         .route("/api/dead-letters", get(dead_letters::list))
         .route("/api/dead-letters/replay", post(dead_letters::replay))

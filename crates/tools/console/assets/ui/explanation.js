@@ -1,4 +1,4 @@
-// The findings of `semel explain`, at the top of a topic, group or transaction, and the problems that the health check reports.
+// The findings of `semel explain`, at the top of a topic, group, queue or transaction, and the problems that the health check reports.
 
 import { ApiError, get } from "../lib/api.js";
 import { h } from "../lib/dom.js";
@@ -18,7 +18,7 @@ const TONES = { critical: "bad", warning: "warn" };
 
 /**
  * @param {AbortSignal} view
- * @param {"group" | "topic" | "txn"} kind
+ * @param {"group" | "queue" | "topic" | "txn"} kind
  * @param {string} name
  */
 export function explanation(view, kind, name) {

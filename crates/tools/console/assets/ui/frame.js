@@ -13,6 +13,7 @@ const SECTIONS = [
   ["/schemas", "Schemas", "schemas"],
   ["/transactions", "Transactions", "transactions"],
   ["/groups", "Groups", "groups"],
+  ["/queues", "Queues", "queues"],
   ["/dead-letters", "Dead letters", "letters"],
   ["/mirrors", "Mirrors", "mirrors"],
   ["/storage", "Storage", "storage"],

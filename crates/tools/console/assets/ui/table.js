@@ -114,7 +114,7 @@ export function step(label, changes) {
  * @param {Event} event
  */
 function openRow(event) {
-  if (!(event instanceof MouseEvent && event.target instanceof Element) || event.target.closest("a, button")) return;
+  if (!(event instanceof MouseEvent && event.target instanceof Element) || event.target.closest("a, button, input")) return;
   const row = event.target.closest("tr");
   const link = row?.querySelector("a, button.link");
   const selection = getSelection();

@@ -113,9 +113,12 @@ function details(record, fileName) {
   ];
 }
 
-/** @param {LogRecord["headers"]} all */
-function headers(all) {
+/**
+ * @param {LogRecord["headers"]} all
+ * @param {number} [total] If `all` has only the first ones.
+ */
+export function headers(all, total = all.length) {
   const rows = all.slice(0, HEADERS_MAX).map(({ key, value }) => [h("dt", {}, mono(key)), h("dd", {}, headerValue(key, value))]);
-  const note = all.length > HEADERS_MAX && muted(`The first ${HEADERS_MAX} of ${count(all.length)}`);
+  const note = total > HEADERS_MAX && muted(`The first ${HEADERS_MAX} of ${count(total)}`);
   return all.length > 0 && h("div", { class: "block" }, chips(h("h3", {}, "Headers"), note), h("dl", { class: "facts" }, rows));
 }

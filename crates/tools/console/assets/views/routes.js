@@ -10,6 +10,7 @@ import { groupView } from "./group.js";
 import { groupsView } from "./groups.js";
 import { mirrorsView, mirrorView } from "./mirrors.js";
 import { overviewView } from "./overview.js";
+import { queuesView, queueView } from "./queues.js";
 import { quotasView } from "./quotas.js";
 import { recordsView } from "./records.js";
 import { schemasView, topicSchemasView } from "./schemas.js";
@@ -25,7 +26,7 @@ import { wavesView } from "./waves.js";
 /** @import { Child } from "../lib/dom.js" */
 
 /**
- * A view gets a signal that ends with it, and its subject: the topic, broker or schema in the path, or else the parameter `id`.
+ * A view gets a signal that ends with it, and its subject: the topic, queue, broker or schema in the path, or else the parameter `id`.
  * @type {[path: RegExp, section: string, view: (signal: AbortSignal, subject: string) => Child][]}
  */
 const ROUTES = [
@@ -48,6 +49,8 @@ const ROUTES = [
   [/^\/transaction$/, "/transactions", transactionView],
   [/^\/groups$/, "/groups", groupsView],
   [/^\/group$/, "/groups", groupView],
+  [/^\/queues$/, "/queues", queuesView],
+  [/^\/queues\/([\w.-]+)$/, "/queues", queueView],
   [/^\/dead-letters$/, "/dead-letters", deadLettersView],
   [/^\/mirrors$/, "/mirrors", mirrorsView],
   [/^\/mirror$/, "/mirrors", mirrorView],

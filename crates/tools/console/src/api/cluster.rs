@@ -24,6 +24,7 @@ pub(crate) struct Subject {
 #[serde(rename_all = "lowercase")]
 enum Kind {
     Group,
+    Queue,
     Topic,
     Txn,
 }
@@ -113,6 +114,11 @@ pub(crate) async fn explain(
     let options = &semel_explain::Options { server: shared.server_for_commands(), ..Default::default() };
     let explained = match kind {
         Kind::Group => Box::pin(semel_explain::group(cluster, &name, options)).await,
+        Kind::Queue => {
+            let explanation = semel_explain::queue(cluster, &name, options).await?;
+            let missing = || Failure::not_found(format!("queue {name} does not exist"));
+            return Ok(Json(json!(explanation.ok_or_else(missing)?)));
+        }
         Kind::Topic => Box::pin(semel_explain::topic(cluster, &name, options)).await,
         Kind::Txn => Box::pin(semel_explain::transaction(cluster, &name, options)).await,
     };

@@ -7,6 +7,7 @@ pub(crate) mod dead_letters;
 pub(crate) mod groups;
 pub(crate) mod lag_history;
 pub(crate) mod mirrors;
+pub(crate) mod queues;
 pub(crate) mod reset;
 pub(crate) mod security;
 mod settings;

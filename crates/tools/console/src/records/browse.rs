@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     filter::Filter,
     position::{CONCURRENCY, Cursor, Logs, Position, Selection},
-    record::{LogRecord, PREVIEW_BYTES},
+    record::{LogRecord, PREVIEW_BYTES, WHOLE_BYTES_MAX},
     scan::Scan,
     select::Selector,
 };
@@ -25,9 +25,6 @@ use crate::{
     page::Paging,
     schemas::decode::Schemas,
 };
-
-/// Of the key, of the value and of the headers of one record that is asked for by itself.
-const WHOLE_BYTES_MAX: usize = 8 << 20;
 
 #[derive(Debug, Serialize)]
 pub(crate) struct RecordPage {

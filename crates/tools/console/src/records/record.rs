@@ -9,6 +9,8 @@ use crate::schemas::decode::Decoded;
 
 /// The most bytes of a key, of a value and of all headers in a list.
 pub(crate) const PREVIEW_BYTES: usize = 4 << 10;
+/// The same for a record that is opened.
+pub(crate) const WHOLE_BYTES_MAX: usize = 8 << 20;
 
 /// What has become of a record. One outside of any transaction is committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -25,6 +25,7 @@ use crate::{
     auth::Session,
     error::{Failure, Result},
     extract::Caller,
+    records::record::Data,
     state::Shared,
 };
 
@@ -131,6 +132,17 @@ impl Schemas {
     pub(crate) async fn load_and_decode(&self, bytes: &[u8], header: Option<&[u8]>) -> Option<Decoded> {
         self.load(NotLoaded(Frame::parse(bytes, header)?.id)).await;
         off_worker_if(true, || self.decode(bytes, header)).ok()?
+    }
+
+    /// At most `bytes_max` bytes of a key or a value, with what its schema makes of it.
+    pub(crate) async fn data(
+        &self,
+        bytes: Option<&[u8]>,
+        header: Option<&[u8]>,
+        bytes_max: usize,
+    ) -> Option<Data> {
+        let bytes = bytes?;
+        Some(Data::with_schema(bytes, self.load_and_decode(bytes, header).await, bytes_max))
     }
 
     pub(crate) async fn load(&self, NotLoaded(id): NotLoaded) {
