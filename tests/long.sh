@@ -25,7 +25,7 @@ long_simulate() {
   local workload simulate=(scripts/simulate --hours 10 --jobs "$(nproc)")
   in_slices "simulation" 100 "${simulate[@]}"
   in_slices "simulation --messaging" 5 "${simulate[@]}" --messaging
-  for workload in --mirror --backup --tiered; do in_slices "simulation $workload" 2 "${simulate[@]}" "$workload"; done
+  for workload in --mirror --backup --tiered --queue; do in_slices "simulation $workload" 2 "${simulate[@]}" "$workload"; done
   for workload in host-lost host-frozen host-isolated power-cut shutdown broken-link broken-host-link unreachable-broker broker-lost \
     slow-link slow-host; do
     in_slices "simulation --outage $workload" 2 "${simulate[@]}" --outage "$workload"

@@ -247,6 +247,32 @@ impl Cluster {
         Some(partitions_of(&image, SOURCE))
     }
 
+    /// Creates one more topic, with one partition that is synced.
+    pub(crate) fn add_topic(&mut self, name: &str, mut configs: Vec<(String, String)>) -> Option<TopicId> {
+        let settings = &self.world.settings;
+        configs.push(("min.insync.replicas".to_owned(), settings.min_insync_replicas.to_string()));
+        configs.push(("semel.durability".to_owned(), "fsync".to_owned()));
+        let topic = NewTopic {
+            name: name.to_owned(),
+            partitions: Some(1),
+            replication_factor: Some(settings.replication_factor),
+            configs,
+            ..NewTopic::default()
+        };
+        let request = Request::CreateTopics(CreateTopics { topics: vec![topic], validate_only: false });
+        let created = |cluster: &Self| {
+            Some(cluster.controllers.iter().find_map(Controller::image)?.topic_by_name(name)?.id)
+        };
+        let create = |cluster: &mut Self| {
+            cluster.ask_controllers(&request);
+            created(cluster).map(drop).ok_or_else(|| format!("there is no topic {name}"))
+        };
+        self.settle(create, "topics can be created");
+        let topic = created(self)?;
+        self.world.history.topics.insert(topic, name.into());
+        Some(topic)
+    }
+
     pub(crate) fn name_topics(&mut self, image: &ClusterImage) {
         let id = |name: &str| image.topic_by_name(name).map_or(TopicId::ZERO, |topic| topic.id);
         self.world.history.topics =
@@ -260,6 +286,7 @@ impl Cluster {
             orders: id(ORDERS),
             ledger: id(LEDGER),
             resent: id(RESENT),
+            queue_state: TopicId::ZERO,
         };
         self.world.truth.keep_keys_for(self.world.settings.key_window);
     }

@@ -10,6 +10,7 @@
 //! Kafka Streams does. [`run_messaging`] runs the cores of Publish, Subscribe and Process in their place.
 //! [`run_mirror`] moves the topics to a second cluster and back. [`run_backup`] takes cuts into a bucket and restores each.
 //! [`run_tiered`] keeps the records in a bucket. [`run_outage`] leaves one fault in place, and requires progress.
+//! [`run_queue`] runs a named queue, and restores it from cuts.
 //!
 //! Each seed draws a cluster, a workload and a random few of the faults at random rates. After one to fifty minutes all faults end,
 //! and the cluster must heal. It must never read a clock or draw from anything but its seed: a seed is one run.
@@ -33,6 +34,7 @@ mod mirror;
 mod nemesis;
 mod outage;
 mod probes;
+mod queue;
 mod random;
 mod repair;
 mod settings;
@@ -48,6 +50,8 @@ use cluster::Cluster;
 pub use mirror::MirrorEnding;
 #[doc(hidden)]
 pub use outage::Outage;
+#[doc(hidden)]
+pub use queue::QueueFlaw;
 use semel_model::Regression;
 pub use tiered::TieredCounts;
 pub use truth::{Violation, messaging::MessagingCounts};
@@ -333,6 +337,13 @@ pub fn run_outage(seed: u64, outage: Outage, history_lines: usize) -> Outcome {
         |cluster| cluster.run_outage(outage),
         history_lines,
     )
+}
+
+/// Runs a seed with a named queue and a continuous backup. [`Outcome::messaging`] counts its jobs, results and redriven jobs.
+#[doc(hidden)]
+#[must_use]
+pub fn run_queue(seed: u64, flaw: Option<QueueFlaw>, history_lines: usize) -> Outcome {
+    queue::run(seed, flaw, history_lines)
 }
 
 fn finish(mut cluster: Cluster, run: impl FnOnce(&mut Cluster), history_lines: usize) -> Outcome {

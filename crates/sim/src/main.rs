@@ -13,7 +13,9 @@ use std::{
 use clap::{Parser, ValueEnum as _};
 use semel_env::{Clock as _, RealClock};
 use semel_model::Regression;
-use semel_sim::{BackupCounts, Flaw, MessagingCounts, MirrorEnding, Outage, Outcome, TieredCounts};
+use semel_sim::{
+    BackupCounts, Flaw, MessagingCounts, MirrorEnding, Outage, Outcome, QueueFlaw, TieredCounts,
+};
 
 /// Simulates whole clusters under faults. The last line is the verdict.
 #[derive(Parser)]
@@ -51,6 +53,9 @@ struct Arguments {
     /// Leaves a fault of this kind in place. The rest of the cluster must serve.
     #[arg(long, value_name = "KIND", conflicts_with_all = ["flaw", "regression", "messaging", "mirror", "backup", "tiered"])]
     outage: Option<Outage>,
+    /// Runs a named queue, and restores it from cuts. The queue has its own list of flaws.
+    #[arg(long, conflicts_with_all = ["regression", "messaging", "mirror", "backup", "tiered", "outage"])]
+    queue: bool,
     /// Goes on after a seed that failed.
     #[arg(long)]
     all: bool,
@@ -92,6 +97,7 @@ fn main() -> ExitCode {
         &Flaw::ALL
     };
     let flaw = arguments.flaw.and_then(|number| flaws.get(number).copied());
+    let queue_flaw = arguments.flaw.and_then(|number| QueueFlaw::ALL.get(number).copied());
     let run = |seed, flaw, lines| match arguments.regression {
         Some(regression) if arguments.fixed => semel_sim::run_aimed(seed, regression, lines),
         Some(regression) => regression.planted(|| semel_sim::run_aimed(seed, regression, lines)),
@@ -99,6 +105,7 @@ fn main() -> ExitCode {
         None if arguments.mirror => semel_sim::run_mirror(seed, flaw, lines),
         None if arguments.backup => semel_sim::run_backup(seed, flaw, lines),
         None if arguments.tiered => semel_sim::run_tiered(seed, flaw, lines),
+        None if arguments.queue => semel_sim::run_queue(seed, queue_flaw, lines),
         None => match arguments.outage {
             Some(outage) => semel_sim::run_outage(seed, outage, lines),
             None => semel_sim::run(seed, flaw, lines),
@@ -182,6 +189,8 @@ fn tell(seed: u64, outcome: &Outcome, arguments: &Arguments) {
         " --backup"
     } else if arguments.tiered {
         " --tiered"
+    } else if arguments.queue {
+        " --queue"
     } else {
         ""
     };
@@ -196,6 +205,11 @@ fn verdict(total: &Total, took: Duration) -> ExitCode {
     let MessagingCounts { inputs, outputs, dead_letters, safe_failures, orphans } = total.messaging;
     let work = if !total.mirror.is_empty() {
         format!("endings {:?}", total.mirror)
+    } else if total.backup.restored > 0 && inputs > 0 {
+        format!(
+            "{inputs} jobs, {outputs} results, {dead_letters} redriven, {} cuts restored",
+            total.backup.restored
+        )
     } else if total.backup != BackupCounts::default() {
         let BackupCounts { restored, failed } = total.backup;
         format!("{restored} cuts restored, {failed} attempts failed, {committed} transactions committed")

@@ -115,6 +115,20 @@ impl SharedCluster {
         })
     }
 
+    /// Gives a broker a request from its own process, at once. The response goes to the gateway.
+    pub(crate) fn deliver(&self, broker: usize, request: Message) -> Connection<'_> {
+        let connection =
+            self.send(self.gateway(), self.with(|cluster| cluster.brokers[broker].me), Vec::new());
+        self.with(|Cluster { brokers, world, .. }| {
+            brokers[broker].receive(connection.stream, request, world)
+        });
+        connection
+    }
+
+    pub(crate) fn gateway(&self) -> NodeId {
+        self.world(|world| NodeId(world.settings.nodes() as u8))
+    }
+
     pub(crate) async fn bucket(&self, from: NodeId, request: BucketRequest) -> BucketResponse {
         let call = self.world(|world| world.call_bucket(from, request));
         self.until(|cluster| cluster.world.bucket_response(call)).await
@@ -145,6 +159,14 @@ impl Drop for Connection<'_> {
             cluster.world.close(self.from, self.stream);
         });
     }
+}
+
+pub(crate) async fn join_all(mut tasks: Vec<Task<'_>>) {
+    poll_fn(|context| {
+        tasks.retain_mut(|task| task.as_mut().poll(context).is_pending());
+        if tasks.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
 }
 
 /// Runs all at once until one fails. The results are in the order in which they came.

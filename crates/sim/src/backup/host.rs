@@ -40,7 +40,7 @@ pub(super) struct BrokerHost<'a> {
 }
 
 impl Simulation {
-    pub(super) async fn run_broker(&self, broker: usize) {
+    pub(crate) async fn run_broker(&self, broker: usize) {
         let (node, id) =
             self.cluster.with(|cluster| (cluster.brokers[broker].me, cluster.brokers[broker].id));
         let is_taker = |cluster: &mut Cluster| cluster.brokers[broker].image().and_then(taker) == Some(id);

@@ -22,7 +22,8 @@ use semel_metadata::ClusterImage;
 use semel_model::{BrokerId, Offset, ProducerId};
 use semel_txn::Transaction;
 
-use self::{leader::HeldLogs, setup::Plan};
+use self::leader::HeldLogs;
+pub(crate) use self::setup::Plan;
 use crate::{
     Flaw, Outcome,
     cluster::Cluster,
@@ -41,8 +42,8 @@ pub struct BackupCounts {
     pub failed: u64,
 }
 
-struct Simulation {
-    cluster: SharedCluster,
+pub(crate) struct Simulation {
+    pub(crate) cluster: SharedCluster,
     plan: Plan,
     /// What each cut's own object stands for.
     manifests: RefCell<BTreeMap<CutName, Manifest>>,
@@ -74,22 +75,11 @@ struct Witness {
 
 pub(crate) fn run(seed: u64, flaw: Option<Flaw>, history_lines: usize) -> Outcome {
     let (cluster, plan) = setup::draw(seed, flaw, history_lines > 0);
-    let cluster = SharedCluster::new(cluster);
-    let sim = Simulation {
-        cluster,
-        plan,
-        manifests: RefCell::default(),
-        images: RefCell::default(),
-        held: RefCell::default(),
-        outputs: RefCell::default(),
-        failed: Cell::new(0),
-    };
+    let sim = Simulation::new(cluster, plan);
     if let Some(text) = crate::panic_of(|| sim.run()) {
         sim.cluster.world(|world| world.truth.fail("no assertion fails", None, text));
     }
-    let restored = sim.manifests.borrow().values().filter(|manifest| manifest.is_restored()).count() as u64;
-    let backup = BackupCounts { restored, failed: sim.failed.get() };
-    Outcome { backup, ..sim.cluster.world(|world| crate::outcome(world, history_lines)) }
+    sim.outcome(history_lines)
 }
 
 impl Manifest {
@@ -99,6 +89,25 @@ impl Manifest {
 }
 
 impl Simulation {
+    pub(crate) fn new(cluster: Cluster, plan: Plan) -> Self {
+        Self {
+            cluster: SharedCluster::new(cluster),
+            plan,
+            manifests: RefCell::default(),
+            images: RefCell::default(),
+            held: RefCell::default(),
+            outputs: RefCell::default(),
+            failed: Cell::new(0),
+        }
+    }
+
+    pub(crate) fn outcome(&self, history_lines: usize) -> Outcome {
+        let restored =
+            self.manifests.borrow().values().filter(|manifest| manifest.is_restored()).count() as u64;
+        let backup = BackupCounts { restored, failed: self.failed.get() };
+        Outcome { backup, ..self.cluster.world(|world| crate::outcome(world, history_lines)) }
+    }
+
     fn run(&self) {
         let Some(relay) = self.cluster.with(setup::start) else { return };
         let tasks: Vec<Task<'_>> = vec![

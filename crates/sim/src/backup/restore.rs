@@ -35,7 +35,7 @@ type Restored = BTreeMap<TopicPartition, Records>;
 
 impl Simulation {
     /// Also those whose takers never heard that they were stored.
-    pub(super) async fn restore_cuts(&self) {
+    pub(crate) async fn restore_cuts(&self) {
         loop {
             self.cluster.sleep(Duration::from_millis(50)).await;
             for (name, manifest) in self.manifests.borrow().iter().filter(|(_, one)| !one.is_checked.get()) {
@@ -96,6 +96,10 @@ impl Simulation {
         compare(manifest.witness.commits_when_held).or_else(|wrong| {
             manifest.witness.commits.clone().find_map(|commits| compare(commits).ok()).ok_or(wrong)
         })?;
+        if let Some(queue) = &world.truth.queue {
+            let checked = queue.check_cut(&manifest.cut, &restored, &world.truth.topics);
+            return checked.map_err(|(invariant, seen)| Violation { invariant, partition: None, seen });
+        }
         let groups = restored.iter().filter(|(id, _)| id.topic == world.truth.topics.groups);
         self.check_offsets(manifest, groups.flat_map(|(_, records)| records.values()), history)
     }

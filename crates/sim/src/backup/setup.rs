@@ -2,10 +2,6 @@
 
 use std::time::Duration;
 
-use semel_control::{
-    Request,
-    ops::create_topics::{CreateTopics, NewTopic},
-};
 use semel_model::{PartitionIndex, TopicPartition};
 use semel_partition::Durability;
 
@@ -14,7 +10,6 @@ use crate::{
     Flaw,
     client::{Delivery, Duty, Task},
     cluster::Cluster,
-    controller::Controller,
     nemesis::Fault,
     random::Random,
     settings::Settings,
@@ -22,16 +17,16 @@ use crate::{
 };
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Plan {
-    pub(super) interval: Duration,
+pub(crate) struct Plan {
+    pub(crate) interval: Duration,
     /// Before how many of a thousand calls the taker stalls.
-    pub(super) stalls: u64,
+    pub(crate) stalls: u64,
     /// The longest wait between a cut and its copying.
-    pub(super) copy_delay: Duration,
+    pub(crate) copy_delay: Duration,
     /// Whether the taker waits beyond the hold. Safety must not rest on its clock.
-    pub(super) has_slow_clock: bool,
+    pub(crate) has_slow_clock: bool,
     /// After how many of a thousand commits the last stage deletes its input.
-    pub(super) purges: u64,
+    pub(crate) purges: u64,
 }
 
 pub(super) fn draw(seed: u64, flaw: Option<Flaw>, keeps_history: bool) -> (Cluster, Plan) {
@@ -108,28 +103,7 @@ fn provoke(flaw: Flaw, settings: &mut Settings, plan: &mut Plan) {
 pub(super) fn start(cluster: &mut Cluster) -> Option<TopicPartition> {
     cluster.start_servers();
     let partitions = cluster.create_topics()?;
-    let settings = &cluster.world.settings;
-    let topic = NewTopic {
-        name: RELAY.to_owned(),
-        partitions: Some(1),
-        replication_factor: Some(settings.replication_factor),
-        configs: vec![
-            ("min.insync.replicas".to_owned(), settings.min_insync_replicas.to_string()),
-            ("semel.durability".to_owned(), "fsync".to_owned()),
-        ],
-        ..NewTopic::default()
-    };
-    let request = Request::CreateTopics(CreateTopics { topics: vec![topic], validate_only: false });
-    let created = |cluster: &Cluster| {
-        Some(cluster.controllers.iter().find_map(Controller::image)?.topic_by_name(RELAY)?.id)
-    };
-    let create = |cluster: &mut Cluster| {
-        cluster.ask_controllers(&request);
-        created(cluster).map(drop).ok_or_else(|| format!("there is no topic {RELAY}"))
-    };
-    cluster.settle(create, "topics can be created");
-    let topic = created(cluster)?;
-    cluster.world.history.topics.insert(topic, RELAY.into());
+    let topic = cluster.add_topic(RELAY, Vec::new())?;
     cluster.world.truth.commits.as_mut()?.relay = Some(topic);
     cluster.world.settings.duration += cluster.world.now;
     cluster.begin_clients(&partitions);

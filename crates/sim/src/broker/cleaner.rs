@@ -14,6 +14,9 @@ use crate::world::World;
 /// `log.cleaner.backoff.ms`.
 const BACKOFF: Duration = Duration::from_secs(1);
 
+/// The largest batch and segment of a queue's state.
+pub(super) const QUEUE_STATE_BYTES: u32 = 4 << 10;
+
 /// The settings of a log that is compacted often, and keeps its tombstones for less time than a broker may be away.
 pub(super) fn compacted(config: Config) -> Config {
     let cleanup_policy = CleanupPolicy { delete: true, compact: true };
@@ -27,6 +30,7 @@ impl Running {
         }
         self.clean_at = world.now + BACKOFF;
         self.compact(world.truth.topics.table(), world);
+        self.compact(world.truth.topics.queue_state(), world);
     }
 
     pub(super) fn compact(&mut self, id: TopicPartition, world: &mut World) {
@@ -59,7 +63,7 @@ impl Running {
             world.history.note(world.now, Some(self.me), Some(id), || format!("compacted: {cleaned:?}"));
         }
         match cleaned {
-            Ok(_) if world.truth.has_foreign_records => {}
+            Ok(_) if world.truth.has_foreign_records || id == world.truth.topics.queue_state() => {}
             Ok(_) if id == world.truth.topics.orders() => self.compare_committed(id, world),
             Ok(_) => self.compare_table(world),
             Err(CleanError::Storage(cause)) => self.trouble(&cause),

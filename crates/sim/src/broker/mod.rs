@@ -345,6 +345,9 @@ impl Running {
             // The cleaner works on what is synced.
             self.sync(world.truth.topics.table(), world);
             self.sync(world.truth.topics.orders(), world);
+            if world.truth.queue.is_some() {
+                self.sync(world.truth.topics.queue_state(), world);
+            }
         }
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use semel_env::sim::SimDisk;
 use semel_log::{FlushTicket, LogDir, PartitionName};
-use semel_metadata::ClusterImage;
+use semel_metadata::{ClusterImage, queue};
 use semel_model::{Millis, Offset, TopicPartition};
 use semel_partition::{
     Config, Durability, Error, RoleKind, Verifications,
@@ -117,6 +117,12 @@ impl Running {
             ORDERS => {
                 log_config = semel_log::Config {
                     retention_ms: Some(ORDERS_RETENTION),
+                    ..cleaner::compacted(log_config)
+                }
+            }
+            other if other.starts_with(queue::PREFIX) => {
+                log_config = semel_log::Config {
+                    segment_bytes: cleaner::QUEUE_STATE_BYTES,
                     ..cleaner::compacted(log_config)
                 }
             }

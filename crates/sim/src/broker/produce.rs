@@ -20,6 +20,7 @@ use semel_txn::{Partition, Producer, verification};
 use super::{
     Running,
     carry::Asker,
+    cleaner::QUEUE_STATE_BYTES,
     partition::{Hosted, Waiting},
 };
 use crate::{
@@ -79,8 +80,12 @@ impl Running {
             return self.answers.send(self.me, stream, Message::Produced(call, Err(error)), world);
         };
         let with_keys = hosted.store.log.keys().is_some();
+        let mut limits = LIMITS;
+        if id == world.truth.topics.queue_state() {
+            limits.message_bytes_max = QUEUE_STATE_BYTES as usize;
+        }
         let Inspected { batch, keys, placement, .. } =
-            match inspect_produced(batch, &LIMITS, Compressed::Trusted, with_keys) {
+            match inspect_produced(batch, &limits, Compressed::Trusted, with_keys) {
                 Ok(inspected) => inspected,
                 Err(error) if error.kind() == BatchErrorKind::MessageTooLarge => {
                     let error = Refused::Code(ErrorCode::MessageTooLarge);

@@ -76,6 +76,10 @@ impl<T> Calls<T> {
         lost.into_iter().filter_map(|number| self.answered(number)).collect()
     }
 
+    pub(super) fn streams(&self) -> impl Iterator<Item = StreamId> {
+        self.streams.values().copied()
+    }
+
     /// Ends everything.
     pub(super) fn hang_up(&mut self, world: &mut World) {
         for stream in std::mem::take(&mut self.streams).into_values() {

@@ -12,7 +12,7 @@ mod finding;
 mod group;
 mod lanes;
 mod member;
-mod messaging;
+pub(crate) mod messaging;
 mod producer;
 mod racer;
 mod reading;
@@ -277,7 +277,11 @@ fn rest(me: NodeId, wakes_at: &mut Option<Duration>, due: Option<Duration>, worl
 
 /// Who leads the partition, as one of the brokers tells. Some lag behind: what is older than `known` is not believed, as
 /// else a consumer would go back to a leader that was deposed (KIP-320).
-fn leader(id: TopicPartition, known: LeaderEpoch, world: &mut World) -> Option<(NodeId, LeaderEpoch)> {
+pub(crate) fn leader(
+    id: TopicPartition,
+    known: LeaderEpoch,
+    world: &mut World,
+) -> Option<(NodeId, LeaderEpoch)> {
     let at = world.random.index(world.images.len().max(1));
     let (told_by, image) = world.images.iter().nth(at)?;
     if !world.machines[told_by.at()].is_up {

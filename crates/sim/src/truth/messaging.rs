@@ -23,7 +23,7 @@ const ATTEMPTS: &str = "only deliveries count as attempts";
 const KEY_ORDER: &str = "records with the same key are processed in order";
 
 /// The error is the broken promise, and what was seen.
-type Checked = Result<(), (&'static str, String)>;
+pub(super) type Checked = Result<(), (&'static str, String)>;
 
 /// What the messaging workload has done.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -339,6 +339,6 @@ fn writes_in(id: TopicPartition, batch: &Batch, topics: &Topics) -> Vec<Write> {
     writes.collect()
 }
 
-fn require(holds: bool, invariant: &'static str, seen: impl FnOnce() -> String) -> Checked {
+pub(super) fn require(holds: bool, invariant: &'static str, seen: impl FnOnce() -> String) -> Checked {
     if holds { Ok(()) } else { Err((invariant, seen())) }
 }

@@ -8,6 +8,7 @@ mod keys;
 mod ledger;
 pub(crate) mod messaging;
 pub(crate) mod mirrored;
+pub(crate) mod queue;
 mod shares;
 mod streams;
 mod table;
@@ -65,6 +66,8 @@ pub(crate) struct Truth {
     orders: Orders,
     ledger: Ledger,
     pub(crate) messaging: messaging::MessagingModel,
+    /// In a run with a named queue.
+    pub(crate) queue: Option<queue::QueueModel>,
     shares: BTreeMap<TopicPartition, Shared>,
     /// The partitions that a mirror reads or writes.
     pub(crate) mirrored: BTreeMap<TopicPartition, mirrored::FullLog>,
@@ -99,6 +102,8 @@ pub(crate) struct Topics {
     pub(crate) ledger: TopicId,
     /// With one partition, whose producers behave as librdkafka does.
     pub(crate) resent: TopicId,
+    /// Of a named queue: compacted, with one partition.
+    pub(crate) queue_state: TopicId,
 }
 
 impl Topics {
@@ -114,8 +119,12 @@ impl Topics {
         TopicPartition { topic: self.ledger, partition: PartitionIndex(0) }
     }
 
+    pub(crate) fn queue_state(&self) -> TopicPartition {
+        TopicPartition { topic: self.queue_state, partition: PartitionIndex(0) }
+    }
+
     pub(crate) fn is_compacted(&self, topic: TopicId) -> bool {
-        topic == self.table || topic == self.orders
+        topic == self.table || topic == self.orders || topic == self.queue_state
     }
 }
 
@@ -130,6 +139,7 @@ impl Default for Topics {
             orders: TopicId::ZERO,
             ledger: TopicId::ZERO,
             resent: TopicId::ZERO,
+            queue_state: TopicId::ZERO,
         }
     }
 }
@@ -206,6 +216,10 @@ impl Truth {
         if seen.base_offset < end && self.has_foreign_records && self.topics.is_compacted(id.topic) {
             return;
         }
+        // What compaction leaves of it is compared in each cut.
+        if seen.base_offset < end && id.topic == self.topics.queue_state {
+            return;
+        }
         if seen.base_offset < end && id.topic == self.topics.table {
             return self.look_at_compacted(by, batch);
         }
@@ -247,8 +261,10 @@ impl Truth {
                 self.fail("9: a superseded owner's appends never enter a shard", Some(id), seen);
             }
         }
-        if self.messaging.subscribe_start.is_some() && id.topic != self.topics.transactions {
-            let topics = self.topics;
+        let topics = self.topics;
+        if self.queue.is_some() && [topics.source, topics.sink, topics.queue_state].contains(&id.topic) {
+            self.check_queue(|model| model.replicated(id, batch, &topics));
+        } else if self.messaging.subscribe_start.is_some() && id.topic != self.topics.transactions {
             self.check_messaging(|model| model.replicated(id, batch, &topics));
         } else if id.topic == self.topics.orders {
             self.look_at_transactional_updates(batch);

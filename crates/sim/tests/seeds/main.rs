@@ -4,6 +4,7 @@
 
 mod backup;
 mod outages;
+mod queue;
 mod tiered;
 
 use std::time::Duration;
@@ -104,10 +105,10 @@ fn messaging_flaws_are_found() {
     const SAFE_TO_RETRY: &str = "a Publish that is safe to retry has stored nothing";
     for (flaw, pinned, invariant) in [
         (Flaw::LostResponseCalledSafe, 7, SAFE_TO_RETRY),
-        (Flaw::AbortSkipped, 3, SAFE_TO_RETRY),
+        (Flaw::AbortSkipped, 16, SAFE_TO_RETRY),
         (Flaw::FailedCommitSkipped, 1, "each input has exactly one output or dead-letter record"),
         (Flaw::KeysUnordered, 1, "records with the same key are processed in order"),
-        (Flaw::StrayCommitIgnored, 1, "8: offsets count exactly when their transaction's records do"),
+        (Flaw::StrayCommitIgnored, 43, "8: offsets count exactly when their transaction's records do"),
     ] {
         let found = (pinned..pinned + SEEDS).find(|seed| {
             run_messaging(*seed, Some(flaw), 0).violation.is_some_and(|broken| broken.invariant == invariant)
@@ -172,8 +173,9 @@ fn known_flaws_are_found() {
         let pinned = match flaw {
             Flaw::VerificationOff => 13,
             Flaw::OldLeadersBelieved => 346,
-            Flaw::LateRequestsTaken => 3,
-            Flaw::UnstableOffsetsTold => 22,
+            Flaw::LateRequestsTaken => 8,
+            Flaw::GenerationUnchecked => 2,
+            Flaw::UnstableOffsetsTold => 23,
             Flaw::IsrAssumed => 4,
             _ => 1,
         };
@@ -238,7 +240,7 @@ fn pinned_seeds_reach_their_faults_and_pass_with_the_fixes() {
                 (1, "17: a conditional append is stored where it says or not at all")
             }
             Regression::LateOffsetsTaken => {
-                (28, "7: no late request of an ended transaction joins the next one")
+                (35, "7: no late request of an ended transaction joins the next one")
             }
         };
         let reached = (pinned..pinned + FURTHER_SEEDS)

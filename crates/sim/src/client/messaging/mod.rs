@@ -9,9 +9,9 @@ mod mode;
 mod orphans;
 mod publish;
 mod reader;
-mod rpc;
+pub(crate) mod rpc;
 mod stream;
-mod transaction;
+pub(crate) mod transaction;
 
 use semel_messaging::{
     incarnation::Incarnation, producer::IdempotentProducer, transaction::TransactionalProducer,

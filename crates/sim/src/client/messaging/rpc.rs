@@ -2,6 +2,7 @@
 
 use std::{
     cell::Cell,
+    collections::BTreeMap,
     rc::Rc,
     sync::Arc,
     task::{Poll, ready},
@@ -28,12 +29,12 @@ use crate::{
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(4);
 
-pub(super) type Polled<T> = Poll<Result<T, RequestError>>;
+pub(crate) type Polled<T> = Poll<Result<T, RequestError>>;
 /// Where the result of one attempt is put.
 type Slot = Rc<Cell<Option<Result<Response, ErrorCode>>>>;
 
 #[derive(Clone)]
-pub(super) enum Request {
+pub(crate) enum Request {
     ProducerId,
     Produce(TopicPartition, Option<Arc<Claim>>, Bytes),
     Fetch(TopicPartition, Offset),
@@ -41,7 +42,7 @@ pub(super) enum Request {
     Coordinator(Box<Question>),
 }
 
-pub(super) enum Response {
+pub(crate) enum Response {
     ProducerId(ProducerId),
     Offset(Offset),
     Fetched(Fetched),
@@ -49,14 +50,14 @@ pub(super) enum Response {
     Group(semel_group::Reply),
 }
 
-pub(super) struct Network {
+pub(crate) struct Network {
     pub(super) me: NodeId,
-    pub(super) broker: BrokerId,
+    pub(crate) broker: BrokerId,
     calls: Calls<Slot>,
 }
 
 /// One request with all its attempts.
-pub(super) struct Rpc {
+pub(crate) struct Rpc {
     request: Request,
     deadline: Duration,
     effects: Rc<Effects>,
@@ -99,15 +100,15 @@ impl Request {
 }
 
 impl Rpc {
-    pub(super) fn new(request: Request, world: &World) -> Self {
+    pub(crate) fn new(request: Request, world: &World) -> Self {
         Self::until(request, world.now + REQUEST_TIMEOUT, Rc::default())
     }
 
-    pub(super) fn until(request: Request, deadline: Duration, effects: Rc<Effects>) -> Self {
+    pub(crate) fn until(request: Request, deadline: Duration, effects: Rc<Effects>) -> Self {
         Self { request, deadline, effects, attempt: None, retry_at: Duration::ZERO, errors: Vec::new() }
     }
 
-    pub(super) fn poll(&mut self, network: &mut Network, world: &mut World) -> Polled<Response> {
+    pub(crate) fn poll(&mut self, network: &mut Network, world: &mut World) -> Polled<Response> {
         if world.now >= self.deadline {
             return Poll::Ready(Err(self
                 .errors
@@ -142,11 +143,11 @@ impl Rpc {
 }
 
 impl Network {
-    pub(super) fn new(me: NodeId, broker: BrokerId) -> Self {
+    pub(crate) fn new(me: NodeId, broker: BrokerId) -> Self {
         Self { me, broker, calls: Calls::new(me) }
     }
 
-    pub(super) fn image<'a>(&self, world: &'a World) -> &'a ClusterImage {
+    pub(crate) fn image<'a>(&self, world: &'a World) -> &'a ClusterImage {
         &world.images[&world.broker(self.broker)]
     }
 
@@ -163,6 +164,24 @@ impl Network {
             let is_lost = world.goes_wrong(world.settings.answers_lost);
             slot.set(Some(if is_lost { Err(ErrorCode::NetworkException) } else { result }));
         }
+    }
+
+    /// For a network at the gateway: takes what has arrived on its streams, and lets time pass.
+    pub(crate) fn receive_at_gateway(
+        &mut self,
+        inbox: &mut BTreeMap<StreamId, Vec<Message>>,
+        world: &mut World,
+    ) {
+        let arrived: Vec<_> = self.calls.streams().filter_map(|stream| inbox.remove_entry(&stream)).collect();
+        for (stream, messages) in arrived {
+            for message in messages {
+                match message {
+                    Message::End => self.broken(stream),
+                    message => self.receive(message, world),
+                }
+            }
+        }
+        self.expire(world);
     }
 
     pub(super) fn expire(&mut self, world: &mut World) {

@@ -153,18 +153,22 @@ impl Abort {
 }
 
 fn init(core: &TransactionalProducer) -> Request {
+    init_for(core.id(), Millis(core.timeout_ms().into()))
+}
+
+pub(crate) fn init_for(id: &str, timeout: Millis) -> Request {
     let request = InitProducer {
-        id: (&**core.id()).into(),
-        timeout: Millis(core.timeout_ms().into()),
+        id: id.into(),
+        timeout,
         current: None,
         two_phase_commit: false,
         keep_prepared: false,
         new_producer_id: None,
     };
-    Request::coordinator(core.id(), Ask::Transaction(semel_txn::Request::InitProducer(request)))
+    Request::coordinator(id, Ask::Transaction(semel_txn::Request::InitProducer(request)))
 }
 
-fn commit(id: &str, producer: ProducerIdAndEpoch) -> Request {
+pub(crate) fn commit(id: &str, producer: ProducerIdAndEpoch) -> Request {
     let request = EndTransaction {
         id: id.into(),
         producer: Producer { id: producer.id, epoch: producer.epoch },
@@ -176,7 +180,7 @@ fn commit(id: &str, producer: ProducerIdAndEpoch) -> Request {
     Request::coordinator(id, Ask::Transaction(semel_txn::Request::End(request)))
 }
 
-fn producer_in(response: &Response) -> ProducerIdAndEpoch {
+pub(crate) fn producer_in(response: &Response) -> ProducerIdAndEpoch {
     let &Response::Transaction(Reply::Producer(Producer { id, epoch })) = response else {
         unreachable!("InitProducerId and EndTxn return a producer")
     };
