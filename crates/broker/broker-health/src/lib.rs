@@ -26,4 +26,6 @@ pub use listeners::AdvertisedListener;
 pub use logins::ListenerLogins;
 pub use monitor::monitor;
 pub use probe::HealthCheck;
+#[doc(hidden)]
+pub use queues::{BY_PROBE, FORWARDED};
 pub use recoveries::describe_recoveries;

@@ -44,7 +44,7 @@ use crate::{
     listeners::AdvertisedListener,
     logins::ListenerLogins,
     metadata_lag::MetadataLag,
-    queues::{QueueOutages, overdue_in},
+    queues::{BY_PROBE, FORWARDED, QueueOutages, overdue_in},
     replicas::{Fault, FaultKind, of_kind},
     sample::{LISTED_MAX, sample},
 };
@@ -55,10 +55,6 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the leading controller may take to commit what it has appended, and how often it is asked meanwhile.
 const COMMIT_TIMEOUT: Duration = Duration::from_millis(1500);
 const COMMIT_POLL: Duration = Duration::from_millis(50);
-
-/// The header by which `JobService` knows a call that it must not repeat. Without it, one queue that is loading would delay the
-/// response for all others beyond [`TIMEOUT`].
-const FORWARDED: &str = "semel-forwarded";
 
 /// Checks the health of the cluster, and reports this broker's.
 pub struct HealthCheck {
@@ -278,7 +274,7 @@ impl Prober {
         let owners = owned.into_iter().filter_map(|(owner, names)| Some((image.broker(owner)?, names)));
         let described = join_all(owners.map(|(owner, names)| async move {
             let mut request = Request::new(jobs_v1::DescribeQueuesRequest { queues: names.clone() });
-            request.metadata_mut().insert(FORWARDED, MetadataValue::from_static("1"));
+            request.metadata_mut().insert(FORWARDED, MetadataValue::from_static(BY_PROBE));
             let call = |channel| async {
                 JobServiceClient::new(channel)
                     .max_decoding_message_size(usize::MAX)

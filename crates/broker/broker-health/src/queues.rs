@@ -15,6 +15,10 @@ use crate::sample::LISTED_MAX;
 
 /// A queue that has had an error for this long is not merely failing over.
 pub(crate) const OVERDUE: Duration = Duration::from_secs(30);
+/// The header of a `JobService` call that is neither forwarded nor repeated. So a queue that is loading delays no health check.
+pub const FORWARDED: &str = "semel-forwarded";
+/// Its value in a health check, which needs a queue's counts only if that is full or has lost records.
+pub const BY_PROBE: &str = "probe";
 const HEADER: &str = "semel-overdue-queue";
 
 /// The queues that had an error at the last check, each with the first check in a row that found one.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use futures::FutureExt as _;
 use prost::Message;
+use semel_broker_health::{BY_PROBE, FORWARDED};
 use tonic::{Request, Response, Status, body::Body, codegen::http, server::Grpc};
 
 use super::{Handler, MessagingApi, Responding};
@@ -10,7 +11,7 @@ use crate::{
     call::Call,
     codec::{Measured, Undecoded},
     error::Failed,
-    jobs::{Answer, FORWARDED, Jobs},
+    jobs::{Answer, Jobs},
 };
 
 pub(super) fn route(api: &MessagingApi, request: http::Request<Body>) -> Responding {
@@ -32,7 +33,8 @@ fn serve<Q: Measured + 'static, R: Message + 'static>(
     request: http::Request<Body>,
     method: fn(&Jobs, Q) -> Answer<'_, R>,
 ) -> Responding {
-    let is_forwarded = request.headers().contains_key(FORWARDED);
+    let forwarded = request.headers().get(FORWARDED);
+    let (is_forwarded, is_probe) = (forwarded.is_some(), forwarded.is_some_and(|by| by == BY_PROBE));
     // As for a stream, small requests do not wait behind the user's large ones.
     let (request, handler) = Handler::new(api, request, true);
     let call = move |message: Request<Bytes>| {
@@ -41,7 +43,7 @@ fn serve<Q: Measured + 'static, R: Message + 'static>(
             let (request, _memory) = admitted.decode(message.into_inner()).await?;
             let call = Call::new(api.gate.get()?, context);
             let mut jobs = Jobs::new(api.gate, api.owners, call);
-            (jobs.deadline, jobs.is_forwarded) = (deadline, is_forwarded);
+            (jobs.deadline, jobs.is_forwarded, jobs.is_probe) = (deadline, is_forwarded, is_probe);
             let failed = |error| Status::from(Failed { error, is_repeatable: true, is_late: false });
             method(&jobs, request).await.map(Response::new).map_err(failed)
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use prost::Message as _;
 use semel_broker_ops::QuotaKind;
-use semel_messaging::jobs::{JobEntry, attached_to};
+use semel_messaging::jobs::{JobEntry, QueueStatus, attached_to};
 use semel_model::Offset;
 use semel_proto::{jobs_v1 as jobs, v1::Error};
 
@@ -23,15 +23,16 @@ const LIST_BYTES: usize = 2 << 20;
 const READ_BYTES: usize = 32 << 10;
 const UNREADABLE_MAX: usize = 10;
 
-pub(super) async fn describe(call: &Call, owner: &Owner) -> Result<jobs::Queue, Error> {
-    note_ends(owner, true).await;
+pub(super) async fn describe(call: &Call, owner: &Owner, is_probe: bool) -> Result<jobs::Queue, Error> {
+    if !is_probe {
+        note_ends(owner, true).await;
+    }
     let _timed = call.node.ops.quotas.time(&call.context);
     owner.with(|serving| {
         let unreadable = serving.unreadable.values().take(UNREADABLE_MAX).cloned().collect();
-        let status = serving
-            .write_error
-            .is_none()
-            .then(|| messages::status(&serving.queue.status(owner.now()), unreadable));
+        let is_counted = !is_probe || serving.queue.needs_attention();
+        let status = if is_counted { serving.queue.status(owner.now()) } else { QueueStatus::default() };
+        let status = serving.write_error.is_none().then(|| messages::status(&status, unreadable));
         jobs::Queue {
             name: owner.name.clone(),
             policy: Some(messages::policy(serving.queue.policy())),

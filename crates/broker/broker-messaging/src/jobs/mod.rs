@@ -21,6 +21,7 @@ use std::{sync::Arc, time::Duration};
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream};
 use semel_acl::{Operation, Resource};
 use semel_broker_grpc::{Gate, stopping};
+use semel_broker_health::FORWARDED;
 use semel_broker_ops::QuotaKind;
 use semel_metadata::{
     ClusterImage, Topic,
@@ -49,8 +50,6 @@ use crate::{
     shares::principal,
 };
 
-/// Marks a call that another broker has forwarded. It is neither forwarded nor repeated again.
-pub(crate) const FORWARDED: &str = "semel-forwarded";
 /// How long a call is tried, besides the time that it waits for jobs.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The same for the status of one queue. Its error is then part of the response.
@@ -71,12 +70,13 @@ pub struct Jobs {
     call: Call,
     pub(crate) deadline: Option<Instant>,
     pub(crate) is_forwarded: bool,
+    pub(crate) is_probe: bool,
 }
 
 #[allow(missing_docs)]
 impl Jobs {
     pub(crate) const fn new(gate: Arc<Gate<Node>>, owners: Arc<Owners>, call: Call) -> Self {
-        Self { gate, owners, call, deadline: None, is_forwarded: false }
+        Self { gate, owners, call, deadline: None, is_forwarded: false, is_probe: false }
     }
 
     pub fn receive(&self, request: jobs::ReceiveRequest) -> Answer<'_, jobs::ReceiveResponse> {
@@ -282,7 +282,9 @@ impl Jobs {
 
     async fn describe(&self, name: &str, state: &Topic) -> jobs::Queue {
         let partition = queue::partition_of(state);
-        let local = |owner: Arc<Owner>| async move { inspect::describe(&self.call, &owner).await }.boxed();
+        let local = |owner: Arc<Owner>| {
+            async move { inspect::describe(&self.call, &owner, self.is_probe).await }.boxed()
+        };
         let remote = |mut owner: Client| {
             let request = self.forward(jobs::DescribeQueuesRequest { queues: vec![name.to_owned()] });
             async move {

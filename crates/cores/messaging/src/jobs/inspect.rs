@@ -88,6 +88,11 @@ impl<O> Queue<O> {
         QueueStatus { idle_ms, full: self.full().filter(|_| self.sources.has_unread()), ..status }
     }
 
+    /// Whether its status would say that it is full, or has lost records.
+    pub fn needs_attention(&self) -> bool {
+        self.full().is_some() || self.sources.all.values().any(|source| source.cursor.lost.0 > 0)
+    }
+
     /// The first jobs whose numbers are above `after`.
     pub fn list(
         &self,
