@@ -10,7 +10,7 @@ use prost_types::{
 use super::{Markdown, escaped, link};
 
 const INTRODUCTION: &str = "\
-The API consists of the packages `semel.v1`, `semel.queue.v1` for `QueueService`, `semel.diagnosis.v1` for `DiagnosisService`, `semel.keys.v1` for `KeyService`, `semel.mirror.v1` for `MirrorService`, `semel.reassign.v1` for `AutoReassignService`, `semel.storage.v1` for `StorageService`, `semel.waves.v1` for `WaveService`, and `semel.recovery.v1` for `RecoveryService`.
+The API consists of the packages `semel.v1`, `semel.jobs.v1` for `JobService`, `semel.queue.v1` for `QueueService`, `semel.diagnosis.v1` for `DiagnosisService`, `semel.keys.v1` for `KeyService`, `semel.mirror.v1` for `MirrorService`, `semel.reassign.v1` for `AutoReassignService`, `semel.storage.v1` for `StorageService`, `semel.waves.v1` for `WaveService`, and `semel.recovery.v1` for `RecoveryService`.
 Nodes also describe them by gRPC reflection. The coordinators serve the services whose names begin
 with `Transaction` or `Group`, and brokers serve the others. A failed call's status has an [Error](#error) as its detail.
 [Clients](../getting-started/clients.md#grpc) has examples.";
@@ -35,6 +35,7 @@ fn is_current_and_everything_has_a_comment() -> Result<()> {
         [
             "semel.v1",
             "semel.diagnosis.v1",
+            "semel.jobs.v1",
             "semel.keys.v1",
             "semel.mirror.v1",
             "semel.queue.v1",
@@ -56,7 +57,7 @@ fn is_current_and_everything_has_a_comment() -> Result<()> {
         page.heading(2, &format!("Types of {}", file.name().rsplit('/').next().unwrap_or_default()));
         let mut writer = Writer { file, page: &mut page, bare: &mut bare };
         for (path, message) in children(&[], FILE_MESSAGE, &file.message_type) {
-            writer.message(&path, message.name(), message);
+            writer.message(&path, short_name(&format!(".{}.{}", file.package(), message.name())), message);
         }
         for (path, enumeration) in children(&[], FILE_ENUM, &file.enum_type) {
             writer.enumeration(&path, enumeration.name(), enumeration);
@@ -71,18 +72,16 @@ fn children<'a, T>(parent: &[i32], field: i32, items: &'a [T]) -> Vec<(Vec<i32>,
     (0..).zip(items).map(|(index, item)| ([parent, &[field, index]].concat(), item)).collect()
 }
 
+/// A type's name without its package, unless another package has that name too.
+fn short_name(full: &str) -> &str {
+    match full {
+        ".semel.jobs.v1.Ack" => "jobs.Ack",
+        _ => full.split_once(".v1.").map_or(full, |(_, name)| name),
+    }
+}
+
 fn type_link(name: &str) -> String {
-    link(
-        name.trim_start_matches(".semel.v1.")
-            .trim_start_matches(".semel.diagnosis.v1.")
-            .trim_start_matches(".semel.keys.v1.")
-            .trim_start_matches(".semel.mirror.v1.")
-            .trim_start_matches(".semel.queue.v1.")
-            .trim_start_matches(".semel.reassign.v1.")
-            .trim_start_matches(".semel.recovery.v1.")
-            .trim_start_matches(".semel.storage.v1.")
-            .trim_start_matches(".semel.waves.v1."),
-    )
+    link(short_name(name))
 }
 
 fn type_of(field: &FieldDescriptorProto) -> String {
