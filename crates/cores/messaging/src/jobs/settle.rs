@@ -7,6 +7,7 @@ use semel_model::{Backoff, Offset, Timestamp};
 use super::{
     CallId, Queue, Receipt, Reply,
     format::{Cause, Key, Phase, Row, Slot, SourceIndex},
+    writes::COPY_AFTER_MS,
 };
 
 const ERROR_BYTES_MAX: usize = 4096;
@@ -222,6 +223,9 @@ impl<O> Queue<O> {
             row.id,
             &error.as_bytes()[..error.floor_char_boundary(ERROR_BYTES_MAX)],
         );
+        if row.phase == Phase::Dead || row.at > now + COPY_AFTER_MS {
+            self.stage_copy(slot);
+        }
         *(if cause == Cause::LeaseExpired {
             &mut self.attempts.expired
         } else {
@@ -231,6 +235,9 @@ impl<O> Queue<O> {
 
     fn give_back(&mut self, now: i64, slot: Slot, delay_ms: i64) {
         self.change(slot, |row| (row.phase, row.at) = (Phase::Delayed, now + delay_ms));
+        if delay_ms > COPY_AFTER_MS {
+            self.stage_copy(slot);
+        }
         self.attempts.released += 1;
     }
 

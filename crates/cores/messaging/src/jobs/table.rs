@@ -212,7 +212,7 @@ impl Table {
             return;
         }
         let can_run = row.phase == Phase::Ready && !self.is_waiting(slot, &row);
-        let needs_copy = row.copy.get().is_none() && row.bytes as usize <= COPY_BYTES_MAX;
+        let needs_copy = row.needs_copy();
         match self.held.get(&slot) {
             Some(_) if !can_run && !needs_copy => self.release(slot),
             Some(&(_, since)) => {
@@ -251,6 +251,12 @@ impl Table {
 
     fn release(&mut self, slot: Slot) {
         self.held_bytes -= self.held.remove(&slot).map_or(0, |(record, _)| record.len());
+    }
+}
+
+impl Row {
+    pub(super) fn needs_copy(&self) -> bool {
+        self.copy.get().is_none() && self.bytes as usize <= COPY_BYTES_MAX
     }
 }
 

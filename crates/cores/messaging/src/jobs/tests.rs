@@ -227,6 +227,16 @@ fn no_lease_fails_while_the_state_cannot_be_written() {
 }
 
 #[test]
+fn a_dead_or_long_delayed_job_is_copied_before_its_reply() {
+    let mut bench = Bench::new(QueuePolicy::default(), vec![0; 3]);
+    let settlements = [nack(true), Settlement::Release { delay_ms: 60_000 }, nack(false)];
+    bench.receive(3).iter().zip(settlements).for_each(|(lease, settlement)| bench.settle(lease, settlement));
+    bench.run();
+    let copied: Vec<_> = bench.queue.list(None, None, 0, 3).iter().map(|job| job.copy.is_some()).collect();
+    assert_eq!(copied, [true, true, false]);
+}
+
+#[test]
 fn due_retries_and_new_records_take_turns() {
     let mut bench = Bench::new(QueuePolicy::default(), vec![0; 6]);
     bench.receive(3).iter().for_each(|lease| bench.settle(lease, Settlement::Release { delay_ms: 0 }));

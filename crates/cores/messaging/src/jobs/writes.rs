@@ -171,11 +171,17 @@ impl<O> Queue<O> {
                 || self.is_out_of_memory)
         {
             self.table.uncopied.pop_first();
-            if !self.is_attaching(Key::Copy(slot))
-                && let Some((row, record)) = self.table.get(slot).zip(self.table.record(slot))
-            {
-                self.attach(Key::Copy(slot), row.id, &record.clone());
-            }
+            self.stage_copy(slot);
+        }
+    }
+
+    /// Copies a job's record with the next write, if it is in memory and has no copy.
+    pub(super) fn stage_copy(&mut self, slot: Slot) {
+        if !self.is_attaching(Key::Copy(slot))
+            && let Some((row, record)) = self.table.get(slot).zip(self.table.record(slot))
+            && row.needs_copy()
+        {
+            self.attach(Key::Copy(slot), row.id, &record.clone());
         }
     }
 
