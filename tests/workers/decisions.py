@@ -64,8 +64,9 @@ def keeps_a_result_leased_until_it_is_stored(leases: Leases) -> None:
 def ignores_the_result_of_a_lost_job(leases: Leases) -> None:
     [a] = receive(leases, "a")
     assert settle(leases, Batch.OTHERS, 10, LOST) == "extension a" and a.job.cancelled.is_set()
-    assert leases.begin_receive(10) == 1, "its handler still runs"
+    assert leases.begin_receive(10) == 2 and leases.abandoned == 1, "its handler still runs, without a slot"
     finish(leases, a, 0)
+    assert (leases.handlers, leases.abandoned) == (0, 0)
     assert settle(leases, Batch.OTHERS, 99, APPLIED) == ""
 
 

@@ -1,7 +1,9 @@
 """What each result of a handler does to its job, with both clients."""
 import asyncio
+import contextlib
 import logging
 import sys
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -12,7 +14,7 @@ from semel._wire import jobs
 from tests.rig.cluster import Cluster
 from tests.rig.wait import until
 
-from .queues import create, dev, raises, results, unfinished
+from .queues import call, create, dev, raises, results, unfinished
 
 # A job's value, its failures at the end, and how its error begins. The queue allows two attempts.
 DEAD = {
@@ -67,14 +69,17 @@ def run(folder: Path, programs: Path) -> None:
     logging.disable()
     with dev(folder, programs) as (node, client), ThreadPoolExecutor() as pool:
         checks = [pool.submit(check, node, client, form) for form in ("sync", "asyncio")]
+        checks += [pool.submit(hang, node, client, form) for form in ("threads", "tasks")]
         with raises(semel.Error, "cannot receive jobs of queue missing: UNKNOWN_TOPIC_OR_PARTITION"):
             client.work("missing", print)
         with raises(TypeError, "use semel.AsyncClient"):
             client.work("sync", Handler("sync").in_a_task)
         create(node, client, "cancel")
         assert not client.create_queue("cancel", ["cancel"])
-        with raises(semel.Error):
-            client.create_queue("cancel", "cancel", lease=7)
+        assert not client.create_queue("cancel", "cancel", lease=7)
+        assert call(client, "DescribeQueues", queues=["cancel"]).queues[0].policy.lease_ms == 30_000
+        with raises(semel.Error, "TOPIC_ALREADY_EXISTS"):
+            client.create_queue("cancel", ["cancel", "cancel.out"])
         asyncio.run(cancel_work(node.grpc))
         assert [(job.state, job.failures) for job in unfinished(client, "cancel")] == [(jobs.JOB_STATE_READY, 0)]
         for one in checks:
@@ -108,6 +113,24 @@ def check(node: Cluster, client: semel.Client, form: str) -> None:
     assert first.cancelled.is_set() and not second.cancelled.is_set() and first.idempotency_key == second.idempotency_key != ""
     assert (first.topic, first.key, first.headers) == (form, b"k", (("h", b"1"), ("h", None)))
     assert abs(first.timestamp_ms / 1000 - time.time()) < 600
+
+
+def hang(node: Cluster, client: semel.Client, form: str) -> None:
+    """Handlers that never end free their one slot, until there are too many of them."""
+    async def ignore_cancellation(_: semel.Job) -> None:
+        while True:
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.sleep(600)
+
+    create(node, client, form, max_attempts=1)
+    client.publish_many([semel.Record(form, b"")] * 20)
+    with raises(semel.Error, f"17 handlers of queue {form} still run"):
+        if form == "threads":
+            client.work(form, lambda _: threading.Event().wait(), timeout=0.05)
+        else:
+            asyncio.run(semel.AsyncClient(node.grpc).work(form, ignore_cancellation, timeout=0.05))
+    status = call(client, "DescribeQueues", queues=[form]).queues[0].status
+    assert (status.dead, status.running, status.ready) == (17, 0, 3), status
 
 
 async def cancel_work(address: str) -> None:

@@ -2,6 +2,7 @@
 import asyncio
 import contextlib
 import functools
+import logging
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -10,6 +11,7 @@ from typing import TypeVar
 from . import _signals, _wire
 from ._connection import Connection, Tls
 from ._durations import millis, seconds
+from ._errors import Error
 from ._handlers import AsyncHandler, Handler, Runner, TaskRunner, ThreadRunner
 from ._leases import Leases
 from ._logins import Password, Token
@@ -21,6 +23,7 @@ T = TypeVar("T")
 Call = Callable[[threading.Event], T]
 _CONCURRENCY_MAX = 10_000
 _ASYNC_CALLS_MAX = 64
+_log = logging.getLogger("semel")
 
 
 class _BaseClient:
@@ -68,9 +71,25 @@ class _BaseClient:
             max_attempts=max_attempts, min_backoff_ms=millis("min_backoff", min_backoff), max_backoff_ms=millis("max_backoff", max_backoff),
             order_by_key=order_by_key, dead_blocks_key=dead_blocks_key, max_running=max_running)
         request = _wire.jobs.PutQueueRequest(queue=queue, policy=policy, mode=_wire.jobs.PutQueueRequest.MODE_CREATE)
-        return lambda abandoned: self._connection.call_with_retries(
-            "jobs.v1.JobService/PutQueue", request, _wire.jobs.PutQueueResponse, self._request_timeout, is_idempotent=True,
-            abandoned=abandoned).created
+
+        def call(abandoned: threading.Event) -> bool:
+            try:
+                return self._connection.call_with_retries("jobs.v1.JobService/PutQueue", request, _wire.jobs.PutQueueResponse,
+                                                          self._request_timeout, is_idempotent=True, abandoned=abandoned).created
+            except Error as error:
+                # An operator who tunes a queue must not make its application fail at the next start.
+                if error.name != "TOPIC_ALREADY_EXISTS" or not self._reads(queue, policy.topics, abandoned):
+                    raise
+                _log.warning("queue %s keeps its policy: %s", queue, error)
+                return False
+
+        return call
+
+    def _reads(self, queue: str, topics: Iterable[str], abandoned: threading.Event) -> bool:
+        described = self._connection.call_with_retries(
+            "jobs.v1.JobService/DescribeQueues", _wire.jobs.DescribeQueuesRequest(queues=[queue]), _wire.jobs.DescribeQueuesResponse,
+            self._request_timeout, is_idempotent=True, abandoned=abandoned)
+        return any(set(topics) <= set(one.policy.topics) for one in described.queues)
 
     @contextlib.contextmanager
     def _worker(self, queue: str, handler: object, runner: Runner, concurrency: int, shutdown_timeout: float, timeout: float | None,
@@ -116,7 +135,10 @@ class Client(_BaseClient):
     def create_queue(self, queue: str, topics: str | Sequence[str], *, skip_existing: bool | None = None, lease: float | None = None,
                      max_attempts: int | None = None, min_backoff: float | None = None, max_backoff: float | None = None,
                      order_by_key: bool | None = None, dead_blocks_key: bool | None = None, max_running: int | None = None) -> bool:
-        """Returns False if the queue exists with these values, and fails if it exists with others. Durations are in seconds."""
+        """Returns False if the queue exists and reads these topics. It keeps its policy, with a warning if that differs.
+
+        Durations are in seconds.
+        """
         return self._creating(queue, topics, skip_existing, lease, max_attempts, min_backoff, max_backoff, order_by_key, dead_blocks_key,
                               max_running)(threading.Event())
 
@@ -125,7 +147,7 @@ class Client(_BaseClient):
         """Runs `handler` for the queue's jobs in `concurrency` threads, until SIGTERM, SIGINT or `stop`.
 
         Running jobs then get `shutdown_timeout` seconds. An attempt fails after `timeout` seconds. Raises `Error` if retrying cannot
-        help, for example if the queue does not exist.
+        help, for example if the queue does not exist, or too many cancelled handlers still run.
         """
         with self._worker(queue, handler, ThreadRunner(handler), concurrency, shutdown_timeout, timeout, handle_signals) as worker:
             worker.run()
@@ -176,10 +198,9 @@ class AsyncClient(_BaseClient):
                     await asyncio.wait([running], timeout=WAKE_INTERVAL_S)
             finally:
                 worker.stop(at_once=True)
-                await running
-                # Cancelled handlers get a moment to clean up.
-                if tasks := list(runner.tasks.values()):
-                    await asyncio.wait(tasks, timeout=1)
+                await asyncio.wait([running])
+                await runner.clean_up(by_force=running.exception() is not None)
+                running.result()
 
     async def _in_thread(self, call: Call[T]) -> T:
         abandoned = threading.Event()

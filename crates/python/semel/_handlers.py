@@ -56,7 +56,8 @@ class TaskRunner:
 
         def end(task: "asyncio.Task[Settlement]") -> None:
             del self.tasks[id(job)]
-            done(raised(asyncio.CancelledError()) if task.cancelled() else task.result())
+            error = asyncio.CancelledError() if task.cancelled() else task.exception()
+            done(task.result() if error is None else raised(error))
 
         def cancel() -> None:
             if task := self.tasks.get(id(job)):
@@ -67,6 +68,16 @@ class TaskRunner:
 
     def close(self) -> None:
         pass
+
+    async def clean_up(self, *, by_force: bool) -> None:
+        """Gives cancelled handlers a moment to end. Without force, `asyncio.run` waits for ever for one that ignores cancellation."""
+        if self.tasks:
+            await asyncio.wait(list(self.tasks.values()), timeout=1)
+        if by_force:
+            for task in list(self.tasks.values()):
+                if inspect.iscoroutine(coroutine := task.get_coro()):
+                    coroutine.close()
+                task.cancel()
 
     async def _run(self, job: Job) -> Settlement:
         try:

@@ -15,6 +15,8 @@ _RECEIVE_MAX = _RECEIPTS_MAX = 1000
 _BATCH_BYTES = 4 << 20
 # How long the last settlements may take, after the shutdown timeout and after a demand to stop at once.
 _FLUSH_S, _HURRIED_FLUSH_S = 3.0, 1.5
+# A worker tolerates this many cancelled handlers that still run, or twice its concurrency: one outage can cancel all its handlers.
+_ABANDONED_MIN = 16
 _log = logging.getLogger("semel")
 
 
@@ -39,6 +41,8 @@ class Lease:
     retries: int = 0
     # It was in a request that was refused as a whole, and may be the cause.
     is_suspect: bool = False
+    # Its handler was cancelled, and holds no slot.
+    is_abandoned: bool = False
 
     def batch(self) -> Batch:
         return Batch.OUTPUTS if isinstance(self.settlement, _wire.jobs.Ack) and self.settlement.outputs else Batch.OTHERS
@@ -55,8 +59,8 @@ class Leases:
         self.queue, self._concurrency, self._shutdown_timeout, self._timeout = queue, concurrency, shutdown_timeout, timeout
         # Until their settlement is stored or they are lost, by receipt.
         self.held: dict[str, Lease] = {}
-        # This includes handlers that go on after they were cancelled.
-        self.handlers = 0
+        # The handlers that hold a slot, and those that go on after they were cancelled.
+        self.handlers = self.abandoned = 0
         self.error: Exception | None = None
         self._is_receiving, self._receive_at, self._receive_failures = False, 0.0, 0
         self._in_flight: dict[Batch, _wire.jobs.SettleRequest] = {}
@@ -93,6 +97,10 @@ class Leases:
                 _log.warning("job %s of queue %s is returned unfinished, because the worker stops", lease.job.id, self.queue)
                 self._cancel(lease)
                 self._decide(lease, _wire.jobs.Release())
+        if self.abandoned > max(_ABANDONED_MIN, 2 * self._concurrency) and not self._is_stopping():
+            text = f"{self.abandoned} handlers of queue {self.queue} still run after they were cancelled; restart the process to end them"
+            _log.error("the worker stops: %s", text)
+            self.fail(Error(text, "RESOURCE_EXHAUSTED"), now)
 
     def begin_receive(self, now: float) -> int:
         """The number of jobs to ask for now, which may be 0."""
@@ -120,9 +128,11 @@ class Leases:
         return [lease for lease in leases if lease.settlement is None]
 
     def handled(self, lease: Lease, settlement: Settlement) -> None:
-        self.handlers -= 1
-        # A cancelled handler may have returned early, so its result must not finish the job.
-        if not lease.job.cancelled.is_set():
+        if lease.is_abandoned:
+            # It may have returned early, so its result must not finish the job.
+            self.abandoned -= 1
+        else:
+            self.handlers -= 1
             self._decide(lease, settlement)
 
     def begin_settle(self, batch: Batch, now: float) -> "_wire.jobs.SettleRequest | None":
@@ -236,6 +246,7 @@ class Leases:
             self._cancel(lease)
 
     def _cancel(self, lease: Lease) -> None:
+        lease.is_abandoned, self.handlers, self.abandoned = True, self.handlers - 1, self.abandoned + 1
         lease.job.cancelled.set()
         lease.interrupt()
 
