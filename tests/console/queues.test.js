@@ -26,6 +26,9 @@ pageTest("queues show their counts, findings, jobs and policy", `${home}/queues`
   assert.equal(await rows(page, "Topics", "__queue").count(), 0);
   await page.getByLabel("Internal topics").check();
   await rows(page, "Topics", "__queue.billing", "internal").waitFor();
+  await visit(page, `${home}/topics/orders`);
+  await press(page, "Delete topic");
+  await sees(page.locator("dialog"), "The queue billing reads this topic, and its unread jobs will be lost.");
   await visit(page, `${home}/queues/absent`);
   await sees(page, "Not found.");
   assert.equal(await page.getByRole("alert").count(), 1);

@@ -164,6 +164,42 @@ fn a_queue_is_created_changed_and_deleted() -> Result<()> {
 }
 
 #[test]
+fn changes_of_a_queue_and_of_its_topics_say_what_they_do() -> Result<()> {
+    let shop = Shop::start()?;
+    shop.order("a\nb\n")?;
+    shop.json("queue create billing --topic invoices")?;
+    let loss =
+        "lose the jobs that queue billing has yet to read from topic orders; the queue has 2 ready jobs";
+    for (words, code, text) in [
+        ("--min-backoff 10m", 0, "max backoff from 5 min to 10 min"),
+        ("--min-backoff 10m", 0, "already has these values"),
+        ("--remove-topic invoices", 1, "at least one topic"),
+        ("--remove-topic orders", 1, "does not read topic orders"),
+        ("--topic orders --remove-topic orders", 1, "both added and removed"),
+        ("--topic orders", 0, "topics from invoices to invoices,orders; 2 jobs ready"),
+        ("--remove-topic invoices", 0, "topics from invoices,orders to orders; 2 jobs ready"),
+    ] {
+        shop.refuses(&format!("queue alter billing {words}"), code, text)?;
+    }
+    let dry_run = |topic: &str| shop.node.semel(&format!("topic delete {topic} --dry-run"))?.ok();
+    ensure!(dry_run("orders")?.contains(loss) && !dry_run("invoices")?.contains("queue"));
+    ensure!(dry_run("__queue.billing")?.contains("delete queue billing with 2 unfinished jobs"));
+    let asked = at_terminal(&shop.node, "topic delete orders", "n")?;
+    ensure!(asked.code == Some(1) && format!("{asked:?}").contains(loss), "{asked:?}");
+    shop.refuses("topic delete orders", 0, loss)
+}
+
+#[test]
+fn a_handler_that_never_ends_frees_its_slot_at_the_time_limit() -> Result<()> {
+    let shop = Shop::start()?;
+    shop.order("a\nb\n")?;
+    shop.json("queue create billing --topic orders --max-attempts 1")?;
+    let worker = shop.work(|worker| worker.time_limit(Duration::from_millis(50)), |_| std::future::pending());
+    shop.await_counts([0, 0, 0, 2])?;
+    shop.stop(worker)
+}
+
+#[test]
 fn each_end_of_a_handler_reaches_the_queue_and_its_listing() -> Result<()> {
     let shop = Shop::start()?;
     shop.order("done\nnan\npanic\nslow\nrefused\nmany\ndead\u{1b}[2J\nlater\npostponed\nhuge\n")?;

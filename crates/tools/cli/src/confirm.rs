@@ -3,7 +3,7 @@
 //! [`actions`] describes a command before it runs. One that must work out its changes first, such as `topic apply`, calls
 //! [`Io::confirm`] itself.
 
-use semel_client::{Cluster, Isolation, v1};
+use semel_client::{Admin, Cluster, Isolation, v1};
 use semel_model::PartitionIndex;
 
 use crate::{
@@ -15,6 +15,7 @@ use crate::{
     moves,
     output::{Io, count, list, many},
     position::Position,
+    queue::losses,
     topic::chosen,
     trash, user,
 };
@@ -146,14 +147,16 @@ async fn of_topic(command: &TopicCommand, global: &Global) -> Result<Actions, Fa
     match command {
         TopicCommand::Delete { topics, if_exists } => {
             let admin = global.connect().await?.admin();
+            let mut found = Vec::new();
             for name in topics {
                 match admin.describe_topic(name).await {
-                    Ok(topic) => all.push(deletion(&topic)),
+                    Ok(topic) => found.push(topic),
                     Err(error)
                         if *if_exists && error.code() == Some(v1::ErrorCode::UnknownTopicOrPartition) => {}
                     Err(error) => return Err(error.into()),
                 }
             }
+            *all = deletions(&admin, &found).await;
         }
         TopicCommand::Purge { topic, id } => {
             for one in trash::named(&global.connect().await?, topic, id.as_deref()).await? {
@@ -167,7 +170,9 @@ async fn of_topic(command: &TopicCommand, global: &Global) -> Result<Actions, Fa
             let cluster = global.connect().await?;
             let deleted = trash::one(&cluster, args).await?;
             match cluster.admin().describe_topics(vec![args.topic.clone()]).await?.first() {
-                Some(topic) if topic.error.is_none() && args.replace => all.push(deletion(topic)),
+                Some(topic) if topic.error.is_none() && args.replace => {
+                    *all = deletions(&cluster.admin(), std::slice::from_ref(topic)).await;
+                }
                 Some(topic) if topic.error.is_none() => {
                     return Err(trash::name_taken(format!("topic {} already exists", args.topic)));
                 }
@@ -286,6 +291,14 @@ async fn elections(cluster: &Cluster, names: &[String], unclean: bool) -> Result
         }
     }
     Ok(elections)
+}
+
+/// The losses of queues come first, because a question shows only the first actions.
+async fn deletions(admin: &Admin, topics: &[v1::Topic]) -> Vec<String> {
+    let names: Vec<_> = topics.iter().map(|topic| topic.name.clone()).collect();
+    let mut actions = losses::of_deleting(admin, &names).await;
+    actions.extend(topics.iter().map(deletion));
+    actions
 }
 
 fn deletion(topic: &v1::Topic) -> String {

@@ -126,6 +126,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
         &[
             "semel queue alter billing --max-attempts 10 --max-backoff 1m",
             "semel queue alter payments --no-order-by-key",
+            "semel queue alter payments --remove-topic refunds",
         ],
     ),
     ("queue list", &["semel queue list"]),

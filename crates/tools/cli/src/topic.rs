@@ -489,6 +489,12 @@ async fn describe(cluster: &Cluster, names: &[String], io: &mut Io) -> Result<()
 }
 
 async fn delete(cluster: &Cluster, names: &[String], if_exists: bool, io: &mut Io) -> Result<(), Failure> {
+    // At a terminal, the question has named these.
+    if !io.will_ask() {
+        for loss in crate::queue::losses::of_deleting(&cluster.admin(), names).await {
+            io.tell_line(&format!("warning: this will {loss}"));
+        }
+    }
     let mut gone = Vec::new();
     for name in names {
         let deleted = match cluster.admin().delete_topic(name).await {

@@ -9,7 +9,7 @@ use semel_client::{
 };
 use serde_json::json;
 
-use super::{QueueName, find, job_id};
+use super::{QueueName, find, job_id, losses::unfinished};
 use crate::{
     Global,
     dry_run::print_dry_run,
@@ -35,10 +35,7 @@ pub(super) struct Selection {
 
 pub(super) async fn delete(name: &str, admin: &Admin, io: &mut Io) -> Result<(), Failure> {
     if io.options.dry_run || io.will_ask() {
-        let jobs = find(admin, name).await?.status.map_or_else(
-            || "all its unfinished jobs".to_owned(),
-            |of| many(of.ready + of.running + of.delayed + of.waiting + of.dead, "unfinished job"),
-        );
+        let jobs = unfinished(Some(&find(admin, name).await?));
         let actions = [format!("delete queue {name} with {jobs}, and forget which jobs are finished")];
         if io.options.dry_run {
             return print_dry_run(&actions, io);

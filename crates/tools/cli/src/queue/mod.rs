@@ -2,12 +2,13 @@
 
 mod change;
 mod jobs;
+pub(crate) mod losses;
 mod policy;
 mod status;
 
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use semel_client::{
     Admin,
     jobs_v1::{DescribeQueuesRequest, Queue},
@@ -38,7 +39,7 @@ enum QueueCommand {
         #[command(flatten)]
         policy: PolicyArgs,
     },
-    /// Change a queue's policy, or add topics to it, while its workers run
+    /// Change a queue's policy, or add and remove topics, while its workers run
     #[command(mut_group("policy", |policy| policy.required(true)))]
     #[command(override_usage = "semel queue alter [OPTIONS] <QUEUE>")]
     Alter {
@@ -46,6 +47,9 @@ enum QueueCommand {
         queue: QueueName,
         #[command(flatten)]
         policy: PolicyArgs,
+        /// Stop reading this topic; the jobs already taken from it stay, and the queue resumes there if you add it again
+        #[arg(long = "remove-topic", value_name = "TOPIC,…", value_delimiter = ',', group = "policy", value_parser = NonEmptyStringValueParser::new())]
+        removed: Vec<String>,
     },
     /// List the queues with their job counts
     #[command(visible_alias = "ls")]
@@ -78,7 +82,7 @@ pub(crate) async fn run(args: QueueArgs, global: &Global, io: &mut Io) -> Result
     let (admin, command) = (&global.connect().await?.admin(), &args.command);
     let result = match command {
         C::Create { queue, policy } => policy::create(&queue.name, policy, admin, io).await,
-        C::Alter { queue, policy } => policy::alter(&queue.name, policy, admin, io).await,
+        C::Alter { queue, policy, removed } => policy::alter(&queue.name, policy, removed, admin, io).await,
         C::List => status::list(admin, io).await,
         C::Describe(queue) => status::describe(&queue.name, admin, global, io).await,
         C::Delete(queue) => change::delete(&queue.name, admin, io).await,

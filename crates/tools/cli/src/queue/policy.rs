@@ -8,22 +8,22 @@ use semel_client::{
     jobs_v1::{Policy, PutQueueRequest, put_queue_request::Mode},
 };
 use semel_metadata::queue::{DELAY_MS, LEASE_MS};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{NOTE_TIMEOUT, find, status::policy_json};
 use crate::{
     failure::Failure,
     flags,
-    output::{Io, many, span},
+    output::{Io, count, many, span},
 };
 
 #[derive(Args, Debug)]
 #[group(id = "policy", multiple = true)]
 pub(super) struct PolicyArgs {
-    /// A topic whose records become jobs; topics can be added later, but not removed
+    /// A topic whose records become jobs; `alter` adds it to the queue's topics
     #[arg(long = "topic", short, value_name = "TOPIC,…", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
     pub(super) topics: Vec<String>,
-    /// Skip the records that a topic has when the queue begins to read it
+    /// Skip the records that are already in the topics which this command adds
     #[arg(long)]
     skip_existing: bool,
     /// Turn --skip-existing off
@@ -87,40 +87,112 @@ pub(super) async fn create(name: &str, args: &PolicyArgs, admin: &Admin, io: &mu
     let request =
         PutQueueRequest { queue: name.to_owned(), policy: Some(args.policy()), mode: Mode::Create.into() };
     let response = admin.put_queue(request).await?;
-    let ready = tokio::time::timeout(NOTE_TIMEOUT, ready_jobs(name, admin)).await.ok().flatten();
+    let policy = response.policy.unwrap_or_default();
+    let ready = ready_jobs(name, &policy.topics, admin).await;
     let outcome = if response.created { "created" } else { "already exists" };
     let jobs = ready.map_or_else(String::new, |ready| format!("; {} ready", many(ready, "job")));
-    let policy = policy_json(&response.policy.unwrap_or_default());
+    let policy = policy_json(&policy);
     let result = json!({"name": name, "created": response.created, "ready": ready, "policy": policy});
     io.report(&format!("queue {name} {outcome}{jobs}"), &result)
 }
 
-pub(super) async fn alter(name: &str, args: &PolicyArgs, admin: &Admin, io: &mut Io) -> Result<(), Failure> {
+pub(super) async fn alter(
+    name: &str,
+    args: &PolicyArgs,
+    removed: &[String],
+    admin: &Admin,
+    io: &mut Io,
+) -> Result<(), Failure> {
     let mut policy = args.policy();
-    if !policy.topics.is_empty() {
-        policy.topics.extend(find(admin, name).await?.policy.unwrap_or_default().topics);
-        policy.topics.sort();
-        policy.topics.dedup();
-    }
-    let request = PutQueueRequest { queue: name.to_owned(), policy: Some(policy), mode: Mode::Alter.into() };
-    let policy = admin.put_queue(request).await?.policy.unwrap_or_default();
-    let topics = if args.topics.is_empty() {
-        String::new()
+    let changes_topics = !policy.topics.is_empty() || !removed.is_empty();
+    let before = if changes_topics {
+        let before = find(admin, name).await?.policy.unwrap_or_default();
+        policy.topics = topics_after(name, &before.topics, &args.topics, removed)?;
+        Some(before)
     } else {
-        format!("; it reads {}", policy.topics.join(", "))
+        // Only for the report: changing a queue needs no right to describe it.
+        let found = tokio::time::timeout(NOTE_TIMEOUT, find(admin, name)).await;
+        found.ok().and_then(|queue| queue.ok()?.policy)
     };
-    let result = json!({"name": name, "altered": true, "policy": policy_json(&policy)});
-    io.report(&format!("queue {name} changed{topics}"), &result)
+    let request = PutQueueRequest { queue: name.to_owned(), policy: Some(policy), mode: Mode::Alter.into() };
+    let after = admin.put_queue(request).await?.policy.unwrap_or_default();
+    let ready = if changes_topics { ready_jobs(name, &after.topics, admin).await } else { None };
+    let outcome = match before.map(|before| differences(&before, &after)) {
+        None => "changed".to_owned(),
+        Some(changes) if changes.is_empty() => "already has these values".to_owned(),
+        Some(changes) => format!("changed: {}", changes.join("; ")),
+    };
+    let jobs = ready.map_or_else(String::new, |ready| format!("; {} ready", many(ready, "job")));
+    let result = json!({"name": name, "altered": true, "ready": ready, "policy": policy_json(&after)});
+    io.report(&format!("queue {name} {outcome}{jobs}"), &result)
 }
 
-/// Waits until a broker has loaded the queue.
-async fn ready_jobs(name: &str, admin: &Admin) -> Option<i64> {
-    loop {
-        if let Some(status) = find(admin, name).await.ok()?.status {
-            return Some(status.ready);
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
+fn topics_after(
+    name: &str,
+    now: &[String],
+    added: &[String],
+    removed: &[String],
+) -> Result<Vec<String>, Failure> {
+    if let Some(topic) = removed.iter().find(|topic| added.contains(topic)) {
+        return Err(Failure::other(format!("topic {topic} cannot be both added and removed")));
     }
+    if let Some(topic) = removed.iter().find(|topic| !now.contains(topic)) {
+        return Err(Failure::other(format!(
+            "queue {name} does not read topic {topic}; it reads {}",
+            now.join(", ")
+        )));
+    }
+    let mut topics: Vec<_> =
+        now.iter().chain(added).filter(|topic| !removed.contains(topic)).cloned().collect();
+    topics.sort();
+    topics.dedup();
+    if topics.is_empty() {
+        return Err(Failure::advised(
+            format!("queue {name} needs at least one topic"),
+            "add another with --topic, or delete the queue",
+        ));
+    }
+    Ok(topics)
+}
+
+/// Such as `max backoff from 5 min to 10 min`. A broker may change more than it was asked to.
+fn differences(before: &Policy, after: &Policy) -> Vec<String> {
+    let (before, after) = (policy_json(before), policy_json(after));
+    let fields = after.as_object().into_iter().flatten();
+    let changed = fields.filter(|(field, value)| before[field.as_str()] != **value).map(|(field, new)| {
+        let text = |value: &Value| match (value, value.as_i64()) {
+            (_, Some(ms)) if field.ends_with("_ms") => span(ms),
+            (_, Some(number)) => count(number),
+            (Value::Array(topics), _) => {
+                topics.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(",")
+            }
+            _ => if *value == true { "on" } else { "off" }.to_owned(),
+        };
+        let (label, old) = (field.trim_end_matches("_ms").replace('_', " "), &before[field.as_str()]);
+        // Durations are rounded.
+        if text(old) == text(new) {
+            format!("{label} from {old} ms to {new} ms")
+        } else {
+            format!("{label} from {} to {}", text(old), text(new))
+        }
+    });
+    changed.collect()
+}
+
+/// Waits a moment for a broker to serve the queue with these topics.
+async fn ready_jobs(name: &str, topics: &[String], admin: &Admin) -> Option<i64> {
+    let served = async {
+        loop {
+            let queue = find(admin, name).await.ok()?;
+            if let Some(status) = queue.status
+                && queue.policy.is_some_and(|policy| policy.topics == topics)
+            {
+                return Some(status.ready);
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(NOTE_TIMEOUT, served).await.ok().flatten()
 }
 
 /// The API counts in milliseconds and people in seconds, so a bare number is refused.

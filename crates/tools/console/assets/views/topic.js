@@ -203,14 +203,35 @@ async function checksKeys(name) {
   }
 }
 
+/**
+ * What deleting the topic does to queues; empty if none is known to read it.
+ * @param {string} name
+ */
+async function queueLosses(name) {
+  const prefix = "__queue.";
+  if (name.startsWith(prefix)) return `This deletes the queue ${name.slice(prefix.length)} with its unfinished jobs.`;
+  const unknown = "If a queue reads this topic, its unread jobs will be lost.";
+  try {
+    const page = await get("/api/queues", { limit: 500 });
+    const readers = page?.rows.filter((queue) => queue.topics.includes(name)) ?? [];
+    if (readers.length === 0) return page && page.total > page.rows.length ? unknown : "";
+    return readers.map((queue) => `The queue ${queue.name} reads this topic, and its unread jobs will be lost.`).join(" ");
+  } catch {
+    return unknown;
+  }
+}
+
 /** @param {string} name */
 function remove(name) {
+  const queues = h("div", { role: "status" });
+  void queueLosses(name).then((text) => replace(queues, text && notice("warn", text)));
   formDialog({
     title: `Delete ${name}?`,
     verb: "Delete",
     destroys: true,
     content: [
       h("p", {}, "Clients lose access to the topic immediately. You can restore it only while it is listed on the Deleted tab."),
+      queues,
       input("Type the topic's name to confirm", "confirm", { required: true }),
     ],
     submit: async ({ confirm = "" }) => {
