@@ -112,7 +112,17 @@ fn a_queue_at_its_limits_is_relieved_and_one_that_loses_records_is_reported() ->
     let lost = cli.names("queue billing", "queue_records_lost", &["lost 5 records"])?;
     cli.follow(&lost, 0)?;
     ensure!(health(&cli)? == ["queue_records_lost"]);
-    let backlog = cli.names("queue billing", "backlog", &["2 ready jobs, which is not shrinking"])?;
+    let backlog = cli.names("queue billing", "backlog", &["a backlog of 2 ready jobs."])?;
     ensure!(cli.follow(&backlog, 0)?.contains("orders/0/2"));
     Ok(())
+}
+
+#[test]
+fn the_jobs_of_a_deleted_topic_come_back_with_it() -> Result<()> {
+    let (_node, cli) = start()?;
+    cli.shell("seq 3 | semel produce orders")?.ok()?;
+    cli.run("queue create billing --topic orders")?;
+    cli.run("topic delete orders")?;
+    cli.follow(&cli.names("queue billing", "missing_topic", &["semel topic restore orders"])?, 0)?;
+    work(cli.0, "billing", 3, &[])
 }

@@ -67,6 +67,8 @@ pub(crate) struct Evidence {
     /// By topic and index: the committed offsets that a follower has, its leader lacks, and it refuses to truncate.
     pub(crate) contested: BTreeMap<(String, i32), i64>,
     pub(crate) missing_topics: Vec<String>,
+    /// The topics that can be restored, most recently deleted first. Asked for only if a queue's topic is missing.
+    pub(crate) deleted_topics: Vec<v1::list_deleted_topics_response::Topic>,
     pub(crate) brokers_in_service: BTreeSet<i32>,
     /// As the coordinators list them, by producer id. Asked for only if a transaction is in the way.
     pub(crate) open_transactions: BTreeMap<i64, v1::TransactionInspection>,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use semel_client::v1;
 use semel_metadata::config::quota::{self, Entity, Who};
 
-use super::{Case, Draft, grouped, isolation::is_client_of, members::identity};
+use super::{Case, Draft, grouped, isolation::is_client_of, members::identity, queue::remove_topic};
 use crate::{
     evidence::{Group, Queue},
     finding::{Cause, Kind, Severity},
@@ -15,6 +15,8 @@ use crate::{
 /// A fencing or a throttled request is news for this long; then it is a note.
 const FENCING_RECENT_MS: i64 = 600_000;
 const THROTTLE_RECENT_MS: i64 = 60_000;
+/// A queue's last call and its denials are sampled at different times, and its workers do not all stop at once.
+const LAST_CALL_SLACK_MS: i64 = 10_000;
 /// So many new producers of one id within minutes are no restart: instances take it from each other.
 const CONTENDING_SUCCESSORS_MIN: u32 = 3;
 
@@ -52,15 +54,28 @@ pub(super) fn of_group(case: &Case<'_>, group: &Group) -> Vec<Draft> {
 /// While workers call, a user who is denied may be no worker: listing jobs, and reading the topics directly, need the same rights.
 pub(super) fn of_queue(case: &Case<'_>, queue: &Queue) -> Vec<Draft> {
     let lacks_workers = queue.lacks_workers(case.options.stuck_after);
-    let mut findings = denied(case, |denial| {
-        lacks_workers
-            && (&*denial.resource_type, &*denial.operation) == ("topic", "READ")
+    let last_call_ms = queue.status.as_ref().map_or(0, |status| status.idle_ms);
+    let denials = denied_rights(case, |denial| {
+        (&*denial.resource_type, &*denial.operation) == ("topic", "READ")
             && queue.policy.topics.contains(&denial.resource_name)
     });
-    if !lacks_workers {
-        findings.iter_mut().for_each(|draft| draft.finding.severity = Severity::Note);
-    }
-    findings
+    let judge = |(denial, mut draft): (&v1::Denial, Draft)| {
+        let finding = &mut draft.finding;
+        // A denial after which workers went on calling is not what stopped them.
+        if !lacks_workers || denial.age_ms > last_call_ms.saturating_add(LAST_CALL_SLACK_MS) {
+            finding.severity = Severity::Note;
+            finding.commands.truncate(1);
+            "If that user runs the queue's workers, change the ACLs. The command shows which ACL applies."
+                .clone_into(&mut finding.remedy);
+        } else if denial.resource_type == "topic"
+            && let Some(remove) = remove_topic(case, queue, &denial.resource_name)
+        {
+            finding.remedy += " Workers need READ on all of the queue's topics. If it should not read this one, use the last command.";
+            finding.commands.push(remove);
+        }
+        draft
+    };
+    denials.into_iter().map(judge).collect()
 }
 
 pub(super) fn of_topic(case: &Case<'_>) -> Vec<Draft> {
@@ -152,7 +167,7 @@ pub(super) fn denied(case: &Case<'_>, related: impl Fn(&v1::Denial) -> bool) -> 
     denied_rights(case, related).into_iter().map(|(_, draft)| draft).collect()
 }
 
-/// For each right that a user lacks, one of its denials and the finding.
+/// For each right that a user lacks, its latest denial and the finding. The most recent come first.
 fn denied_rights<'a>(case: &Case<'a>, related: impl Fn(&v1::Denial) -> bool) -> Vec<(&'a v1::Denial, Draft)> {
     let own_type = match case.kind {
         // The ACLs of a queue are those of the group with its name.
@@ -170,6 +185,9 @@ fn denied_rights<'a>(case: &Case<'a>, related: impl Fn(&v1::Denial) -> bool) -> 
             denial,
         ))
     }));
+    let mut by_right = Vec::from_iter(by_right);
+    by_right.iter_mut().for_each(|(_, denials)| denials.sort_by_key(|denial| denial.age_ms));
+    by_right.sort_by_key(|(_, denials)| denials[0].age_ms);
     by_right
         .into_iter()
         .map(|((user, ..), denials)| (denials[0], denied_user(case, user, &denials)))

@@ -6,7 +6,7 @@ use super::{Case, Draft};
 use crate::{
     evidence::Queue,
     finding::{Cause, Severity},
-    words::{list, many, span},
+    words::{many, span},
 };
 
 /// A loss is critical for this long, as in the health check; then it is a note.
@@ -43,8 +43,9 @@ pub(super) fn all(case: &Case<'_>, queue: &Queue, status: &QueueStatus) -> Vec<D
         [no_workers(case, queue, status), max_running(case, queue, status), full(case, queue, status)];
     let is_explained = limits.iter().flatten().any(Draft::blocks) || !status.unreadable.is_empty();
     let backlog = backlog(case, queue, status).filter(|_| !is_explained);
-    let others = [backlog, missing_topics(case), unreadable(case, status), lost(case, queue, status)];
-    limits.into_iter().chain(others).flatten().collect()
+    let others = [backlog, unreadable(case, status), lost(case, queue, status)];
+    let missing = case.evidence.missing_topics.iter().map(|topic| missing_topic(case, queue, topic));
+    limits.into_iter().chain(others).flatten().chain(missing).collect()
 }
 
 /// `3 ready, 1 running, 0 delayed and 0 dead jobs`
@@ -127,12 +128,12 @@ fn backlog(case: &Case<'_>, queue: &Queue, status: &QueueStatus) -> Option<Draft
     let (change, within) = queue.trend?;
     let within = span(i64::try_from(within.as_millis()).unwrap_or(i64::MAX));
     let trend = match change {
-        ..0 => "is shrinking",
-        0 => "is not shrinking",
-        1.. => "is growing",
+        ..0 => format!(", which shrank by {} in {within}", -change),
+        // Jobs that take longer than the sample leave the count unchanged, also while the backlog drains.
+        0 => String::new(),
+        1.. => format!(", which grew by {change} in {within}"),
     };
-    let message =
-        format!("Queue {} has a backlog of {}, which {trend}.", case.name, many(status.ready, "ready job"));
+    let message = format!("Queue {} has a backlog of {}{trend}.", case.name, many(status.ready, "ready job"));
     let workers = format!(
         "it has {}, and a worker last called {} ago",
         many(status.running, "running job"),
@@ -149,24 +150,42 @@ fn backlog(case: &Case<'_>, queue: &Queue, status: &QueueStatus) -> Option<Draft
             ),
             workers,
         ])
+        .evidence((change >= 0).then(|| {
+            "so short a time shows no trend if jobs take longer; compare the count again later".to_owned()
+        }))
         .evidence(longest_wait(status));
     Some(draft.remedy(remedy, [running]))
 }
 
-fn missing_topics(case: &Case<'_>) -> Option<Draft> {
-    let missing = &case.evidence.missing_topics;
-    let create = missing.iter().fold(case.command("topic create"), |line, topic| line.argument(topic));
-    (!missing.is_empty()).then(|| {
-        let message = format!(
-            "Queue {} gets no jobs from {}, because there is no such topic.",
-            case.name,
-            list(missing)
+fn missing_topic(case: &Case<'_>, queue: &Queue, topic: &str) -> Draft {
+    let message = format!("Queue {} gets no jobs from {topic}, because there is no such topic.", case.name);
+    let draft = Draft::new(Cause::MissingTopic, Severity::Warning, message);
+    if let Some(deleted) = case.evidence.deleted_topics.iter().find(|deleted| deleted.name == topic) {
+        let left = match deleted.restorable_until_ms {
+            i64::MAX => "until it is purged".to_owned(),
+            until => format!("for another {}", span(until - case.evidence.now_ms)),
+        };
+        let restore = case.command("topic restore").argument(topic).flag("id", &deleted.topic_id).finish();
+        return draft.evidence([format!("it was deleted, and can be restored {left}")]).remedy(
+            "Restore the topic to get its unread jobs back. A new topic with its name would not have them.",
+            [restore],
         );
-        Draft::new(Cause::MissingTopic, Severity::Warning, message).remedy(
-            "If the topic is still needed, create it again. The queue then reads it.",
-            [create.finish()],
-        )
-    })
+    }
+    let create = case.command("topic create").argument(topic).finish();
+    match remove_topic(case, queue, topic) {
+        Some(remove) => {
+            draft.remedy("Create the topic again, or remove it from the queue.", [create, remove])
+        }
+        None => {
+            draft.remedy("Create the topic again, or delete the queue when its jobs are finished.", [create])
+        }
+    }
+}
+
+/// `None` for a queue's only topic.
+pub(super) fn remove_topic(case: &Case<'_>, queue: &Queue, topic: &str) -> Option<String> {
+    (queue.policy.topics.len() > 1)
+        .then(|| case.command("queue alter").argument(case.name).flag("remove-topic", topic).finish())
 }
 
 fn unreadable(case: &Case<'_>, status: &QueueStatus) -> Option<Draft> {

@@ -46,6 +46,10 @@ pub(crate) fn queue<'a>(
             }
         }
         let topics = gathering.topics(queue.policy.topics.iter().map(String::as_str).collect()).await;
+        if !gathering.evidence.missing_topics.is_empty() {
+            let deleted = gathering.optional("Deleted topics", cluster.admin().list_deleted_topics()).await;
+            gathering.evidence.deleted_topics = deleted.unwrap_or_default();
+        }
         gathering.partitions(&topics, |_, _| Some(Vec::new())).await;
         gathering.state_partition(&format!("{PREFIX}{name}"), name).await;
         if gathering.evidence.partitions.iter().any(Partition::is_held) {

@@ -149,3 +149,52 @@ fn a_loss_becomes_a_note_after_a_day() {
         );
     }
 }
+
+#[test]
+fn an_unchanged_count_is_no_trend() {
+    assert_eq!(explained(|queue, _| backlog(queue, 0)).summary, "Queue q has a backlog of 5 ready jobs.");
+}
+
+#[test]
+fn a_deleted_topic_is_restored_while_that_is_possible() {
+    let deleted = v1::list_deleted_topics_response::Topic {
+        name: "u".into(),
+        topic_id: "id".into(),
+        ..Default::default()
+    };
+    for (deleted, commands) in [
+        (vec![deleted], "semel topic restore u --id id"),
+        (vec![], "semel topic create u; semel queue alter q --remove-topic u"),
+    ] {
+        let change = |queue: &mut Queue, evidence: &mut Evidence| {
+            queue.policy.topics.push("u".into());
+            (evidence.missing_topics, evidence.deleted_topics) = (vec!["u".into()], deleted);
+        };
+        check(change, &format!("warning missing_topic [{commands}]"));
+    }
+}
+
+#[test]
+fn the_denial_that_stopped_the_workers_comes_first_and_an_older_one_gets_no_grant() {
+    let denial = |user: &str, resource_type: &str, name: &str, age_ms| v1::Denial {
+        client: Some(v1::ClientIdentity { user: user.into(), ..Default::default() }),
+        operation: "READ".into(),
+        resource_type: resource_type.into(),
+        resource_name: name.into(),
+        age_ms,
+        ..Default::default()
+    };
+    let (own, other) =
+        ("semel acl explain User:w read --topic u", "note denied [semel acl explain User:a read --group q]");
+    let stopped = format!(
+        "warning denied [{own}; semel acl add User:w read --topic u; semel queue alter q --remove-topic u] {other}"
+    );
+    for (idle_ms, expected) in [(30_000, stopped), (1000, format!("note denied [{own}] {other}"))] {
+        let change = |queue: &mut Queue, evidence: &mut Evidence| {
+            queue.policy.topics.push("u".into());
+            status(queue).idle_ms = idle_ms;
+            evidence.denials = vec![denial("a", "group", "q", 300_000), denial("w", "topic", "u", idle_ms)];
+        };
+        check(change, &expected);
+    }
+}
