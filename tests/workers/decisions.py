@@ -15,7 +15,7 @@ def run(_folder: Path, _programs: Path) -> None:
     logging.disable()
     for case in (asks_only_for_free_slots, keeps_a_result_leased_until_it_is_stored, ignores_the_result_of_a_lost_job,
                  finds_the_result_that_spoils_a_request, splits_large_batches, releases_what_arrives_during_a_stop,
-                 ends_without_a_broker):
+                 ends_without_a_broker, goes_on_while_a_partition_is_offline):
         case(Leases("q", concurrency=2, shutdown_timeout=25, timeout=None))
     logging.disable(logging.NOTSET)
 
@@ -97,3 +97,12 @@ def ends_without_a_broker(leases: Leases) -> None:
     leases.enforce_deadlines(25)
     assert a.job.cancelled.is_set() and settle(leases, Batch.OTHERS, 25, BROKEN) == "release a"
     assert not leases.has_ended(27) and leases.has_ended(28)
+
+
+def goes_on_while_a_partition_is_offline(leases: Leases) -> None:
+    for number in range(502):
+        assert leases.begin_receive(0) == 2, number
+        for lease in receive(leases, f"a{number}", f"b{number}"):
+            finish(leases, lease)
+        settle(leases, Batch.OUTPUTS, 0, jobs.OUTCOME_RETRY)
+    assert leases.begin_receive(0) == 0

@@ -11,7 +11,7 @@ from ._errors import Error
 from ._jobs import Job, Settlement, decode, raised
 from ._records import RECORDS_MAX
 
-_RECEIVE_MAX = _RECEIPTS_MAX = 1000
+_RECEIVE_MAX = _RECEIPTS_MAX = _REPEATED_MAX = 1000
 _BATCH_BYTES = 4 << 20
 # How long the last settlements may take, after the shutdown timeout and after a demand to stop at once.
 _FLUSH_S, _HURRIED_FLUSH_S = 3.0, 1.5
@@ -201,8 +201,11 @@ class Leases:
     def _free_slots(self) -> int:
         if self._is_receiving or self._is_stopping():
             return 0
-        # Results that wait to be stored hold no slot, up to a bound.
-        return min(self._concurrency - self.handlers, 2 * self._concurrency - len(self.held), _RECEIVE_MAX)
+        # Results that wait to be stored hold no slot, up to a bound. It is higher for those that wait for an offline partition, so that
+        # the jobs whose outputs go elsewhere continue.
+        repeated = sum(lease.settlement is not None and lease.retries > 0 for lease in self.held.values())
+        blocking = len(self.held) - min(repeated, _REPEATED_MAX)
+        return max(0, min(self._concurrency - self.handlers, 2 * self._concurrency - blocking, _RECEIVE_MAX))
 
     def _decide(self, lease: Lease, settlement: Settlement) -> None:
         settlement.receipt = lease.receipt

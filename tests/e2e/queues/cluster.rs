@@ -40,6 +40,9 @@ fn leases_outlive_their_broker_and_an_offline_output_holds_up_only_its_job() -> 
     };
     let outcomes = queue.ack_with(&jobs[10..29], outputs)?;
     ensure!(outcomes[..18] == [Outcome::Applied; 18] && outcomes[18] == Outcome::Retry, "{outcomes:?}");
+    ensure!(queue.list()?.iter().any(|job| job.failures == 0 && job.last_error.contains("fragile-0")));
+    let explained = cluster.semel_beside((owner + 1) % 3, 60, &["explain", "queue", "q"])?.stdout;
+    ensure!(explained.contains("cannot finish") && explained.contains("fragile-0"), "{explained}");
     // Its worker may never have got it, so its expiry is no failure, although the job has only one attempt.
     let rest = queue.take(11)?;
     ensure!(rest.iter().all(|job| job.attempt == 1) && rest.iter().any(|job| value(job) == "29"));

@@ -28,13 +28,14 @@ fn bad_requests_are_refused_whole_and_the_state_is_the_brokers() -> Result<()> {
     refused(create("q", Policy { lease_ms: Some(30), ..reading("in") }), Code::InvalidArgument, "lease_ms")?;
     let queue = create("q", reading("in"))?;
     refused(create("r", reading("__queue.q")), Code::InvalidArgument, "internal")?;
-    refused(queue.put(reading("out")), Code::InvalidArgument, "cannot be removed")?;
     refused(queue.receive(1001, 0), Code::InvalidArgument, "max_jobs")?;
     refused(Queue { name: "absent".into(), ..queue.clone() }.receive(1, 0), Code::NotFound, "no queue")?;
     refused(queue.redrive(&["in-0"]), Code::InvalidArgument, "TOPIC/PARTITION/OFFSET")?;
     publish(&stubs, "in", 0..1)?;
     let jobs = [queue.next()?, Job { receipt: "null".into(), ..Job::default() }];
     refused(queue.ack_with(&jobs, |_| Vec::new()), Code::InvalidArgument, "not a receipt")?;
+    let other = create("other", reading("in"))?;
+    refused(other.ack_with(&jobs[..1], |_| Vec::new()), Code::InvalidArgument, "not a receipt")?;
     refused(queue.release(&jobs[..1], -1), Code::InvalidArgument, "delay_ms")?;
     refused(stubs.publish(vec![record("__queue.q", "x")], false), Code::InvalidArgument, "semel queue")?;
     for words in [

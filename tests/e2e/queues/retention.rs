@@ -113,3 +113,25 @@ fn the_state_is_compacted_and_loads_afterwards() -> Result<()> {
     queue.finish(&queue.take(3)?)?;
     check_outputs(&queue.stubs, "out", 0..next)
 }
+
+#[test]
+fn a_backlog_is_lost_while_its_topic_is_deleted_and_kept_while_that_is_only_removed() -> Result<()> {
+    let (node, stubs) = start(&[])?;
+    stubs.create("other", (1, 1), &[])?;
+    let queue = Queue::create(&stubs, "q", Policy { skip_existing: Some(true), ..reading("in") })?;
+    publish(&stubs, "in", 0..5)?;
+    queue.finish(&queue.take(1)?)?;
+    ensure!(queue.status()?.ready == 4);
+    stubs.delete("in")?;
+    queue.until("the loss", |status| (status.ready, status.lost) == (0, 4))?;
+    node.semel("topic restore in")?.ok()?;
+    queue.until("the backlog", |status| (status.ready, status.lost, status.lost_at_ms) == (4, 0, 0))?;
+
+    publish(&stubs, "other", 5..6)?;
+    queue.put(reading("other"))?;
+    queue.finish(&queue.take(1)?)?;
+    ensure!(queue.receive(10, 0)?.is_empty() && queue.status()?.lost == 0);
+    queue.put(reading("in"))?;
+    queue.finish(&queue.take(4)?)?;
+    check_outputs(&stubs, "out", 0..6)
+}

@@ -12,6 +12,8 @@ use super::job::{JobError, JobOutput, Unfinished};
 
 /// The limits of one Settle request.
 const RECEIPTS_MAX: usize = 10_000;
+/// The results that may wait for an outage to end before the worker takes no more jobs.
+const REPEATED_MAX: usize = 1000;
 const OUTPUTS_MAX: usize = 10_000;
 const REQUEST_BYTES_MAX: usize = 100_000_000;
 /// Results share a request up to this size.
@@ -31,6 +33,8 @@ pub(super) struct Leases {
     next_id: LeaseId,
     /// Those that have no result yet.
     running: usize,
+    /// Those whose result could not be stored at the first try.
+    repeated: usize,
     /// When each lease is extended. It lacks those that are lost, or in a request.
     extensions: BTreeSet<(Instant, LeaseId)>,
     /// When each result is sent. It lacks those that are in a request.
@@ -65,6 +69,11 @@ pub(super) struct Batch {
 impl Leases {
     pub(super) fn len(&self) -> usize {
         self.held.len()
+    }
+
+    /// Those that keep further jobs away. A partition that is offline must not stop the jobs whose outputs go elsewhere.
+    pub(super) fn blocking(&self) -> usize {
+        self.held.len() - self.repeated.min(REPEATED_MAX)
     }
 
     pub(super) fn running(&self) -> usize {
@@ -110,6 +119,7 @@ impl Leases {
     pub(super) fn remove(&mut self, id: LeaseId) {
         if let Some(lease) = self.held.remove(&id) {
             self.extensions.remove(&(lease.extend_at, id));
+            self.repeated -= usize::from(lease.tries > 0);
         }
     }
 
@@ -159,6 +169,7 @@ impl Leases {
     /// Has a result sent again, after a backoff that depends on its tries.
     pub(super) fn repeat_result(&mut self, id: LeaseId, at: impl FnOnce(u32) -> Instant) {
         if let Some(lease) = self.held.get_mut(&id) {
+            self.repeated += usize::from(lease.tries == 0);
             lease.tries = lease.tries.saturating_add(1);
             self.results.insert((at(lease.tries), id));
         }

@@ -138,7 +138,7 @@ impl<'a> Run<'a> {
         let Worker { cluster, concurrency, .. } = self.worker;
         while self.stopped_at.is_none() && now >= self.receive_at {
             // A slot is free when its handler has ended, but results must not pile up while they cannot be stored.
-            let taken = self.leases.running().max(self.leases.len().saturating_sub(*concurrency));
+            let taken = self.leases.running().max(self.leases.blocking().saturating_sub(*concurrency));
             let free = concurrency.saturating_sub(taken + self.requested).min(RECEIVE_JOBS_MAX);
             if free == 0 || self.requested > 0 && !(self.is_busy && free >= self.batch_min()) {
                 break;

@@ -144,7 +144,9 @@ impl Driver<'_> {
             }
             Event::TransactionEnded(id, result) => {
                 let abort = |(error, _): (RequestError, bool)| {
-                    error.output_fault().map_or(Abort::Unavailable, |_| Abort::Refused("refused"))
+                    error
+                        .output_fault()
+                        .map_or(Abort::Unavailable("unavailable"), |_| Abort::Refused("refused"))
                 };
                 self.queue.transaction_ended(now, id, result.map_err(abort));
             }

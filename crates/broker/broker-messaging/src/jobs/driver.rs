@@ -240,10 +240,12 @@ impl<'a> Driver<'a> {
                 return Err(error);
             }
             Event::TransactionEnded(id, Err(TransactionError { error, .. })) => {
-                let why = format!("an output was refused: {}", error.message);
                 let is_refused = classify(&error).output_fault().is_some()
                     || error.error_code() == ErrorCode::PolicyViolation;
-                let abort = if is_refused { Abort::Refused(&why) } else { Abort::Unavailable };
+                let what =
+                    if is_refused { "an output was refused" } else { "an output cannot be stored yet" };
+                let why = format!("{what}: {}", error.message);
+                let abort = if is_refused { Abort::Refused(&why) } else { Abort::Unavailable(&why) };
                 if let Some(item) = queue.transaction_ended(now, id, Err(abort)) {
                     serving.explain(item, error);
                 }

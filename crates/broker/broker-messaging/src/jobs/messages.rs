@@ -49,12 +49,7 @@ pub(super) fn check_settle(request: &jobs::SettleRequest) -> Result<(), Error> {
             "a request must have 1 to {ITEMS_MAX} acks, nacks, extensions and releases"
         )));
     }
-    if let Some(receipt) = receipts(request).find(|receipt| receipt.parse::<Receipt>().is_err()) {
-        return Err(invalid(format!(
-            "{:?} is not a receipt: use the one that came with the job",
-            shortened(receipt)
-        )));
-    }
+    receipts(request).try_for_each(|text| receipt(&request.queue, text).map(drop))?;
     if request.nacks.iter().any(|nack| nack.dead && nack.delay_ms.is_some()) {
         return Err(invalid("a nack cannot have both dead and delay_ms"));
     }
@@ -62,6 +57,15 @@ pub(super) fn check_settle(request: &jobs::SettleRequest) -> Result<(), Error> {
         request.nacks.iter().map(jobs::Nack::delay_ms).chain(request.releases.iter().map(|one| one.delay_ms));
     delays.try_for_each(|delay| within("delay_ms", delay, DELAY_MS))?;
     request.extensions.iter().try_for_each(|one| check_lease(one.lease_ms))
+}
+
+/// A receipt names its queue, as any other would take it for that of a finished job.
+pub(super) fn receipt(queue: &str, text: &str) -> Result<Receipt, Error> {
+    let parsed =
+        text.split_once('/').filter(|(own, _)| *own == queue).and_then(|(_, rest)| rest.parse().ok());
+    parsed.ok_or_else(|| {
+        invalid(format!("{:?} is not a receipt of the queue {:?}", shortened(text), shortened(queue)))
+    })
 }
 
 /// In the order of the results.
@@ -99,18 +103,15 @@ pub(super) fn merged(policy: &QueuePolicy, asked: &jobs::Policy) -> Result<Queue
     let mut topics = if asked.topics.is_empty() { policy.topics.clone() } else { asked.topics.clone() };
     topics.sort_unstable();
     topics.dedup();
-    if let Some(missing) = policy.topics.iter().find(|topic| !topics.contains(topic)) {
-        return Err(invalid(format!(
-            "the queue reads {missing}, and a topic cannot be removed: list it too, or create another queue"
-        )));
-    }
+    // What an earlier request has said of existing records does not apply to another topic.
+    let skipped = policy.skip_existing && topics.iter().all(|topic| policy.topics.contains(topic));
     // Giving one end of the backoff moves the other out of its way.
     let min_backoff_ms = asked
         .min_backoff_ms
         .unwrap_or(policy.min_backoff_ms.min(asked.max_backoff_ms.unwrap_or(i64::MAX)).max(1));
     let merged = QueuePolicy {
         topics,
-        skip_existing: asked.skip_existing.unwrap_or(policy.skip_existing),
+        skip_existing: asked.skip_existing.unwrap_or(skipped),
         lease_ms: asked.lease_ms.unwrap_or(policy.lease_ms),
         max_attempts: asked.max_attempts.map_or(policy.max_attempts, i64::from),
         min_backoff_ms,
@@ -168,7 +169,7 @@ pub(super) fn status(status: &QueueStatus, unreadable: Vec<String>) -> jobs::Que
     }
 }
 
-pub(super) fn job(state_topic: TopicId, lease: Lease) -> jobs::Job {
+pub(super) fn job(queue: &str, state_topic: TopicId, lease: Lease) -> jobs::Job {
     let Lease { receipt, topic, partition, offset, attempt, lease_ms, record } = lease;
     let (id, record) = received((topic, partition.partition.get(), offset), Some(record));
     // With the timestamp, as a restored topic may give an offset to another record.
@@ -185,7 +186,7 @@ pub(super) fn job(state_topic: TopicId, lease: Lease) -> jobs::Job {
     );
     jobs::Job {
         id,
-        receipt: receipt.to_string(),
+        receipt: format!("{queue}/{receipt}"),
         attempt: attempt.cast_signed(),
         lease_ms,
         record: Some(record),

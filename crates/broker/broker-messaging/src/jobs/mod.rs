@@ -251,14 +251,22 @@ impl Jobs {
             .and_then(QueuePolicy::of);
         let new = QueuePolicy { creator: call.context.principal.to_string(), ..QueuePolicy::default() };
         let before = current.as_ref().unwrap_or(&new);
-        let policy = messages::merged(before, asked);
-        if mode == Mode::Create && current.is_some() && policy.as_ref() != Ok(before) {
+        let policy = messages::merged(before, asked)?;
+        // The jobs of a topic that is removed stay, and workers no longer need a right to it.
+        before.topics.iter().try_for_each(|topic| rights.require(Operation::Read, Resource::topic(topic)))?;
+        if mode == Mode::Create && current.is_some() && policy != *before {
+            let (has, wants) = (before.to_string(), policy.to_string());
+            let others: Vec<_> = has
+                .split(' ')
+                .zip(wants.split(' '))
+                .filter(|(has, wants)| has != wants)
+                .map(|(has, _)| shortened(has))
+                .collect();
             return Err(Error::new(
                 ErrorCode::TopicAlreadyExists,
-                format!("the queue {name} exists, with another policy"),
+                format!("the queue {name} exists, with another policy: {}", others.join(" ")),
             ));
         }
-        let policy = policy?;
         for topic in &policy.topics {
             rights.require(Operation::Read, Resource::topic(topic))?;
             match image.topic_by_name(topic) {

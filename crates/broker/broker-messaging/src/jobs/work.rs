@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use prost::Message as _;
 use semel_acl::{Operation, Resource};
 use semel_broker_ops::QuotaKind;
-use semel_messaging::jobs::{CallId, JobId, Lease, Outcome, Receipt, Settlement};
+use semel_messaging::jobs::{CallId, JobId, Lease, Outcome, Settlement};
 use semel_proto::{
     jobs_v1 as jobs,
     v1::{self, Error},
@@ -20,7 +20,7 @@ use super::{
     messages,
     owner::{Caller, Owner, loading},
 };
-use crate::{call::Call, error::invalid, placement::unknown_topic, shares::principal};
+use crate::{call::Call, placement::unknown_topic, shares::principal};
 
 /// The least that a Receive waits, so that it gets a record which was published just before.
 const WAIT_MIN: Duration = Duration::from_millis(50);
@@ -74,7 +74,10 @@ pub(super) async fn receive(
         leases.iter().map(|lease| lease.record.len() as u64).sum(),
     );
     Ok(jobs::ReceiveResponse {
-        jobs: leases.into_iter().map(|lease| messages::job(owner.partition.topic, lease)).collect(),
+        jobs: leases
+            .into_iter()
+            .map(|lease| messages::job(&owner.name, owner.partition.topic, lease))
+            .collect(),
     })
 }
 
@@ -114,8 +117,8 @@ pub(super) async fn settle(
     settlements.extend(request.nacks.iter().map(nack));
     settlements.extend(request.extensions.iter().map(extend));
     settlements.extend(request.releases.iter().map(|one| Settlement::Release { delay_ms: one.delay_ms }));
-    let receipts = messages::receipts(request).map(str::parse).collect::<Result<Vec<Receipt>, ()>>();
-    let receipts = receipts.map_err(|()| invalid("a receipt is malformed"))?;
+    let receipts = messages::receipts(request).map(|text| messages::receipt(&request.queue, text));
+    let receipts = receipts.collect::<Result<Vec<_>, _>>()?;
 
     let (reply, results) = oneshot::channel();
     let caller = Caller::Settle {

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! key      kind: u8 | number: u32
-//! cursor   0 | topic id: 16 bytes | partition: i32 | offset: i64 | leader epoch: i32 | lost: i64 | lost at: i64 | topic name
+//! cursor   0 | topic id: 16 bytes | partition: i32 | offset: i64 | leader epoch: i32 | lost: i64 | lost at: i64
+//!            | stranded: i64 | stranded at: i64 | topic name
 //! row      0 | id: u64 | source: u32 | offset: i64 | timestamp: i64 | key hash: u64 | bytes: u32 | failures: u16 | lease: u16
 //!            | phase: u8 | cause: u8 | at: i64
 //! copy     id: u64 | the record
@@ -52,6 +53,8 @@ pub(super) struct Cursor {
     pub(super) position: Position,
     /// Offsets that were deleted before they were read, and when that was last noticed.
     pub(super) lost: (i64, i64),
+    /// The same for those that were unread when the topic was deleted, until it is restored.
+    pub(super) stranded: (i64, i64),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -156,19 +159,22 @@ impl Cursor {
         bytes.put_i32(self.partition.partition.get());
         bytes.put_i64(self.position.offset.get());
         bytes.put_i32(self.position.leader_epoch.get());
-        bytes.put_i64(self.lost.0);
-        bytes.put_i64(self.lost.1);
+        for (count, time) in [self.lost, self.stranded] {
+            bytes.put_i64(count);
+            bytes.put_i64(time);
+        }
         bytes.put_slice(self.topic.as_bytes());
         bytes.into()
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        let mut rest = bytes.strip_prefix(&[VERSION]).filter(|rest| rest.len() > 48)?;
+        let mut rest = bytes.strip_prefix(&[VERSION]).filter(|rest| rest.len() > 64)?;
         let topic = TopicId::from_bytes(rest.get_u128().to_be_bytes());
         Some(Self {
             partition: TopicPartition { topic, partition: PartitionIndex(rest.get_i32()) },
             position: Position { offset: Offset(rest.get_i64()), leader_epoch: LeaderEpoch(rest.get_i32()) },
             lost: (rest.get_i64(), rest.get_i64()),
+            stranded: (rest.get_i64(), rest.get_i64()),
             topic: str::from_utf8(rest).ok()?.to_owned(),
         })
     }

@@ -81,8 +81,9 @@ impl<O> Queue<O> {
             let unread_ms = source.next_timestamp.map_or(0, age);
             status.oldest_age_ms = status.oldest_age_ms.max(unread_ms);
             status.oldest_ready_ms = status.oldest_ready_ms.max(unread_ms);
-            status.lost += source.cursor.lost.0;
-            status.lost_at_ms = status.lost_at_ms.max(source.cursor.lost.1);
+            for (count, time) in [source.cursor.lost, source.cursor.stranded] {
+                (status.lost, status.lost_at_ms) = (status.lost + count, status.lost_at_ms.max(time));
+            }
         }
         let idle_ms = if self.receivers.is_empty() { age(self.called_at) } else { 0 };
         QueueStatus { idle_ms, full: self.full().filter(|_| self.sources.has_unread()), ..status }
@@ -90,7 +91,8 @@ impl<O> Queue<O> {
 
     /// Whether its status would say that it is full, or has lost records.
     pub fn needs_attention(&self) -> bool {
-        self.full().is_some() || self.sources.all.values().any(|source| source.cursor.lost.0 > 0)
+        self.full().is_some()
+            || self.sources.all.values().any(|source| source.cursor.lost.0 + source.cursor.stranded.0 > 0)
     }
 
     /// The first jobs whose numbers are above `after`.

@@ -134,7 +134,7 @@ impl<O> Queue<O> {
 
     /// Takes the partitions that its topics have now.
     pub fn follow(&mut self, partitions: Vec<SourcePartition>) {
-        self.sources.extend(partitions);
+        self.sources.follow(self.advanced_at, partitions);
     }
 
     /// Does all that is due, up to a bound.

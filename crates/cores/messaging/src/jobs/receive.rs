@@ -166,6 +166,9 @@ impl<O> Queue<O> {
         };
         let slot = self.table.insert(now, row, record.content);
         self.staged.keys.insert(Key::Row(slot));
+        if only_expiring {
+            self.stage_copy(slot);
+        }
         true
     }
 

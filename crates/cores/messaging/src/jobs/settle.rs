@@ -107,10 +107,12 @@ impl<O> Queue<O> {
                 Outcome::Applied
             }
             Settlement::Extend { lease_ms: asked } => {
-                // Its worker lives, so it is no suspect any longer.
+                // Its worker lives, so the next suspect may start. That is not done for the extra attempt.
+                let is_cleared = row.cause == Cause::LeaseExpired
+                    && i64::from(row.failures) < self.table.policy.max_attempts;
                 self.change(slot, |row| {
                     (row.at, row.is_excused) = (now + asked.unwrap_or(lease_ms), false);
-                    row.cause = if row.cause == Cause::LeaseExpired { Cause::Other } else { row.cause };
+                    row.cause = if is_cleared { Cause::Other } else { row.cause };
                 });
                 Outcome::Applied
             }
@@ -210,7 +212,10 @@ impl<O> Queue<O> {
         let duration = |millis: i64| Duration::from_millis(millis.unsigned_abs());
         let backoff =
             Backoff { first: duration(policy.min_backoff_ms), max: duration(policy.max_backoff_ms) };
-        let max_attempts = policy.max_attempts;
+        // Another job may have crashed the worker, so one that did not run as a suspect gets an extra attempt as one.
+        let was_suspect = self.table.get(slot).is_some_and(|row| self.table.is_suspect(row));
+        let has_extra = cause == Cause::LeaseExpired && !was_suspect && policy.max_attempts > 1;
+        let max_attempts = policy.max_attempts + i64::from(has_extra);
         let row = self.change(slot, |row| {
             (row.failures, row.cause) = (row.failures.saturating_add(1), cause);
             let delay_ms =
@@ -218,11 +223,7 @@ impl<O> Queue<O> {
             let is_dead = is_fatal || i64::from(row.failures) >= max_attempts;
             (row.phase, row.at) = if is_dead { (Phase::Dead, now) } else { (Phase::Delayed, now + delay_ms) };
         });
-        self.attach(
-            Key::Error(slot),
-            row.id,
-            &error.as_bytes()[..error.floor_char_boundary(ERROR_BYTES_MAX)],
-        );
+        self.note_error(slot, row.id, error);
         if row.phase == Phase::Dead || row.at > now + COPY_AFTER_MS {
             self.stage_copy(slot);
         }
@@ -231,6 +232,10 @@ impl<O> Queue<O> {
         } else {
             &mut self.attempts.failed
         }) += 1;
+    }
+
+    pub(super) fn note_error(&mut self, slot: Slot, id: u64, error: &str) {
+        self.attach(Key::Error(slot), id, &error.as_bytes()[..error.floor_char_boundary(ERROR_BYTES_MAX)]);
     }
 
     fn give_back(&mut self, now: i64, slot: Slot, delay_ms: i64) {

@@ -75,12 +75,15 @@ pub(super) struct Source {
     pub(super) cursor: Cursor,
     /// Whether its topic exists, as far as known.
     pub(super) is_live: bool,
+    is_fetching: bool,
     retention_ms: Option<i64>,
     page: VecDeque<SourceRecord>,
     after_page: Position,
     /// The timestamp of the next record, if there is one.
     pub(super) next_timestamp: Option<i64>,
     pub(super) end: Offset,
+    /// An end that the cursor has not reached, and when that was first seen.
+    seen: Option<(Offset, i64)>,
     /// Until when a fetch counts in `bytes`.
     reserved_until: Option<i64>,
 }
@@ -92,11 +95,13 @@ impl Source {
         Self {
             cursor,
             is_live: false,
+            is_fetching: false,
             retention_ms: None,
             page,
             after_page,
             next_timestamp: None,
             end,
+            seen: None,
             reserved_until: None,
         }
     }
@@ -106,32 +111,61 @@ impl Source {
         if self.is_live && offset >= 0 { (self.end.get() - offset).max(0) } else { 0 }
     }
 
+    /// Retention does not believe a timestamp from the future, so it also counts how long a record is known to have been there.
     fn is_expiring(&self, now: i64) -> bool {
-        self.next_timestamp
-            .zip(self.retention_ms)
-            .is_some_and(|(time, keep)| now.saturating_sub(time) >= keep / 2)
+        let Some((timestamp, keep)) = self.next_timestamp.zip(self.retention_ms) else { return false };
+        let has_waited = |(end, since)| self.cursor.position.offset < end && now - since >= keep / 5 * 2;
+        now.saturating_sub(timestamp) >= keep / 2 || self.seen.is_some_and(has_waited)
+    }
+
+    fn watch_end(&mut self, now: i64) {
+        if self.seen.is_none_or(|(end, _)| end <= self.cursor.position.offset) {
+            self.seen = (self.unread() > 0).then_some((self.end, now));
+        }
     }
 }
 
 impl Sources {
-    /// Begins to read those of these partitions that are new or were deleted.
-    pub(super) fn extend(&mut self, partitions: Vec<SourcePartition>) {
-        let known: BTreeMap<_, _> =
+    /// Reads exactly these partitions from now on. The others are deleted.
+    pub(super) fn follow(&mut self, now: i64, partitions: Vec<SourcePartition>) {
+        let mut missing: BTreeMap<_, _> =
             self.all.iter().map(|(index, one)| (one.cursor.partition, *index)).collect();
         for SourcePartition { topic, partition, start, retention_ms } in partitions {
-            let index = known.get(&partition).copied().unwrap_or_else(|| {
+            let index = missing.remove(&partition).unwrap_or_else(|| {
                 let index = self.all.last_key_value().map_or(0, |(last, _)| last + 1);
-                self.all
-                    .insert(index, Source::new(Cursor { topic, partition, position: start, lost: (0, 0) }));
+                let cursor = Cursor { topic, partition, position: start, lost: (0, 0), stranded: (0, 0) };
+                self.all.insert(index, Source::new(cursor));
                 self.moved.insert(index);
                 index
             });
             let source = self.source(index);
             source.retention_ms = retention_ms;
-            if !std::mem::replace(&mut source.is_live, true) {
+            let was_stranded = std::mem::take(&mut source.cursor.stranded) != (0, 0);
+            if !std::mem::replace(&mut source.is_live, true) && !source.is_fetching {
                 self.unknown.push(index);
             }
+            self.moved.extend(was_stranded.then_some(index));
         }
+        missing.into_values().for_each(|index| self.deleted(now, index));
+    }
+
+    fn deleted(&mut self, now: i64, index: SourceIndex) {
+        let source = self.source(index);
+        let unread = source.unread();
+        if !std::mem::take(&mut source.is_live) {
+            return;
+        }
+        source.next_timestamp = None;
+        let page = std::mem::take(&mut source.page);
+        if unread > 0 {
+            source.cursor.stranded = (unread, now);
+            self.moved.insert(index);
+        }
+        self.bytes -= page.iter().map(size).sum::<usize>();
+        self.paged.retain(|other| *other != index);
+        self.behind.retain(|other| *other != index);
+        self.unknown.retain(|other| *other != index);
+        self.expiring.remove(&index);
     }
 
     /// The next fetch and its size. Each live source without a page has one under way, or is in `behind`.
@@ -142,6 +176,7 @@ impl Sources {
         has_room: bool,
     ) -> Option<(SourceIndex, usize)> {
         if let Some(index) = self.unknown.pop() {
+            self.source(index).is_fetching = true;
             // Without demand only the next record's timestamp is of interest.
             return Some((index, if has_demand && self.bytes < PAGES_BYTES { FETCH_BYTES } else { 1 }));
         }
@@ -150,7 +185,8 @@ impl Sources {
         }
         let at = self.behind.iter().position(|index| has_demand || self.expiring.contains(index))?;
         let index = self.behind.remove(at)?;
-        self.source(index).reserved_until = Some(now + 1000);
+        let source = self.source(index);
+        (source.is_fetching, source.reserved_until) = (true, Some(now + 1000));
         self.bytes += FETCH_BYTES;
         Some((index, FETCH_BYTES))
     }
@@ -161,8 +197,9 @@ impl Sources {
         let has_room = was_reserved || self.bytes < PAGES_BYTES;
         let source = self.source(index);
         let before = source.cursor.position;
-        source.next_timestamp = None;
+        (source.is_fetching, source.next_timestamp) = (false, None);
         match fetched {
+            _ if !source.is_live => return,
             Fetched::Page { records, next, end } => {
                 source.end = end;
                 source.next_timestamp = records.first().map(|first| first.timestamp);
@@ -182,7 +219,7 @@ impl Sources {
             Fetched::TruncatedTo(offset) => {
                 source.cursor.position = Position { offset, ..Position::EARLIEST }
             }
-            Fetched::Deleted => source.is_live = false,
+            Fetched::Deleted => return self.deleted(now, index),
         }
         let (has_moved, bytes) =
             (source.cursor.position != before, source.page.iter().map(size).sum::<usize>());
@@ -226,6 +263,7 @@ impl Sources {
             if source.reserved_until.take_if(|until| *until <= now).is_some() {
                 self.bytes -= FETCH_BYTES;
             }
+            source.watch_end(now);
             if source.is_live && source.is_expiring(now) {
                 self.expiring.insert(*index);
             } else if !has_demand && !source.page.is_empty() {
@@ -237,6 +275,7 @@ impl Sources {
     }
 
     fn enqueue(&mut self, now: i64, index: SourceIndex) {
+        self.source(index).watch_end(now);
         let source = &self.all[&index];
         if source.is_expiring(now) {
             self.expiring.insert(index);
@@ -247,7 +286,7 @@ impl Sources {
             self.paged.push_back(index);
         } else if source.next_timestamp.is_some() {
             self.behind.push_back(index);
-        } else if source.is_live {
+        } else {
             self.unknown.push(index);
         }
     }

@@ -150,7 +150,7 @@ impl Table {
     }
 
     /// Whether a job's last attempt follows an expired lease. A job that crashes its worker fails all that ran with it, so these
-    /// are leased one at a time, each until its first extension.
+    /// are leased one at a time.
     pub(super) fn is_suspect(&self, row: &Row) -> bool {
         row.cause == Cause::LeaseExpired && i64::from(row.failures) + 1 >= self.policy.max_attempts
     }

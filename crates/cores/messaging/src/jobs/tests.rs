@@ -209,6 +209,17 @@ fn long_jobs_of_a_crashed_worker_run_together_again() {
         assert!(bench.receive(3).is_empty());
         bench.settle(lease, Settlement::Extend { lease_ms: None });
     }
+    // One of them crashes the worker again, and it is unknown which.
+    for _ in 0..2 {
+        bench.now += 40_000;
+        bench.run();
+    }
+    let [lease] = &bench.receive(3)[..] else { panic!("not alone") };
+    bench.settle(lease, Settlement::Extend { lease_ms: None });
+    assert!(bench.receive(3).is_empty());
+    bench.now += 40_000;
+    bench.run();
+    assert_eq!(bench.queue.status(Timestamp(bench.now)).jobs, [2, 0, 0, 0, 1]);
 }
 
 #[test]
@@ -234,6 +245,27 @@ fn a_dead_or_long_delayed_job_is_copied_before_its_reply() {
     bench.run();
     let copied: Vec<_> = bench.queue.list(None, None, 0, 3).iter().map(|job| job.copy.is_some()).collect();
     assert_eq!(copied, [true, true, false]);
+}
+
+#[test]
+fn a_record_from_the_future_is_copied_before_retention_deletes_it() {
+    let mut bench = Bench::new(QueuePolicy::default(), vec![0; 2]);
+    // The records' timestamp is 0.
+    bench.now = -1_000_000;
+    bench.reload();
+    let start = Position::EARLIEST;
+    bench.queue.follow(vec![SourcePartition {
+        topic: "in".into(),
+        partition: SOURCE,
+        start,
+        retention_ms: Some(100_000),
+    }]);
+    for copies in [0, 0, 2] {
+        bench.queue.tick(Timestamp(bench.now));
+        bench.run();
+        assert_eq!(bench.queue.list(None, None, 0, 2).iter().filter_map(|job| job.copy).count(), copies);
+        bench.now += 25_000;
+    }
 }
 
 #[test]
@@ -276,7 +308,7 @@ proptest! {
                 (5, Some(lease)) => bench.settle(&lease, Settlement::Extend { lease_ms: None }),
                 (6, Some(lease)) => bench.settle(&lease, Settlement::Release { delay_ms: 10 }),
                 (7, _) => bench.end_transaction(Ok(())),
-                (8, _) => bench.end_transaction(Err([Abort::Unavailable, Abort::Refused("why")][pick.index(2)])),
+                (8, _) => bench.end_transaction(Err([Abort::Unavailable("why"), Abort::Refused("why")][pick.index(2)])),
                 (9, _) => bench.append(false),
                 (10, _) => bench.now += pick.index(40_000) as i64,
                 (11, _) => bench.reload(),

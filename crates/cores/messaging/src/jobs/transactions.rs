@@ -39,8 +39,8 @@ pub struct Transaction<O> {
 pub enum Abort<'a> {
     /// An output was refused, with this error.
     Refused(&'a str),
-    /// The same outputs may succeed later.
-    Unavailable,
+    /// The same outputs may succeed later. The job shows this error meanwhile.
+    Unavailable(&'a str),
 }
 
 pub(super) struct Transactions<O> {
@@ -195,8 +195,10 @@ impl<O> Queue<O> {
                 }
                 Outcome::OutputRefused
             }
-            Abort::Unavailable => {
-                self.transactions.stalled.insert(slot);
+            Abort::Unavailable(error) => {
+                if self.transactions.stalled.insert(slot) {
+                    self.note_error(slot, receipt.id, error);
+                }
                 if self.table.get(slot).is_some_and(|row| row.phase == Phase::Leased) {
                     self.change(slot, |row| (row.at, row.is_excused) = (row.at.max(until), is_leased));
                 }

@@ -13,13 +13,28 @@ use crate::{
 
 /// The characters of an error or a key that are shown.
 const SHOWN_MAX: usize = 200;
+/// Begins the error that a queue gives such a job.
+const UNSTORED: &str = "an output cannot be stored yet";
 
 pub(super) fn all(case: &Case<'_>, queue: &Queue, status: &QueueStatus) -> Vec<Draft> {
     held_keys(case, queue)
         .into_iter()
+        .chain(unstored(case, queue))
         .chain(failing(case, queue, status))
         .chain(dead(case, queue, status))
         .collect()
+}
+
+/// Jobs that have succeeded, and whose outputs wait for a partition or a coordinator.
+fn unstored(case: &Case<'_>, queue: &Queue) -> Option<Draft> {
+    let is_waiting =
+        |job: &&JobDescription| job.state() == JobState::Running && job.last_error.starts_with(UNSTORED);
+    let errors = by_error(&queue.sample.iter().filter(is_waiting).collect::<Vec<_>>());
+    let message = format!("Jobs of queue {} cannot finish: {}.", case.name, errors.first()?.0);
+    let remedy = "Bring that partition or coordinator back. The workers then store their results, and no attempt is lost.";
+    let draft = Draft::new(Cause::JobsFailing, Severity::Critical, message)
+        .evidence(errors.iter().map(|(error, jobs)| format!("{} with \"{error}\"", many(jobs.len(), "job"))));
+    Some(draft.remedy(remedy, [case.command("cluster health").finish()]))
 }
 
 fn failing(case: &Case<'_>, queue: &Queue, status: &QueueStatus) -> Option<Draft> {
