@@ -238,6 +238,9 @@ fn a_cluster_goes_on_from_one_controller() -> Result<()> {
     await_http(&cluster, "/metrics", "semel_logs_set_aside 1")?;
     load.await_more(10, LIMIT * 2)?;
     ensure!(folders(&cluster, "missed")? == ["stray"]);
+    // That log could be the state of a queue.
+    let refused = cluster.semel(30, &["queue", "create", "q", "--topic", "lists-0"])?;
+    ensure!(refused.stderr.contains("stray logs"), "{refused:?}");
     cluster.stop_broker(0)?;
     cluster.start_broker(0)?;
     ensure!(Conn::open(cluster.kafka())?.init_producer_id()?.id > given.id + 1000);

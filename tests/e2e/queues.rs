@@ -2,6 +2,7 @@
 
 mod cluster;
 mod ordinary;
+mod recovery;
 mod refusals;
 mod retention;
 

@@ -54,7 +54,8 @@ fn bad_requests_are_refused_whole_and_the_state_is_the_brokers() -> Result<()> {
 #[test]
 fn outputs_are_written_with_the_workers_rights_and_a_lease_outlives_its_login() -> Result<()> {
     let mut secured = Secured::start(&[])?;
-    secured.add_users(&["worker"])?;
+    secured.add_users(&["worker", "reader"])?;
+    secured.grant("reader", &["READ group:q", "READ topic:out"])?;
     secured.grant("worker", &["READ group:q", "READ topic:*", "WRITE topic:out"])?;
     let Nodes::One(node) = &secured.nodes else { unreachable!("it is one node") };
     let log_in = |user| -> Result<Stubs> {
@@ -70,6 +71,9 @@ fn outputs_are_written_with_the_workers_rights_and_a_lease_outlives_its_login() 
     let outcomes =
         again.ack_with(&jobs, |job| vec![record(if *job == jobs[0] { "out" } else { "ledger" }, "x")])?;
     ensure!(outcomes == [Outcome::Applied, Outcome::OutputRefused], "{outcomes:?}");
+    Queue { stubs: admin, name: "q".into() }.put(reading("out"))?;
+    let reader = Queue { stubs: log_in("reader")?, name: "q".into() };
+    refused(reader.receive(1, 0), Code::PermissionDenied, "topic")?;
     let fetch = serde_json::json!({"topic": "__queue.q", "stop_at_end": true});
     let fetched = secured.broker()?.ask(&secured.identity("worker")?, "LogService/Fetch", &fetch);
     ensure!(

@@ -133,5 +133,9 @@ fn a_backlog_is_lost_while_its_topic_is_deleted_and_kept_while_that_is_only_remo
     ensure!(queue.receive(10, 0)?.is_empty() && queue.status()?.lost == 0);
     queue.put(reading("in"))?;
     queue.finish(&queue.take(4)?)?;
-    check_outputs(&stubs, "out", 0..6)
+    publish(&stubs, "other", 100..101)?;
+    queue.put(Policy { skip_existing: Some(true), ..reading("other") })?;
+    publish(&stubs, "other", 6..7)?;
+    queue.finish(&queue.take(1)?)?;
+    check_outputs(&stubs, "out", 0..7)
 }

@@ -49,8 +49,6 @@ pub use inspection::Inspection;
 pub use log_dirs::LogDirAdmin;
 pub use operations::Operations;
 pub use quotas::{Announced, QuotaKind, Quotas};
-#[doc(hidden)]
-pub use records::queue_log::QueueLog;
 pub use records::{
     Records, TopicRef,
     fetch::{Fetch, FetchOptions, FetchPosition, Fetched},
@@ -75,3 +73,5 @@ pub use shares::{
 };
 #[doc(hidden)]
 pub use threads::{CLIENT_THREADS, ClientThreads, ThreadPermit};
+#[doc(hidden)]
+pub use {admin::queues::QueueChange, records::queue_log::QueueLog};

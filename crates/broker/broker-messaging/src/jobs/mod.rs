@@ -14,6 +14,7 @@ mod messages;
 mod metrics;
 mod owner;
 mod reader;
+mod recovery;
 mod work;
 
 use std::{sync::Arc, time::Duration};
@@ -22,7 +23,7 @@ use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream};
 use semel_acl::{Operation, Resource};
 use semel_broker_grpc::{Gate, stopping};
 use semel_broker_health::FORWARDED;
-use semel_broker_ops::QuotaKind;
+use semel_broker_ops::{QueueChange, QuotaKind};
 use semel_metadata::{
     ClusterImage, Topic,
     queue::{self, QueuePolicy},
@@ -63,6 +64,15 @@ const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
 type Client = JobServiceClient<Channel>;
 pub(crate) type Answer<'a, T> = BoxFuture<'a, Result<T, Error>>;
 
+/// What a call does at a queue's owner.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Receive,
+    /// It reads or changes jobs, and waits for none.
+    Manage,
+    Describe,
+}
+
 /// The calls of JobService, for one caller.
 pub struct Jobs {
     gate: Arc<Gate<Node>>,
@@ -95,7 +105,7 @@ impl Jobs {
                 async move { owner.receive(request).await }.boxed()
             };
             let closed = self.gate.closed();
-            let received = self.at_owner(state, Traffic::Polls, wait + TIMEOUT, &local, &remote);
+            let received = self.at_owner(state, Purpose::Receive, wait + TIMEOUT, &local, &remote);
             closed.run_until_cancelled(received).await.unwrap_or_else(|| Err(stopping().to_grpc()))
         })
     }
@@ -108,7 +118,7 @@ impl Jobs {
                 |owner: Arc<Owner>| async move { work::settle(&self.call, &owner, request).await }.boxed();
             let remote =
                 |mut owner: Client| async move { owner.settle(self.forward(request.clone())).await }.boxed();
-            self.at_owner(state, Traffic::Jobs, TIMEOUT, &local, &remote).await
+            self.at_owner(state, Purpose::Manage, TIMEOUT, &local, &remote).await
         })
     }
 
@@ -121,7 +131,7 @@ impl Jobs {
             let remote = |mut owner: Client| {
                 async move { owner.list_jobs(self.forward(request.clone())).await }.boxed()
             };
-            self.at_owner(state, Traffic::Jobs, TIMEOUT, &local, &remote).await
+            self.at_owner(state, Purpose::Manage, TIMEOUT, &local, &remote).await
         })
     }
 
@@ -137,7 +147,7 @@ impl Jobs {
             };
             let remote =
                 |mut owner: Client| async move { owner.redrive(self.forward(request.clone())).await }.boxed();
-            self.at_owner(state, Traffic::Jobs, TIMEOUT, &local, &remote).await
+            self.at_owner(state, Purpose::Manage, TIMEOUT, &local, &remote).await
         })
     }
 
@@ -153,7 +163,7 @@ impl Jobs {
             };
             let remote =
                 |mut owner: Client| async move { owner.discard(self.forward(request.clone())).await }.boxed();
-            self.at_owner(state, Traffic::Jobs, TIMEOUT, &local, &remote).await
+            self.at_owner(state, Purpose::Manage, TIMEOUT, &local, &remote).await
         })
     }
 
@@ -252,7 +262,6 @@ impl Jobs {
         let new = QueuePolicy { creator: call.context.principal.to_string(), ..QueuePolicy::default() };
         let before = current.as_ref().unwrap_or(&new);
         let policy = messages::merged(before, asked)?;
-        // The jobs of a topic that is removed stay, and workers no longer need a right to it.
         before.topics.iter().try_for_each(|topic| rights.require(Operation::Read, Resource::topic(topic)))?;
         if mode == Mode::Create && current.is_some() && policy != *before {
             let (has, wants) = (before.to_string(), policy.to_string());
@@ -278,12 +287,15 @@ impl Jobs {
             }
         }
         if policy != *before {
-            call.node
-                .ops
-                .admin
-                .put_queue(&call.context, name, &policy, current.is_none())
-                .await
-                .map_err(|failure| failure.to_grpc())?;
+            let change = match current {
+                Some(_) => QueueChange::Alter,
+                None if recovery::check_new(call, &image, name, policy.skip_existing).await? => {
+                    QueueChange::Adopt
+                }
+                None => QueueChange::Create,
+            };
+            let put = call.node.ops.admin.put_queue(&call.context, name, &policy, change);
+            put.await.map_err(|failure| failure.to_grpc())?;
         }
         Ok((policy, current.is_none()))
     }
@@ -303,7 +315,7 @@ impl Jobs {
             }
             .boxed()
         };
-        self.at_owner(partition, Traffic::Jobs, DESCRIBE_TIMEOUT, &local, &remote).await.unwrap_or_else(
+        self.at_owner(partition, Purpose::Describe, DESCRIBE_TIMEOUT, &local, &remote).await.unwrap_or_else(
             |error| jobs::Queue {
                 name: name.to_owned(),
                 policy: QueuePolicy::of(state).as_ref().map(messages::policy),
@@ -333,16 +345,24 @@ impl Jobs {
         Ok(queue::partition_of(state))
     }
 
+    /// The jobs of a topic stay when it is removed from their queue, and only the owner knows of them.
+    fn check_removed_topics(&self, owner: &Owner) -> Result<(), Error> {
+        let (rights, topics) =
+            (self.call.rights(), owner.with(|serving| serving.queue.removed_topics().clone())?);
+        Ok(topics.iter().try_for_each(|topic| rights.require(Operation::Read, Resource::topic(topic)))?)
+    }
+
     /// Runs a call here or at another broker, and again if the queue moves.
     async fn at_owner<'a, T>(
         &'a self,
         state: TopicPartition,
-        traffic: Traffic,
+        purpose: Purpose,
         timeout: Duration,
         local: &(dyn Fn(Arc<Owner>) -> Answer<'a, T> + Sync),
         remote: &(dyn Fn(Client) -> BoxFuture<'a, Result<Response<T>, Status>> + Sync),
     ) -> Result<T, Error> {
         let Call { node, context, .. } = &self.call;
+        let traffic = if purpose == Purpose::Receive { Traffic::Polls } else { Traffic::Jobs };
         // Only calls that wait for jobs count, so that a user who has too many can still settle.
         let _permit = self
             .owners
@@ -360,7 +380,11 @@ impl Jobs {
             let leader = image.partition(state).ok_or_else(|| not_found("the queue was deleted"))?.leader;
             drop(image);
             if leader == Some(node.ops.cluster.broker_id()) {
-                return local(self.owners.get(state.topic)?).await;
+                let owner = self.owners.get(state.topic)?;
+                if purpose != Purpose::Describe {
+                    self.check_removed_topics(&owner)?;
+                }
+                return local(owner).await;
             }
             if self.is_forwarded {
                 return Err(moved());

@@ -198,7 +198,7 @@ impl Reader {
         Ok(Offset(high))
     }
 
-    async fn start(&self, partition: TopicPartition) -> Result<Offset, Error> {
+    pub(super) async fn start(&self, partition: TopicPartition) -> Result<Offset, Error> {
         let start =
             self.list_offset(partition, list_offsets_request::Position::Earliest, Isolation::ReadCommitted);
         Ok(start.await?.offset)

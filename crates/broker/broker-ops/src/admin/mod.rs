@@ -6,7 +6,7 @@ pub(crate) mod configs;
 mod dead_letters;
 mod loggers;
 mod mirrors;
-mod queues;
+pub(crate) mod queues;
 pub(crate) mod replicas;
 pub(crate) mod topics;
 mod trash;

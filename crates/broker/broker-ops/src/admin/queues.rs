@@ -12,7 +12,7 @@ use semel_metadata::{
     config::topic::{MIN_INSYNC_REPLICAS, SEMEL_QUEUE_POLICY},
     min_isr,
     queue::{self, FIXED_SETTINGS, QueuePolicy},
-    retention, version,
+    version,
 };
 use semel_proto::{
     internal::v1::{self as internal, alter_configs_request, delete_topics_request},
@@ -32,6 +32,17 @@ const FREE_SETTINGS: [&str; 4] = [
     "semel.auto.reassign",
 ];
 
+/// What is done to a queue's state topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum QueueChange {
+    /// It is created.
+    Create,
+    /// It has lost its settings in a metadata recovery, and gets them again.
+    Adopt,
+    /// It gets another policy.
+    Alter,
+}
+
 #[doc(hidden)]
 impl Admin {
     /// Creates a queue, or gives one that exists this policy. Errors: TOPIC_ALREADY_EXISTS if another call has just created it.
@@ -40,12 +51,13 @@ impl Admin {
         context: &'a RequestContext,
         name: &'a str,
         policy: &'a QueuePolicy,
-        is_new: bool,
+        change: QueueChange,
     ) -> BoxFuture<'a, Result<(), Failure>> {
         Box::pin(async move {
             let (image, rights) = (self.membership.metadata.image(), self.access.of(context));
             let state =
                 queue::state_topic(name).map_err(|why| Failure::new(ErrorCode::InvalidRequest, why))?;
+            let is_new = change != QueueChange::Alter;
             if is_new {
                 rights.require_unless(Operation::Create, Operation::Create, Resource::topic(name))?;
             } else {
@@ -68,10 +80,7 @@ impl Admin {
                     topic.configs.extend(settings);
                     self.create_state_topic(context, topic).await?;
                 }
-                // A metadata recovery may have kept the topic and lost its settings.
-                Some(topic)
-                    if !is_new || retention::without_policy(&image).any(|lost| lost.id == topic.id) =>
-                {
+                Some(topic) if change != QueueChange::Create => {
                     self.set_state_topic(context, topic, settings).await?;
                 }
                 Some(_) => {

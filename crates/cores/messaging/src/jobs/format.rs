@@ -3,7 +3,7 @@
 //! ```text
 //! key      kind: u8 | number: u32
 //! cursor   0 | topic id: 16 bytes | partition: i32 | offset: i64 | leader epoch: i32 | lost: i64 | lost at: i64
-//!            | stranded: i64 | stranded at: i64 | topic name
+//!            | stranded: i64 | stranded at: i64 | removed: u8 | topic name
 //! row      0 | id: u64 | source: u32 | offset: i64 | timestamp: i64 | key hash: u64 | bytes: u32 | failures: u16 | lease: u16
 //!            | phase: u8 | cause: u8 | at: i64
 //! copy     id: u64 | the record
@@ -55,6 +55,8 @@ pub(super) struct Cursor {
     pub(super) lost: (i64, i64),
     /// The same for those that were unread when the topic was deleted, until it is restored.
     pub(super) stranded: (i64, i64),
+    /// Whether the topic was removed from the queue.
+    pub(super) is_removed: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -163,18 +165,20 @@ impl Cursor {
             bytes.put_i64(count);
             bytes.put_i64(time);
         }
+        bytes.put_u8(self.is_removed.into());
         bytes.put_slice(self.topic.as_bytes());
         bytes.into()
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        let mut rest = bytes.strip_prefix(&[VERSION]).filter(|rest| rest.len() > 64)?;
+        let mut rest = bytes.strip_prefix(&[VERSION]).filter(|rest| rest.len() > 65)?;
         let topic = TopicId::from_bytes(rest.get_u128().to_be_bytes());
         Some(Self {
             partition: TopicPartition { topic, partition: PartitionIndex(rest.get_i32()) },
             position: Position { offset: Offset(rest.get_i64()), leader_epoch: LeaderEpoch(rest.get_i32()) },
             lost: (rest.get_i64(), rest.get_i64()),
             stranded: (rest.get_i64(), rest.get_i64()),
+            is_removed: rest.get_u8() != 0,
             topic: str::from_utf8(rest).ok()?.to_owned(),
         })
     }

@@ -49,9 +49,9 @@ impl Loader {
         self.position = self.position.max(offset);
     }
 
-    /// Whether the queue has begun to read a topic of this name.
+    /// Whether the queue has begun to read a topic of this name, and that was not removed since.
     pub fn has_read(&self, topic: &str) -> bool {
-        self.cursors.values().any(|cursor| cursor.topic == topic)
+        self.cursors.values().any(|cursor| cursor.topic == topic && !cursor.is_removed)
     }
 
     /// The queue, which reads no source yet. `may_return` tells whether a topic exists, or can be restored.
@@ -85,7 +85,9 @@ impl Loader {
         for (index, cursor) in &self.cursors {
             let topic = cursor.partition.topic;
             if used.contains(index) || newest[&cursor.topic] == topic || may_return(topic) {
-                sources.all.insert(*index, Source::new(cursor.clone()));
+                let is_removed = cursor.is_removed || !policy.topics.contains(&cursor.topic);
+                sources.moved.extend((is_removed != cursor.is_removed).then_some(*index));
+                sources.all.insert(*index, Source::new(Cursor { is_removed, ..cursor.clone() }));
             } else {
                 freed.insert(Key::Cursor(*index));
             }
@@ -95,6 +97,7 @@ impl Loader {
         let next_id = last_id.max(now.unsigned_abs() << 20) + 1 + random.below(1 << 30);
         let mut queue = Queue::new(Table::new(policy, self.rows), sources, now, next_id, random);
         queue.staged.keys = freed;
+        queue.find_removed_topics();
         queue
     }
 

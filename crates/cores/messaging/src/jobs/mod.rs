@@ -24,7 +24,7 @@ mod tests;
 mod transactions;
 mod writes;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use semel_metadata::queue::QueuePolicy;
 use semel_model::{Offset, SplitMix64, Timestamp, TopicPartition};
@@ -70,6 +70,7 @@ pub struct Queue<O> {
     /// Those that can be sent.
     replies: Vec<Reply>,
     attempts: Attempts,
+    removed_topics: BTreeSet<String>,
     next_id: u64,
     random: SplitMix64,
     /// When a worker last called.
@@ -117,6 +118,7 @@ impl<O> Queue<O> {
             transactions: Transactions::default(),
             replies: Vec::new(),
             attempts: Attempts::default(),
+            removed_topics: BTreeSet::new(),
             next_id,
             random,
             called_at: now,
@@ -130,6 +132,11 @@ impl<O> Queue<O> {
     /// The policy with which it was loaded.
     pub const fn policy(&self) -> &QueuePolicy {
         &self.table.policy
+    }
+
+    /// The topics that are no longer in the policy, and of which it still had jobs at the last tick.
+    pub const fn removed_topics(&self) -> &BTreeSet<String> {
+        &self.removed_topics
     }
 
     /// Takes the partitions that its topics have now.
@@ -157,6 +164,9 @@ impl<O> Queue<O> {
     pub fn tick(&mut self, now: Timestamp) {
         let has_demand = self.has_demand(now.get());
         self.sources.tick(now.get(), has_demand);
+        if !self.removed_topics.is_empty() {
+            self.find_removed_topics();
+        }
         if !has_demand {
             let copied = |(_, slot): &(u64, Slot)| self.table.get(*slot)?.copy.get().map(|_| *slot);
             let slots: Vec<_> = self.table.deliverable.iter().filter_map(copied).collect();
@@ -209,6 +219,16 @@ impl<O> Queue<O> {
     /// Without memory it admits no record, and keeps none that it can copy.
     pub const fn set_out_of_memory(&mut self, is_out: bool) {
         self.is_out_of_memory = is_out;
+    }
+
+    fn find_removed_topics(&mut self) {
+        let used: BTreeSet<_> = self.table.iter().fold(BTreeSet::new(), |mut used, (_, row)| {
+            used.insert(row.source);
+            used
+        });
+        let topics = used.iter().filter_map(|index| Some(&self.sources.all.get(index)?.cursor.topic));
+        self.removed_topics =
+            topics.filter(|topic| !self.table.policy.topics.contains(topic)).cloned().collect();
     }
 
     fn has_demand(&self, now: i64) -> bool {

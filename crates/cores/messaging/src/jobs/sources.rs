@@ -19,7 +19,7 @@ pub struct SourcePartition {
     pub topic: String,
     /// Its topic's id, and its index.
     pub partition: TopicPartition,
-    /// Where to begin if the queue has no cursor for it.
+    /// Where to begin if the queue has no cursor for it. One that was removed goes on there too, unless this is the earliest.
     pub start: Position,
     /// `retention.ms`, if records expire.
     pub retention_ms: Option<i64>,
@@ -133,7 +133,14 @@ impl Sources {
         for SourcePartition { topic, partition, start, retention_ms } in partitions {
             let index = missing.remove(&partition).unwrap_or_else(|| {
                 let index = self.all.last_key_value().map_or(0, |(last, _)| last + 1);
-                let cursor = Cursor { topic, partition, position: start, lost: (0, 0), stranded: (0, 0) };
+                let cursor = Cursor {
+                    topic,
+                    partition,
+                    position: start,
+                    lost: (0, 0),
+                    stranded: (0, 0),
+                    is_removed: false,
+                };
                 self.all.insert(index, Source::new(cursor));
                 self.moved.insert(index);
                 index
@@ -141,10 +148,14 @@ impl Sources {
             let source = self.source(index);
             source.retention_ms = retention_ms;
             let was_stranded = std::mem::take(&mut source.cursor.stranded) != (0, 0);
+            let was_removed = std::mem::take(&mut source.cursor.is_removed);
+            if was_removed && start != Position::EARLIEST {
+                source.cursor.position = start;
+            }
             if !std::mem::replace(&mut source.is_live, true) && !source.is_fetching {
                 self.unknown.push(index);
             }
-            self.moved.extend(was_stranded.then_some(index));
+            self.moved.extend((was_stranded || was_removed).then_some(index));
         }
         missing.into_values().for_each(|index| self.deleted(now, index));
     }
