@@ -3,10 +3,12 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
+use semel_tests::cluster::Cluster;
 use semel_tests::programs::Programs;
 use semel_tests::{tools, wait};
 
 use super::{LIMIT, Queue, check_outputs, publish, reading, start};
+use crate::lost_metadata::{recover, restore};
 use crate::messaging::stubs::Stubs;
 
 #[test]
@@ -28,4 +30,27 @@ fn a_queue_that_is_created_again_after_an_import_keeps_its_jobs() -> Result<()> 
     queue.finish(&queue.take(2)?)?;
     ensure!(queue.counts()? == [0; 5]);
     check_outputs(&stubs, "out", 0..3)
+}
+
+#[test]
+fn a_deleted_queue_that_older_metadata_brings_back_does_not_repeat_its_successors_jobs() -> Result<()> {
+    let mut cluster = Cluster::of(1, 1, &[])?;
+    let stubs = Stubs::new(cluster.grpc_of(0), None)?;
+    stubs.create("in", (1, 1), &[])?;
+    let (queue, backup) = (Queue::create(&stubs, "q", reading("in"))?, cluster.path("backup.log"));
+    fs::copy(cluster.path("c1/raft.log"), &backup)?;
+    cluster.semel(30, &["queue", "delete", "q", "--yes"])?.ok()?;
+    queue.put(reading("in"))?;
+    publish(&stubs, "in", 0..1)?;
+    queue.ack_with(&queue.take(1)?, |_| Vec::new())?;
+    cluster.stop_broker(0)?;
+    restore(&mut cluster, &backup)?;
+    recover(&cluster, 1, &["--accept-loss"])?.ok()?;
+    cluster.start_controller(0)?;
+    cluster.start_broker(0)?;
+    wait::until("the refusal", LIMIT, || {
+        let Ok(described) = queue.describe() else { return Ok(None) };
+        ensure!(described.status.is_none(), "{described:?}");
+        Ok(described.error.filter(|error| error.message.contains("stray log")).map(drop))
+    })
 }

@@ -56,7 +56,7 @@ use semel_proto::v1;
 use tonic::codegen::http;
 
 use self::{
-    requests::parameters,
+    requests::{json_input, parameters},
     stand_ins::{
         Budget, Error, GroupPosition, Permit, Principal, RestoreArgs, Result, TelemetryConfig, caller, error,
         failure, grpc, output, part, problem, quoted, schemas,

@@ -3,6 +3,8 @@
 #[allow(dead_code)]
 #[path = "../../../crates/broker/broker-rest/src/batch.rs"]
 mod batch;
+#[path = "../../../crates/broker/broker-rest/src/json_input.rs"]
+pub(crate) mod json_input;
 #[allow(dead_code, unreachable_pub)]
 #[path = "../../../crates/chassis/transport/src/grpc/admission/messages.rs"]
 pub(crate) mod messages;

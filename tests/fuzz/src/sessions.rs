@@ -9,6 +9,8 @@ mod cookies;
 #[allow(dead_code)]
 #[path = "../../../crates/tools/console/src/records/cursor.rs"]
 mod cursor;
+#[path = "../../../crates/broker/broker-rest/src/event_id.rs"]
+mod event_id;
 #[allow(dead_code)]
 #[path = "../../../crates/chassis/transport/src/grpc/admission/gzip.rs"]
 mod gzip;
@@ -74,10 +76,12 @@ fn accept(data: &[u8]) -> Option<()> {
 }
 
 fn last_event_id(data: &[u8]) -> Option<()> {
-    let resume = |id: &[u8]| headers::resumed_offset(&header_map(&[("last-event-id", id)])?).ok()?;
-    let next = resume(data)?;
-    assert!(next >= 0);
-    assert_eq!(resume((next - 1).to_string().as_bytes()), Some(next));
+    let none = crate::parameters::Parameters::parse("", &[]).ok()?;
+    let resume =
+        |id: &[u8]| event_id::EventId::of_request(&header_map(&[("last-event-id", id)])?, &none).ok()?;
+    let id = resume(data)?;
+    assert!(id.next_offsets.iter().all(|offset| *offset >= 0));
+    assert_eq!(resume(id.to_string().as_bytes()), Some(id));
     Some(())
 }
 

@@ -71,6 +71,10 @@ pub(crate) mod problem {
             Self
         }
 
+        pub(crate) fn with_header(self, _name: hyper::header::HeaderName, _value: &str) -> Self {
+            self
+        }
+
         pub(crate) fn with<T>(self, _name: &str, _value: T) -> Self {
             self
         }

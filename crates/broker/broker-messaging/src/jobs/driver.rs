@@ -116,6 +116,7 @@ async fn load(owner: &Owner) -> Result<(QueueLog, Queue<Arc<Outputs>>), Error> {
         })
         .await?;
     }
+    log.check_not_superseded().map_err(|failure| failure.to_grpc())?;
     let image = node.image();
     let policy = policy_of(owner, &image).ok_or_else(moved)?;
     let mut sources = sources_of(owner, &image, &policy);
@@ -286,6 +287,7 @@ impl<'a> Driver<'a> {
         if !self.log.is_current() {
             return Err(moved());
         }
+        self.log.check_not_superseded().map_err(|failure| failure.to_grpc())?;
         let (status, attempts) = owner.with(|Serving { queue, .. }| {
             queue.tick(now);
             (queue.status(now), queue.take_attempts())

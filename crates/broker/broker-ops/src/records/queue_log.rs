@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use semel_access::Rights;
-use semel_acl::{CLUSTER, Operation};
+use semel_acl::Operation;
 use semel_broker_replicas::{Acks, Claim, Failure, Partition, Protocol, Watermarks};
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{ClusterImage, queue};
@@ -39,6 +39,25 @@ impl QueueLog {
         self.partition.leadership() == Ok(self.leader_epoch)
     }
 
+    /// Errors: restored metadata has brought this log back, and this broker keeps a later one of that name, which may have finished jobs.
+    pub fn check_not_superseded(&self) -> Result<(), Failure> {
+        let image = self.records.membership.metadata.image();
+        if image.history().restore().is_none_or(|restore| self.leader_epoch.get() < restore.first_epoch) {
+            return Ok(());
+        }
+        let start = format!("{}-0.", self.partition.topic);
+        let dirs = self.records.partitions.directories().iter().filter(|one| one.dir.stray_count() > 0);
+        let entries = dirs.filter_map(|one| std::fs::read_dir(one.dir.path()).ok()).flatten().flatten();
+        let mut names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
+        names.find(|name| name.starts_with(&start) && name.ends_with("-stray")).map_or(Ok(()), |name| {
+            let why = format!(
+                "the metadata was restored, and the stray log {name} may have later results: restore newer metadata, or delete that log \
+                 to run those jobs again"
+            );
+            Err(Failure::new(ErrorCode::PolicyViolation, why))
+        })
+    }
+
     /// Appends with acks=all, in this leadership only. A transaction's batch may wait for its coordinator, so the caller must ask
     /// [`is_current`](Self::is_current) before it commits.
     pub fn append(&self, batch: Bytes, transactional_id: Option<&str>) -> Result<PendingAppend, Failure> {
@@ -64,9 +83,7 @@ pub(crate) fn check_access(
     };
     let code = match operation {
         Operation::Write | Operation::Delete => ErrorCode::InvalidTopicException,
-        Operation::Read if !rights.permits(Operation::ClusterAction, CLUSTER) => {
-            ErrorCode::TopicAuthorizationFailed
-        }
+        Operation::Read if rights.is_limited() => ErrorCode::TopicAuthorizationFailed,
         _ => return Ok(()),
     };
     Err(Failure::new(code, format!("{topic} holds the state of the queue {name}: use semel queue")))
