@@ -28,6 +28,7 @@ struct Bench {
 
 impl Bench {
     fn new(policy: QueuePolicy, source: Vec<u64>) -> Self {
+        let policy = QueuePolicy { topics: vec!["in".into()], ..policy };
         let queue = Loader::new(Offset(0), Offset(0)).finish(policy, Timestamp(0), 0, |_| true);
         let (state, fetch, write, transactions, leases, outcomes, outputs) = Default::default();
         let mut bench = Self {
