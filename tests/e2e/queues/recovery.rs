@@ -34,23 +34,35 @@ fn a_queue_that_is_created_again_after_an_import_keeps_its_jobs() -> Result<()> 
 
 #[test]
 fn a_deleted_queue_that_older_metadata_brings_back_does_not_repeat_its_successors_jobs() -> Result<()> {
-    let mut cluster = Cluster::of(1, 1, &[])?;
+    let mut cluster = Cluster::of(1, 2, &[])?;
     let stubs = Stubs::new(cluster.grpc_of(0), None)?;
     stubs.create("in", (1, 1), &[])?;
     let (queue, backup) = (Queue::create(&stubs, "q", reading("in"))?, cluster.path("backup.log"));
+    let move_to = |cluster: &Cluster, broker: usize| {
+        cluster
+            .semel(
+                60,
+                &["topic", "reassign", "__queue.q", "--partition", "0", "--replicas", &broker.to_string()],
+            )?
+            .ok()?;
+        wait::until("the move", LIMIT, || {
+            Ok((cluster.partitions("__queue.q")?[0]["replicas"] == serde_json::json!([broker])).then_some(()))
+        })
+    };
+    move_to(&cluster, 1)?;
     fs::copy(cluster.path("c1/raft.log"), &backup)?;
     cluster.semel(30, &["queue", "delete", "q", "--yes"])?.ok()?;
     queue.put(reading("in"))?;
+    move_to(&cluster, 2)?;
     publish(&stubs, "in", 0..1)?;
     queue.ack_with(&queue.take(1)?, |_| Vec::new())?;
-    cluster.stop_broker(0)?;
+    (0..2).try_for_each(|broker| cluster.stop_broker(broker))?;
     restore(&mut cluster, &backup)?;
     recover(&cluster, 1, &["--accept-loss"])?.ok()?;
     cluster.start_controller(0)?;
-    cluster.start_broker(0)?;
+    (0..2).rev().try_for_each(|broker| cluster.start_broker(broker))?;
     wait::until("the refusal", LIMIT, || {
-        let Ok(described) = queue.describe() else { return Ok(None) };
-        ensure!(described.status.is_none(), "{described:?}");
-        Ok(described.error.filter(|error| error.message.contains("stray log")).map(drop))
+        let error = queue.describe().ok().and_then(|described| described.error);
+        Ok(error.filter(|error| error.message.contains("-stray of broker 2")).map(drop))
     })
 }

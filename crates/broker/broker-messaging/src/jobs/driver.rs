@@ -20,12 +20,13 @@ use semel_metadata::{
 };
 use semel_model::{Backoff, Offset};
 use semel_proto::v1::{Error, ErrorCode, Isolation};
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use super::{
     commit::{Outputs, TransactionError, commit},
     owner::{Owner, Serving, loading},
     reader::{Content, offload, visible},
+    recovery,
 };
 use crate::{
     error::{classify, is_transient},
@@ -37,6 +38,8 @@ const BACKOFF: Backoff = Backoff { first: Duration::from_millis(10), max: Durati
 const LOAD_BACKOFF: Backoff = Backoff { max: Duration::from_secs(30), ..BACKOFF };
 /// How often metrics are updated, and records that near their retention are looked for.
 const TICK: Duration = Duration::from_secs(5);
+/// How long after its load a recovered queue looks for a later state. The broker that has one may start late.
+const RECOVERY_WATCH: Duration = Duration::from_secs(600);
 /// Of one read of jobs' records.
 const READ_BYTES: usize = 128 << 10;
 /// Failures in a row after which they are reported. Fewer are an ordinary change of leaders.
@@ -49,6 +52,7 @@ enum Event {
     Written(Result<Vec<Offset>, Error>),
     TransactionEnded(u64, Result<(), TransactionError>),
     EndsNoted,
+    Checked(Result<(), Error>),
 }
 
 struct Driver<'a> {
@@ -57,6 +61,7 @@ struct Driver<'a> {
     /// They are polled here and in no task of their own, so none appends after this is dropped.
     running: FuturesUnordered<BoxFuture<'a, Event>>,
     memory: Permit,
+    loaded_at: Instant,
 }
 
 pub(super) async fn run(owner: Arc<Owner>, memory: Share) {
@@ -74,9 +79,15 @@ pub(super) async fn run(owner: Arc<Owner>, memory: Share) {
             Ok((log, queue)) => {
                 *owner.state.lock() = Ok(Serving::new(queue));
                 let (_unload, memory) = (Unload(&owner), memory.charge(0));
-                let why = Driver { owner: &owner, log: &log, running: FuturesUnordered::new(), memory }
-                    .serve()
-                    .await;
+                let why = Driver {
+                    owner: &owner,
+                    log: &log,
+                    running: FuturesUnordered::new(),
+                    memory,
+                    loaded_at: Instant::now(),
+                }
+                .serve()
+                .await;
                 tracing::info!(queue = owner.name, reason = why.message, "unloaded a queue");
                 failures = 0;
             }
@@ -116,7 +127,9 @@ async fn load(owner: &Owner) -> Result<(QueueLog, Queue<Arc<Outputs>>), Error> {
         })
         .await?;
     }
-    log.check_not_superseded().map_err(|failure| failure.to_grpc())?;
+    if log.predates_recovery() {
+        recovery::check_not_superseded(&reader.call, &owner.name).await?;
+    }
     let image = node.image();
     let policy = policy_of(owner, &image).ok_or_else(moved)?;
     let mut sources = sources_of(owner, &image, &policy);
@@ -252,6 +265,7 @@ impl<'a> Driver<'a> {
                 }
             }
             Event::EndsNoted => {}
+            Event::Checked(result) => result?,
         }
         Ok(())
     }
@@ -287,7 +301,11 @@ impl<'a> Driver<'a> {
         if !self.log.is_current() {
             return Err(moved());
         }
-        self.log.check_not_superseded().map_err(|failure| failure.to_grpc())?;
+        if self.loaded_at.elapsed() < RECOVERY_WATCH && self.log.predates_recovery() {
+            self.running.push(
+                recovery::check_not_superseded(&owner.reader.call, &owner.name).map(Event::Checked).boxed(),
+            );
+        }
         let (status, attempts) = owner.with(|Serving { queue, .. }| {
             queue.tick(now);
             (queue.status(now), queue.take_attempts())

@@ -174,6 +174,14 @@ impl Jobs {
         self.serve(async move {
             let (rights, mut names) = (self.call.rights(), request.queues);
             names.iter().try_for_each(|name| rights.require(Operation::Describe, Resource::group(name)))?;
+            // The owner of a recovered queue asks the other brokers.
+            if let [name] = &names[..]
+                && self.is_probe
+                && queue::find(&self.call.node.image(), name)
+                    .is_none_or(|state| self.owners.get(state.id).is_err())
+            {
+                self.call.node.ops.records.check_no_stray_state(name).map_err(|failure| failure.to_grpc())?;
+            }
             let image = self
                 .call
                 .image_with(|image| names.iter().all(|name| queue::find(image, name).is_some()))

@@ -1,12 +1,27 @@
-//! Creating a queue that the metadata has forgotten. It must go on from its state, or it would repeat finished jobs.
+//! Queues after a loss of metadata. One must go on from its latest state, or it would repeat finished jobs.
 
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use semel_broker_health::{BY_PROBE, FORWARDED};
 use semel_broker_ops::RequestContext;
 use semel_messaging::jobs::Loader;
 use semel_metadata::{ClusterImage, queue};
-use semel_proto::v1::{self, Error, ErrorCode};
+use semel_proto::{
+    jobs_v1::{DescribeQueuesRequest, job_service_client::JobServiceClient},
+    v1::{self, Error, ErrorCode},
+};
+use tokio::time::timeout;
+use tonic::{Request, metadata::MetadataValue};
 
 use super::reader::{Reader, offload, visible};
-use crate::call::Call;
+use crate::{
+    call::{Call, response},
+    node::Traffic,
+};
+
+/// For another broker to say whether it has a stray log.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Checks that a queue which is not in the metadata can be created. Returns whether it takes over a state topic.
 pub(super) async fn check_new(
@@ -36,6 +51,23 @@ pub(super) async fn check_new(
             }))
     });
     Ok(is_state.await? && topic.partition_count() == 1)
+}
+
+/// Errors: restored metadata has brought a queue back, and a running broker keeps the state of a later one with its name.
+pub(super) async fn check_not_superseded(Call { node, context, .. }: &Call, name: &str) -> Result<(), Error> {
+    node.ops.records.check_no_stray_state(name).map_err(|failure| failure.to_grpc())?;
+    let image = node.image();
+    let others = image.alive_brokers().filter(|broker| broker.id != node.ops.cluster.broker_id());
+    let asked = others.map(|broker| broker.grpc_address.clone()).map(|address| async move {
+        let mut request = Request::new(DescribeQueuesRequest { queues: vec![name.to_owned()] });
+        request.metadata_mut().insert(FORWARDED, MetadataValue::from_static(BY_PROBE));
+        let mut broker = JobServiceClient::new(node.channel(context, address, Traffic::Jobs)?);
+        match timeout(PROBE_TIMEOUT, broker.describe_queues(request)).await.map(response) {
+            Ok(Err(error)) if error.error_code() == ErrorCode::PolicyViolation => Err(error),
+            _ => Ok(()),
+        }
+    });
+    try_join_all(asked.collect::<Vec<_>>()).await.map(drop)
 }
 
 async fn has_stray_logs(call: &Call) -> Result<bool, Error> {

@@ -39,23 +39,11 @@ impl QueueLog {
         self.partition.leadership() == Ok(self.leader_epoch)
     }
 
-    /// Errors: restored metadata has brought this log back, and this broker keeps a later one of that name, which may have finished jobs.
-    pub fn check_not_superseded(&self) -> Result<(), Failure> {
+    /// Whether the log is from before a metadata recovery.
+    #[must_use]
+    pub fn predates_recovery(&self) -> bool {
         let image = self.records.membership.metadata.image();
-        if image.history().restore().is_none_or(|restore| self.leader_epoch.get() < restore.first_epoch) {
-            return Ok(());
-        }
-        let start = format!("{}-0.", self.partition.topic);
-        let dirs = self.records.partitions.directories().iter().filter(|one| one.dir.stray_count() > 0);
-        let entries = dirs.filter_map(|one| std::fs::read_dir(one.dir.path()).ok()).flatten().flatten();
-        let mut names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
-        names.find(|name| name.starts_with(&start) && name.ends_with("-stray")).map_or(Ok(()), |name| {
-            let why = format!(
-                "the metadata was restored, and the stray log {name} may have later results: restore newer metadata, or delete that log \
-                 to run those jobs again"
-            );
-            Err(Failure::new(ErrorCode::PolicyViolation, why))
-        })
+        image.history().restore().is_some_and(|restore| self.leader_epoch.get() >= restore.first_epoch)
     }
 
     /// Appends with acks=all, in this leadership only. A transaction's batch may wait for its coordinator, so the caller must ask
@@ -67,6 +55,25 @@ impl QueueLog {
         let mut produce = self.records.produce(RequestContext::broker(), Acks::All, claim);
         produce.owner_epoch = Some(self.leader_epoch);
         produce.append(TopicRef::Id(topic), partition.get(), |_| Ok(batch))
+    }
+}
+
+impl Records {
+    /// Errors: POLICY_VIOLATION if this broker keeps a stray state of a queue with this name. Reads the disk only if it has stray logs.
+    #[doc(hidden)]
+    pub fn check_no_stray_state(&self, queue: &str) -> Result<(), Failure> {
+        let start = format!("{}{queue}-0.", queue::PREFIX);
+        let dirs = self.partitions.directories().iter().filter(|one| one.dir.stray_count() > 0);
+        let entries = dirs.filter_map(|one| std::fs::read_dir(one.dir.path()).ok()).flatten().flatten();
+        let mut names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
+        names.find(|name| name.starts_with(&start) && name.ends_with("-stray")).map_or(Ok(()), |name| {
+            let why = format!(
+                "the metadata was restored, and the stray log {name} of broker {} may have later results: restore newer metadata, or delete that log \
+                 to run those jobs again",
+                self.membership.id
+            );
+            Err(Failure::new(ErrorCode::PolicyViolation, why))
+        })
     }
 }
 
