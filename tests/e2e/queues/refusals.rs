@@ -56,7 +56,7 @@ fn outputs_are_written_with_the_workers_rights_and_a_lease_outlives_its_login() 
     let mut secured = Secured::start(&[])?;
     secured.add_users(&["worker", "reader"])?;
     secured.grant("reader", &["READ group:q", "READ topic:out"])?;
-    secured.grant("worker", &["READ group:q", "READ topic:*", "WRITE topic:out"])?;
+    secured.grant("worker", &["READ group:q", "READ topic:*", "DELETE topic:*", "WRITE topic:out"])?;
     let Nodes::One(node) = &secured.nodes else { unreachable!("it is one node") };
     let log_in = |user| -> Result<Stubs> {
         let Identity::User(login) = secured.identity(user)? else { unreachable!("it is a user") };
@@ -74,6 +74,11 @@ fn outputs_are_written_with_the_workers_rights_and_a_lease_outlives_its_login() 
     Queue { stubs: admin, name: "q".into() }.put(reading("out"))?;
     let reader = Queue { stubs: log_in("reader")?, name: "q".into() };
     refused(reader.receive(1, 0), Code::PermissionDenied, "topic")?;
+    let ask = |method, request| secured.broker()?.ask(&secured.identity("worker")?, method, &request);
+    let producers = ask("AdminService/DescribeProducers", serde_json::json!({"topic": "__queue.q"}));
+    ensure!(producers.is_ok(), "{producers:?}");
+    let deleted = ask("AdminService/DeleteTopics", serde_json::json!({"names": ["__queue.q"]}));
+    ensure!(format!("{deleted:?}").contains("GROUP_AUTHORIZATION_FAILED"), "{deleted:?}");
     let fetch = serde_json::json!({"topic": "__queue.q", "stop_at_end": true});
     let fetched = secured.broker()?.ask(&secured.identity("worker")?, "LogService/Fetch", &fetch);
     ensure!(

@@ -34,6 +34,12 @@ fn named<'a>(image: &'a ClusterImage, by: Option<&By>) -> Option<&'a Topic> {
 fn check_deletion(rights: &Rights, by: Option<&By>, known: Option<&Topic>) -> Result<(), Failure> {
     let unknown = |code| Err(Failure::new(code, "there is no such topic"));
     let delete = |name| rights.require_unless(Operation::Delete, Operation::Delete, Resource::topic(name));
+    // Deleting its state deletes a queue.
+    if let Some(queue) =
+        known.filter(|topic| rights.sees(topic.name.as_str())).and_then(semel_metadata::queue::name_of)
+    {
+        rights.require(Operation::Delete, Resource::group(queue))?;
+    }
     match (by, known) {
         (Some(By::Name(name)), known) => {
             rights.require_unless(Operation::Delete, Operation::Describe, Resource::topic(name))?;

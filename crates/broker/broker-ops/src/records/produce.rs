@@ -17,7 +17,7 @@ use semel_access::Rights;
 use semel_broker_membership::Membership;
 use semel_broker_replicas::{
     Acks, Append, AppendOptions, Appended, Appender, Asked, Claim, DeferredWakeups, Demands, Failure,
-    Watermarks, appended,
+    Partition, Watermarks, appended,
 };
 use semel_budget::Principal;
 use semel_kafka_wire::ErrorCode;
@@ -142,6 +142,17 @@ impl Records {
         Ok(id)
     }
 
+    /// A queue's state is no exception here: its producers give no record away, and its transactions can hang too.
+    fn producers_of(
+        &self,
+        context: &RequestContext,
+        topic: &str,
+        index: i32,
+    ) -> Result<Arc<Partition>, Failure> {
+        self.access.of(context).require(Operation::Read, Resource::topic(topic))?;
+        self.hosted(TopicRef::Name(topic), index)
+    }
+
     /// The producers that a partition's leader remembers, and its offsets.
     pub fn describe_producers(
         &self,
@@ -149,7 +160,7 @@ impl Records {
         topic: &str,
         index: i32,
     ) -> Result<(Vec<ProducerSnapshotEntry>, Watermarks), Failure> {
-        let partition = self.partition(context, Operation::Read, TopicRef::Name(topic), index)?;
+        let partition = self.producers_of(context, topic, index)?;
         Ok((partition.active_producers()?, partition.watermarks()))
     }
 
@@ -160,7 +171,7 @@ impl Records {
         topic: &str,
         index: i32,
     ) -> Result<Vec<ProducerSnapshotEntry>, Failure> {
-        self.partition(context, Operation::Read, TopicRef::Name(topic), index)?.replica_producers()
+        self.producers_of(context, topic, index)?.replica_producers()
     }
 }
 
