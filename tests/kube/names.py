@@ -119,6 +119,22 @@ def check_stable(parent: pathlib.Path, server: upgrades.ApiServer) -> None:
         fail("an existing release whose name starts with a digit is renamed")
 
 
+def check_renaming(parent: pathlib.Path, server: upgrades.ApiServer) -> None:
+    """An upgrade that would replace a cluster with an empty one is refused. One that adds a cluster is not."""
+    live = chart.KUBERNETES, "--dry-run=server", f"--kubeconfig={server.kubeconfig}"
+    cases = [
+        (chart.CHART, "ipv6=false", {"ipv6=true": False, "fullnameOverride=other": True, "nameOverride=other": True}),
+        (parent, "audit.enabled=true", {"semel.enabled=true": False, "audit.fullnameOverride=other": True}),
+    ]
+    for folder, installed, changes in cases:
+        objects = manifests.documents(chart.helm("template", "shop", folder, chart.KUBERNETES, f"--set={installed}"))
+        server.objects = {(one["kind"], one["metadata"]["name"]): one for one in objects}
+        for change, is_refused in changes.items():
+            done = chart.helm("template", "shop", folder, *live, "--is-upgrade", f"--set={installed},{change}", check=False)
+            if bool(done.returncode) != is_refused or ("with an empty one" in done.stderr) != is_refused:
+                fail(f"an upgrade to {change} must be {'refused' if is_refused else 'allowed'}:\n{done.stderr}")
+
+
 def check() -> None:
     with parent_chart(ALL_OBJECTS) as parent:
         for release, aliases, expected in PREFIXES:
@@ -132,4 +148,5 @@ def check() -> None:
             if error not in done.stderr:
                 fail(f"{settings} must be refused with {error!r}:\n{done.stderr}")
         check_stable(parent, server)
+        check_renaming(parent, server)
     print(f"kube: chart: as a dependency with Flux's version, {len(PREFIXES)} releases have valid, distinct and stable names")

@@ -4,6 +4,7 @@ import http.server
 import json
 import pathlib
 import re
+import shutil
 import tempfile
 import threading
 from collections.abc import Iterator
@@ -90,7 +91,11 @@ class Lookup(http.server.BaseHTTPRequestHandler):
         version, _, rest = re.sub(r"^/apis?/|\?.*", "", self.path).partition("/namespaces/")
         kinds = RESOURCES.get(version, {})
         found: dict[str, Any] | None
-        if rest:
+        if rest.count("/") == 1:
+            wanted = kinds[rest.split("/")[1]]
+            items = [one for (kind, _), one in self.server.objects.items() if kind == wanted]
+            found = {"kind": f"{wanted}List", "apiVersion": version, "items": items}
+        elif rest:
             _, resource, name = rest.split("/")
             found = self.server.objects.get((kinds[resource], name))
         else:
@@ -180,6 +185,30 @@ def check_conflicts(server: ApiServer) -> None:
     server.render("broker.storage.size=30Gi")
 
 
+def check_notes(server: ApiServer) -> None:
+    """An installation says that the voter list is still there, and warns if it serves existing volumes without protections."""
+    voters, unprotected = "initial voter list", "existing volumes without"
+    with tempfile.TemporaryDirectory() as folder:
+        # `helm template` does not print the notes, so a copy of the chart renders them as an object.
+        copy = pathlib.Path(shutil.copytree(chart.CHART, f"{folder}/semel"))
+        (copy / "templates/notes.yaml").write_text('notes: {{ include (print .Template.BasePath "/NOTES.txt") . | toJson }}')
+
+        def notes(*words: str) -> str:
+            live = "--dry-run=server", f"--kubeconfig={server.kubeconfig}"
+            return str(chart.helm("template", "semel", copy, chart.KUBERNETES, *live, "--show-only=templates/notes.yaml", *words))
+
+        server.objects.clear()
+        first = notes()
+        server.install("")
+        upgraded = notes("--is-upgrade")
+        if voters not in first or voters in upgraded or unprotected in first + upgraded:
+            fail(f"wrong notes of an installation and its upgrade:\n{first}{upgraded}")
+        server.objects = {key: one for key, one in server.objects.items() if key[0] == "PersistentVolumeClaim"}
+        bare, secured = notes(), notes(f"--set={TLS},{ACLS},users.secretName=users")
+        if f"{unprotected} `tls`, `nodes`, logins, `acls`." not in bare or unprotected in secured:
+            fail(f"wrong notes of installations on retained volumes:\n{bare}{secured}")
+
+
 def check() -> None:
     with api_server() as server:
         for running, settings, refusal in REFUSED:
@@ -188,4 +217,5 @@ def check() -> None:
         check_steps(server)
         check_principals(server)
         check_conflicts(server)
+        check_notes(server)
     print(f"kube: chart: {len(STEPS)} steps close a running cluster, {len(REFUSED)} upgrades refused by name")
