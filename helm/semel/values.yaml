@@ -6,6 +6,9 @@
 # Replaces the chart's name or alias in labels and object names. Do not change it after the installation.
 nameOverride: ""
 # The prefix of all object names, at most 39 characters. Do not change it after the installation: volumes are found by name.
+# Default: RELEASE-semel, or RELEASE if that contains "semel", in lower case; an alias replaces "semel". If that is invalid or belongs to
+# another Semel cluster, the chart uses a prefix that ends in a hash. Render-only tools need this value if two clusters would have the
+# same prefix, and for a leading digit before Kubernetes 1.36.
 fullnameOverride: ""
 
 image:
@@ -95,7 +98,8 @@ broker:
   extraVolumes: []
   extraVolumeMounts: []
   # Access for Kafka clients outside the Kubernetes cluster. They connect to the entry in `listeners` that is `external`. Without
-  # `listeners`, these addresses are advertised to all Kafka clients, including those inside the cluster.
+  # `listeners`, these addresses are advertised to all Kafka clients, including those inside the cluster. If an upgrade changes the
+  # external listener's port, each broker is unreachable from outside until its pod is replaced.
   external:
     enabled: false
     # NodePort or LoadBalancer. The chart creates one bootstrap Service and one Service for each broker.
@@ -114,6 +118,7 @@ transactionCoordinator:
   replicas: 2
   # Settings, with the same names as in Kafka.
   settings: {}
+  # Before an upgrade or rollback that disables this, delete the autoscaler, or it may change the replica count once more.
   autoscaling: &autoscaling
     enabled: false
     minReplicas: 2
@@ -178,7 +183,8 @@ objectStore:
   credentialsSecretName: ""
   # Instead of that Secret: workload-identity, instance-metadata, or keys for environment variables from extraEnvFrom.
   authentication: ""
-  # A Secret whose ca.crt has the CAs to trust for the store and its token service. The images include no CA certificates.
+  # A Secret whose ca.crt has the CAs to trust for the store and its token service. The images include no CA certificates, so for a
+  # public cloud use your system's CA bundle.
   caSecretName: ""
   # The brokers' service account. With annotations, the chart creates it (default name: RELEASE-store). Otherwise it must exist.
   serviceAccount: {name: "", annotations: {}}
@@ -202,7 +208,8 @@ restore:
   # --offset-gap and --keep-retention of `semel backup restore`.
   offsetGap: 0
   keepRetention: false
-  # Of all restored topics. With 0, each keeps its own, up to the number of brokers.
+  # Of all restored topics. With 0, each keeps its own, up to the number of brokers. Set 3 if you restore fewer than three brokers onto
+  # three or more, or minInSyncReplicas rejects writes while a broker restarts.
   replicationFactor: 0
 
 # Mirrors, which copy topics from another cluster.
@@ -228,7 +235,8 @@ schemaRegistry:
     keda: {enabled: false, prometheus: "", requestsPerSecond: 1000}
   # The host names of web pages that may call the registry.
   allowedHosts: []
-  # Another registry for the brokers and the console. They use it even if `enabled` is true.
+  # Another registry for the brokers and the console. They use it even if `enabled` is true, so to move to Semel's registry, set
+  # `enabled`, import the schemas, and then remove `external`.
   external:
     # One or more URLs, separated by commas.
     url: ""
@@ -269,7 +277,8 @@ podUser:
   fsGroup: null
 
 # Extra Kubernetes env, envFrom, volumes and volumeMounts entries for the nodes, the console and the toolbox. Each component also has its
-# own four values, whose entries replace those with the same name or mount path.
+# own four values, whose entries replace those with the same name or mount path. The chart rejects names and paths that it uses itself,
+# and variables that configure addresses or security. It cannot check variables that come from extraEnvFrom.
 extraEnv: []
 # - {name: OTEL_EXPORTER_OTLP_CERTIFICATE, value: /etc/collector/ca.crt}
 extraEnvFrom: []

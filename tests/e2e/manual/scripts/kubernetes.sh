@@ -15,9 +15,20 @@ for text in 'storage: 500Gi' 'kind: Certificate' 'kind: PrometheusRule' 'name: s
 done
 capture helm install semel helm/semel --values production.yaml --values "$BLOCKS/docs/how-to/kubernetes/listeners.yaml"
 printed 'EXTERNAL://kafka-{id}.example.com:9094'
-capture helm install semel helm/semel --values "$BLOCKS/docs/how-to/kubernetes/openshift-ipv6-and-your-own-additions.yaml"
+cat >collector.yaml <<'END'
+telemetry: {otlpEndpoint: "https://collector.monitoring:4317"}
+extraEnv: [{name: OTEL_EXPORTER_OTLP_CERTIFICATE, value: /etc/collector/ca.crt}]
+extraEnvFrom: [{secretRef: {name: collector-token}}]
+extraVolumes: [{name: collector, configMap: {name: collector-ca}}]
+extraVolumeMounts: [{name: collector, mountPath: /etc/collector, readOnly: true}]
+END
+capture helm install semel helm/semel --values collector.yaml
 printed 'OTEL_EXPORTER_OTLP_CERTIFICATE'
-capture helm install semel helm/semel --values "$BLOCKS/docs/how-to/kubernetes/schema-registry.yaml"
+cat >registry.yaml <<'END'
+schemaRegistry:
+  external: {url: "https://schemas.example.com", username: semel, passwordSecretName: schemas-login, caSecretName: schemas-ca}
+END
+capture helm install semel helm/semel --values registry.yaml
 printed '"semel.schema.registry.url" = "https://schemas.example.com"'
 capture helm install semel helm/semel --values "$BLOCKS/docs/how-to/kubernetes/backup.yaml" \
   --values "$BLOCKS/docs/how-to/kubernetes/restore-into-a-new-release.yaml"
