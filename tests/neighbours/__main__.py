@@ -1,4 +1,10 @@
-"""Checks that no tenant can hurt another, on a cluster that it starts on loopback. See docs/contributing/testing.md."""
+"""Checks that no tenant can hurt another, on a cluster that it starts on loopback. See docs/contributing/testing.md.
+
+  .tools/grpc/bin/python -m tests.neighbours amplification|noise DIR      on the programs in DIR
+
+`amplification` limits CPU time only by a timeout. Its client may not alter the cluster, so such requests are tested only until they are
+refused, as are lists that need a later member epoch or share session epoch.
+"""
 import argparse
 import resource
 import signal
