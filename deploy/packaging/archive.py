@@ -23,11 +23,19 @@ def place(path: Path) -> Path:
     return path
 
 
-def linked_pages() -> set[str]:
-    """The pages outside docs/ that the manual links to."""
-    pages = (ROOT / "docs").rglob("*.md")
-    linked = {(page.parent / name).resolve() for page in pages for name in re.findall(r"\]\((\.\./[^)#]+\.md)", page.read_text())}
-    return {str(path.relative_to(ROOT)) for path in linked if not path.is_relative_to(ROOT / "docs")}
+def copy_manual(documents: Path) -> None:
+    """The manual with its examples, and every file that it links to, at their paths in the repository."""
+    built = [name for name in (ROOT / "docs/examples/.gitignore").read_text().splitlines() if not name.startswith("#")]
+    shutil.copytree(ROOT / "docs", documents / "docs", ignore=shutil.ignore_patterns(*built))
+    for name in "proto", "helm/semel/dashboards":
+        shutil.copytree(ROOT / name, documents / name)
+    for name in "README.md", "CHANGELOG.md", "SECURITY.md", "helm/semel/alerts.yaml", "helm/semel/values.yaml":
+        shutil.copyfile(ROOT / name, place(documents / name))
+    for page in list(documents.rglob("*.md")):
+        for link in re.findall(r"\]\(([^\s)#:]+)[#)]", page.read_text()):
+            linked = (ROOT / page.parent.relative_to(documents) / link).resolve()
+            if linked.is_file():
+                shutil.copyfile(linked, place(documents / linked.relative_to(ROOT)))
 
 
 def stage(programs: Path, prefix: Path) -> None:
@@ -40,10 +48,7 @@ def stage(programs: Path, prefix: Path) -> None:
         place(prefix / path).write_text(run(programs / "semel", "completion", shell, "--output=text"))
     documents = prefix / "share/doc/semel"
     licences.write(PROGRAMS, documents)
-    for name in "docs", "helm/semel/dashboards":
-        shutil.copytree(ROOT / name, documents / name)
-    for name in "README.md", "CHANGELOG.md", "helm/semel/alerts.yaml", "helm/semel/values.yaml", *linked_pages():
-        shutil.copyfile(ROOT / name, place(documents / name))
+    copy_manual(documents)
     for example in (ROOT / "deploy").glob("*.toml"):
         shutil.copyfile(example, place(documents / "examples" / example.name))
     for unit in (ROOT / "deploy/systemd").glob("*.service"):

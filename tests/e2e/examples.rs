@@ -13,7 +13,7 @@ use semel_tests::tools;
 const LANGUAGES: [&str; 3] = ["python", "go", "typescript"];
 
 fn example(language: &str, name: &str) -> Command {
-    let (root, examples) = (tools::root(), tools::root().join("tests/clients/grpc"));
+    let (root, examples) = (tools::root(), tools::root().join("docs/examples/grpc"));
     let (program, script) = match language {
         "python" => (root.join(".tools/grpc/bin/python"), Some(examples.join(format!("python/{name}.py")))),
         "go" => (root.join(format!(".tools/bin/semel-{name}-go")), None),
@@ -42,7 +42,7 @@ fn check(mut example: Command) -> Result<()> {
 #[test]
 fn grpc_from_python() -> Result<()> {
     let mut example = Command::new(tools::root().join(".tools/grpc/bin/python"));
-    example.arg("-u").arg(tools::root().join("tests/clients/grpc/python/example.py"));
+    example.arg("-u").arg(tools::root().join("docs/examples/grpc/python/example.py"));
     example.env("PYTHONPATH", tools::root().join(".tools/grpc/stubs"));
     check(example)
 }

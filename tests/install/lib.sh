@@ -3,13 +3,14 @@
 
 die() { echo "install: $*" >&2; exit 1; }
 
-# block HEADING LANGUAGE [N]: prints the N-th block of that language under the heading; by default the first.
+# block HEADING LANGUAGE [N]: prints the N-th block of that language under the heading; by default the first. PAGE names another page.
 block() {
+  local page=${PAGE:-$ROOT/docs/getting-started/install.md}
   awk -v heading="$1" -v opening="\`\`\`$2" -v wanted="${3:-1}" '
     /^```/ { fenced = !fenced; printing = fenced && here && $0 == opening && ++seen == wanted; found += printing; next }
     !fenced && /^#/ { sub(/^#+ /, ""); here = $0 == heading }
     printing
-    END { exit !found }' "$ROOT/docs/getting-started/install.md" || die "docs/getting-started/install.md has no block of $2 under \"$1\""
+    END { exit !found }' "$page" || die "$page has no block of $2 under \"$1\""
 }
 
 # manual HEADING [N]: runs that block in this shell.

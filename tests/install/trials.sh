@@ -42,6 +42,29 @@ trial_program() {
   expect $'from a transaction\nfrom the outbox' cargo run --quiet
 }
 
+# example FROM TO RESULT: an order in one topic must lead to that record in the other, through the example under HEADING.
+example() {
+  semel dev --data "$(mktemp -d -p "$SCRATCH")" >node.log 2>&1 &
+  await node.log
+  manual "Create the topics"
+  echo 80 | semel produce "$1"
+  manual "$HEADING" 2 &
+  expect "$3" timeout 180 semel consume "$2" --isolation committed --count 1
+}
+trial_kafka_example() { example payments receipts 'received 80'; }
+trial_grpc_example() { example orders invoices 'invoice for 80'; }
+
+# documents DIR: the manual, the examples and proto/ are there without build products, and the manual's relative links lead to files.
+documents() {
+  local page link
+  diff -r "$ROOT/proto" "$1/proto"
+  ls "$1"/{README,CHANGELOG,SECURITY,docs/README,docs/examples/README}.md "$1"/docs/examples/{kafka/go/go.sum,grpc/typescript/package-lock.json}
+  [[ -z $(find "$1/docs" -name node_modules -o -name dist -o -name __pycache__ -o -name '*.pb.go' | tee /dev/stderr) ]]
+  while IFS=: read -r page link; do
+    [[ -e ${page%/*}/$link ]] || die "$page links to $link, which is not in the package"
+  done < <(grep -roP --include='*.md' '\]\(\K[^\s)#:]+(?=[#)])' "$1"/*.md "$1/docs")
+}
+
 # overlay TRIAL: goes on with that trial in a writable copy of this system.
 overlay() {
   local top=$SCRATCH/overlay path
@@ -72,6 +95,7 @@ installed() {
   done
   expect 'partitions' zcat -f "$1"/share/man/man1/semel-topic-create.1*
   expect 'semel' bash -c ". $1/share/bash-completion/completions/semel && complete -p semel"
+  documents "$1/share/doc/semel"
   expect 'Apache License' cat "$1/share/doc/semel/LICENSE"
   expect 'Mozilla Public License' cat "$1/share/doc/semel/THIRD-PARTY-LICENSES"
   # Only a controller has Raft, and only the command line speaks SQL.

@@ -5,7 +5,7 @@ go 1.26.0
 require (
 	github.com/nats-io/nats.go v1.56.0
 	google.golang.org/grpc v1.86.0
-	semel/tests/clients/grpc/go v0.0.0
+	semel/examples v0.0.0
 )
 
 require (
@@ -20,4 +20,4 @@ require (
 	google.golang.org/protobuf v1.36.12 // indirect
 )
 
-replace semel/tests/clients/grpc/go => ../../clients/grpc/go
+replace semel/examples => ../../../docs/examples/grpc/go

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	jobs "semel/tests/clients/grpc/go/semel/jobs/v1"
-	pb "semel/tests/clients/grpc/go/semel/v1"
+	jobs "semel/examples/semel/jobs/v1"
+	pb "semel/examples/semel/v1"
 )
 
 type semel struct {

@@ -26,6 +26,7 @@ pub(super) fn all() -> Result<Vec<Page>> {
     for dir in [
         "docs",
         "docs/getting-started",
+        "docs/examples",
         "docs/how-to",
         "docs/concepts",
         "docs/reference",

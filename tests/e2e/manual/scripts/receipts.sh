@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# receipts COMMAND...: takes a program of docs/getting-started/clients.md through a transaction that fails, a restart, and a takeover.
+# receipts COMMAND...: takes a program of docs/examples/kafka through a transaction that fails, a restart, and a takeover.
 receipts() {
   local long first
   # Random, so that it is too large after compression too.

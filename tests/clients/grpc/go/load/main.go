@@ -21,8 +21,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	queue "semel/tests/clients/grpc/go/semel/queue/v1"
-	pb "semel/tests/clients/grpc/go/semel/v1"
+	queue "semel/examples/semel/queue/v1"
+	pb "semel/examples/semel/v1"
 )
 
 const perCall, callers = 100, 4

@@ -1,5 +1,5 @@
 // A worker of a named queue: it bills orders in parallel, and each order gets exactly one invoice.
-// ../main.go says how the stubs are made.
+// ../../../README.md says how the stubs are made.
 //
 //	semel topic create orders invoices
 //	semel queue create billing --topic orders
@@ -24,9 +24,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"semel/tests/clients/grpc/go/connection"
-	jobs "semel/tests/clients/grpc/go/semel/jobs/v1"
-	pb "semel/tests/clients/grpc/go/semel/v1"
+	"semel/examples/connection"
+	jobs "semel/examples/semel/jobs/v1"
+	pb "semel/examples/semel/v1"
 )
 
 const concurrency, shutdownTimeout = 8, 25 * time.Second

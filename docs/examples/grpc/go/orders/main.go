@@ -1,5 +1,5 @@
 // Each order stored once and billed once, with generated stubs and the address of any broker, or of a load balancer.
-// ../main.go says how the stubs are made.
+// ../../../README.md says how the stubs are made.
 //
 //	semel topic create orders --set semel.idempotency.keys=true; semel topic create invoices
 //	echo order-123 | go run ./orders take 127.0.0.1:9190 orders
@@ -13,8 +13,8 @@ import (
 	"os"
 	"time"
 
-	"semel/tests/clients/grpc/go/connection"
-	pb "semel/tests/clients/grpc/go/semel/v1"
+	"semel/examples/connection"
+	pb "semel/examples/semel/v1"
 )
 
 const maxInFlight = 1000

@@ -1,8 +1,7 @@
 #!/usr/bin/env python3
 """Semel over gRPC from Python: write exactly once, read back, a transaction, and a reader without a group.
+../../README.md says how the stubs are made.
 
-    pip install grpcio grpcio-status grpcio-tools
-    python -m grpc_tools.protoc -I proto --python_out=. --grpc_python_out=. proto/semel/v1/*.proto
     python example.py 127.0.0.1:9190 TOPIC
 
 One node leads everything here. In a cluster AdminService.DescribeTopics tells which broker leads a partition: ask that one.

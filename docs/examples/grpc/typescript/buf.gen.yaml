@@ -1,5 +1,8 @@
 # TypeScript for proto/semel, beside the example.
 version: v2
+inputs:
+  - directory: ../../../../proto
+    paths: [../../../../proto/semel/v1, ../../../../proto/semel/queue, ../../../../proto/semel/jobs]
 plugins:
   - local: protoc-gen-ts_proto
     out: .

@@ -1,8 +1,6 @@
 // Semel over gRPC from Go: write exactly once, read back, a transaction, and a reader without a group.
+// ../../README.md says how the stubs are made.
 //
-//	go install google.golang.org/protobuf/cmd/protoc-gen-go@latest
-//	go install google.golang.org/grpc/cmd/protoc-gen-go-grpc@latest
-//	buf generate ../../../../proto --path ../../../../proto/semel/v1 --path ../../../../proto/semel/queue --path ../../../../proto/semel/jobs
 //	go run . 127.0.0.1:9190 TOPIC
 //
 // One node leads everything here. In a cluster AdminService.DescribeTopics tells which broker leads a partition: ask that one.
@@ -20,7 +18,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 
-	semel "semel/tests/clients/grpc/go/semel/v1"
+	semel "semel/examples/semel/v1"
 )
 
 // Whatever passes by itself is UNAVAILABLE. Writes below are numbered, so trying again never doubles them.

@@ -1,6 +1,6 @@
 // The deprecated Process call. For a new application, start with ../worker.
 // Bills orders in parallel. Each order gets exactly one invoice or one dead-letter record.
-// ../main.go says how the stubs are made.
+// ../../../README.md says how the stubs are made.
 //
 //	semel topic create orders invoices orders.dead
 //	echo 250 | semel produce orders
@@ -16,9 +16,9 @@ import (
 	"sync"
 	"time"
 
-	"semel/tests/clients/grpc/go/connection"
-	queue "semel/tests/clients/grpc/go/semel/queue/v1"
-	pb "semel/tests/clients/grpc/go/semel/v1"
+	"semel/examples/connection"
+	queue "semel/examples/semel/queue/v1"
+	pb "semel/examples/semel/v1"
 )
 
 const handlers, ackTimeout = 8, 10 * time.Second

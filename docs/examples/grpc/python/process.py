@@ -2,9 +2,8 @@
 """The deprecated Process call. For a new application, use the `semel` package: see docs/how-to/work-queue.md.
 
 Bills orders in a thread pool. Each order gets exactly one invoice or one dead-letter record.
+../../README.md says how the stubs are made.
 
-    pip install grpcio grpcio-tools
-    python -m grpc_tools.protoc -I proto --python_out=. --grpc_python_out=. proto/semel/v1/*.proto proto/semel/queue/v1/*.proto
     semel topic create orders invoices orders.dead
     echo 250 | semel produce orders
     python process.py 127.0.0.1:9190 orders invoices

@@ -1,8 +1,7 @@
 #!/usr/bin/env python3
 """Each order stored once and billed once, with generated stubs and the address of any broker, or of a load balancer.
+../../README.md says how the stubs are made.
 
-    pip install grpcio grpcio-tools
-    python -m grpc_tools.protoc -I proto --python_out=. --grpc_python_out=. proto/semel/v1/*.proto
     semel topic create orders --set semel.idempotency.keys=true; semel topic create invoices
     echo order-123 | python orders.py take 127.0.0.1:9190 orders
     python orders.py bill 127.0.0.1:9190 orders invoices
