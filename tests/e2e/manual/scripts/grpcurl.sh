@@ -9,3 +9,8 @@ for _ in 1 2; do
 done
 printed '"topic": "orders"' '"duplicate": true'
 diff <(semel consume orders -eq) - <<<'2 lamps'
+
+semel topic delete orders
+run docs/how-to/grpc-messaging/publish.sh
+printed '"topic": "orders"' '"topic": "ledger"'
+await holds ledger customer-7:-80
