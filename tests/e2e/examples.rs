@@ -17,7 +17,7 @@ fn example(language: &str, name: &str) -> Command {
     let (program, script) = match language {
         "python" => (root.join(".tools/grpc/bin/python"), Some(examples.join(format!("python/{name}.py")))),
         "go" => (root.join(format!(".tools/bin/semel-{name}-go")), None),
-        _ => ("node".into(), Some(examples.join(format!("typescript/dist/{name}.js")))),
+        _ => ("node".into(), Some(root.join(format!(".tools/examples/grpc/typescript/dist/{name}.js")))),
     };
     let mut command = Command::new(program);
     command.args(script).env("PYTHONPATH", root.join(".tools/grpc/stubs"));

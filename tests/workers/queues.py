@@ -21,7 +21,7 @@ WORKERS = {
     "python": [sys.executable, Path(__file__).with_name("worker.py"), "sync"],
     "asyncio": [sys.executable, Path(__file__).with_name("worker.py"), "asyncio"],
     "go": [ROOT / ".tools/bin/semel-worker-go"],
-    "typescript": ["node", ROOT / "docs/examples/grpc/typescript/dist/worker.js"],
+    "typescript": ["node", ROOT / ".tools/examples/grpc/typescript/dist/worker.js"],
 }
 
 
