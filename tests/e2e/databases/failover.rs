@@ -44,6 +44,23 @@ fn postgresql_goes_silent_under_the_relay() -> Result<()> {
 }
 
 #[test]
+fn postgresql_with_an_asynchronous_standby_makes_the_relay_warn() -> Result<()> {
+    let stage = Stage::new(Some(Postgres::start()?))?;
+    let warns = || {
+        let said = stage.semel(&["outbox", "relay", "outbox", "--exit"])?;
+        ensure!(said.code == Some(0), "{said:?}");
+        anyhow::Ok(said.stderr.contains("synchronous_standby_names is empty"))
+    };
+    assert!(!warns()?);
+    let _asynchronous = stage.server()?.standby()?;
+    stage.until("SELECT COUNT(*) FROM pg_stat_replication WHERE state = 'streaming'", 1)?;
+    assert!(warns()?);
+    let _second = stage.synchronous_standby()?;
+    assert!(!warns()?);
+    Ok(())
+}
+
+#[test]
 fn postgresql_goes_silent_under_the_sink() -> Result<()> {
     let (stage, proxy, port) = behind_proxy()?;
     stage.write(0..20)?;

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use semel_client::Offset;
 use semel_sql::{
     ConnectionString, Evidence, Finding, OutboxConfig, OutboxRelay, Verified,
-    sqlx::{AnyPool, PgPool, any, postgres::PgDatabaseError},
+    sqlx::{AnyPool, Executor as _, PgPool, any, postgres::PgDatabaseError},
     verify_with_timeout,
 };
 use serde_json::{Value, json};
@@ -134,6 +134,11 @@ pub(crate) async fn relay(command: OutboxCommand, global: &Global, io: &mut Io) 
     let (config, timeout) = (OutboxConfig::new(&name), database.timeout(global));
     match pool {
         Pool::Postgres(pool) => {
+            if has_only_asynchronous_standbys(&pool, timeout).await {
+                io.tell_line(
+                    "warning: the database has a standby, but synchronous_standby_names is empty, so rows can be sent twice after a failover",
+                );
+            }
             let relay = OutboxRelay::open_with_timeout(&cluster, pool, config, timeout).await?;
             run_relay(relay, &name, exit, io).await
         }
@@ -142,6 +147,20 @@ pub(crate) async fn relay(command: OutboxCommand, global: &Global, io: &mut Io) 
             run_relay(relay, &name, exit, io).await
         }
     }
+}
+
+/// False if the server does not say: the relay reports what is wrong with the connection.
+async fn has_only_asynchronous_standbys(pool: &PgPool, timeout: Duration) -> bool {
+    // Any user may read these columns. Logical replication, such as Debezium's, is no standby.
+    const QUERY: &str = "SELECT 1 FROM pg_stat_replication WHERE current_setting('synchronous_standby_names') = '' \
+        AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'logical' AND active_pid = pid) LIMIT 1";
+    let Ok(Ok(mut connection)) = tokio::time::timeout(timeout, pool.acquire()).await else { return false };
+    // Plain text prepares no statement, which would stay behind in PgBouncer's connection.
+    let found = tokio::time::timeout(timeout, connection.fetch_all(QUERY)).await;
+    if found.is_err() {
+        drop(connection.detach());
+    }
+    matches!(found, Ok(Ok(rows)) if !rows.is_empty())
 }
 
 async fn run_relay<DB: semel_sql::Database>(
