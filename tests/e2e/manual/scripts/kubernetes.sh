@@ -8,8 +8,8 @@ helm() {
   for word in "${@:2}"; do [[ $word == --force-conflicts ]] || words+=("$word"); done
   "$SOURCE/.tools/bin/helm" template --kube-version 1.37.0 "${words[@]}"
 }
-grep -hE '^helm (install|upgrade) ' "$BLOCKS"/docs/how-to/kubernetes/*.sh >"$BLOCKS/helm"
-run helm
+grep -hE '^helm (install|upgrade) ' "$BLOCKS"/docs/how-to/kubernetes/*.sh >"$BLOCKS/helm-commands"
+run helm-commands
 for text in 'storage: 500Gi' 'kind: Certificate' 'kind: PrometheusRule' 'name: semel-toolbox' 'name: semel-settle' 'name: data-semel-broker-1'; do
   grep -qF "$text" "$OUTPUT" || fail "the chart does not render $text"
 done
