@@ -11,10 +11,16 @@ use crate::{Admin, Error, channel::Channel, coordinator::ANSWER_BYTES_MAX, error
 /// A broker of an earlier release is reported as having no object store.
 #[doc(hidden)]
 impl Admin {
-    /// The object store, its problems and the newest cuts. Needs DESCRIBE on the cluster.
-    pub async fn describe_object_store(&self) -> Result<pb::DescribeObjectStoreResponse, Error> {
+    /// The object store, its problems and the newest cuts; and the size of the newest, if the broker knows it.
+    /// Needs DESCRIBE on the cluster.
+    pub async fn describe_object_store(
+        &self,
+    ) -> Result<(pb::DescribeObjectStoreResponse, Option<u64>), Error> {
         let call = |channel| async move {
-            client(channel).describe_object_store(pb::DescribeObjectStoreRequest {}).await
+            let response = client(channel).describe_object_store(pb::DescribeObjectStoreRequest {}).await?;
+            let header = response.metadata().get("semel-newest-cut-bytes");
+            let bytes = header.and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
+            Ok::<_, Status>(response.map(|store| (store, bytes)))
         };
         or_unsupported(self.call_any("describe the object store", Safety::Read, call).await)
     }

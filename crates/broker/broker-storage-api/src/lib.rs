@@ -69,7 +69,7 @@ service!(
             request: Request<pb::DescribeObjectStoreRequest>,
         ) -> Result<Response<pb::DescribeObjectStoreResponse>, Status> {
             let (sources, context) = (self.gate.get()?, context(&request));
-            Ok(Response::new(object_store::describe(&sources, &self.cuts, &context).await?))
+            Ok(object_store::describe(&sources, &self.cuts, &context).await?)
         }
     }
 );

@@ -8,9 +8,12 @@ use semel_proto::{
     storage_v1::{BackupCut, DescribeObjectStoreResponse},
     v1::CheckHealthRequest,
 };
+use tonic::Response;
 
 use crate::{StorageSources, cuts::CutCache};
 
+/// The response header with the size of the newest cut. A released message cannot gain a field.
+const NEWEST_CUT_BYTES: &str = "semel-newest-cut-bytes";
 const CUTS_MAX: usize = 20;
 const CAUSE_PREFIXES: [&str; 3] = ["object_store_", "tiered_", "backup_"];
 
@@ -18,7 +21,7 @@ pub(crate) async fn describe(
     sources: &StorageSources,
     cuts: &CutCache,
     context: &RequestContext,
-) -> Result<DescribeObjectStoreResponse, Failure> {
+) -> Result<Response<DescribeObjectStoreResponse>, Failure> {
     let StorageSources { membership, storage, operations, clock, .. } = sources;
     operations.access.require_on_cluster(context, Operation::Describe)?;
     let (health, listed) =
@@ -26,6 +29,11 @@ pub(crate) async fn describe(
             if storage.is_configured() { cuts.list(storage.bucket()?).await } else { Ok([].into()) }
         });
     let mut problems = health?.causes;
+    let newest = listed.as_deref().ok().and_then(|all| all.last().copied());
+    let newest_bytes = match storage.bucket().ok().zip(newest) {
+        Some((bucket, name)) => cuts.size(bucket, name).await,
+        None => None,
+    };
     problems.retain(|cause| CAUSE_PREFIXES.iter().any(|prefix| cause.kind.starts_with(prefix)));
     let (image, now, cuts) =
         (operations.cluster.image(context), clock.now(), listed.as_deref().unwrap_or_default());
@@ -36,7 +44,7 @@ pub(crate) async fn describe(
     };
     // A pointer outlasts its topic until the objects are deleted.
     let tiered = image.tiers().filter(|(id, pointer)| !pointer.is_empty() && image.topic(id.topic).is_some());
-    Ok(DescribeObjectStoreResponse {
+    let mut response = Response::new(DescribeObjectStoreResponse {
         configured: storage.is_configured(),
         url: storage.bucket().map(|bucket| bucket.to_string()).unwrap_or_default(),
         tiered_bytes: tiered.map(|(_, pointer)| pointer.bytes).sum(),
@@ -47,5 +55,9 @@ pub(crate) async fn describe(
         oldest_cut: cuts.first().map(cut),
         list_error: listed.err().unwrap_or_default(),
         problems,
-    })
+    });
+    if let Some(bytes) = newest_bytes {
+        response.metadata_mut().insert(NEWEST_CUT_BYTES, bytes.into());
+    }
+    Ok(response)
 }

@@ -25,7 +25,7 @@ pub use cuts::{NewestFirst, list_cuts, numbered_cut, oldest_cut};
 pub use error::Error;
 pub use format::{decode_copies, decode_cut, encode_copies, encode_cut};
 pub use holds::Hold;
-pub use read::{log_extents, oldest_image, read_cut, read_extent, read_image};
+pub use read::{log_extents, oldest_image, read_cut, read_extent, read_image, restore_bytes};
 pub use semel_cut::{Copies, CutManifest, CutName, DATA, Extent, KeyFile, ObjectId, PartitionCopy, history};
 pub use write::{DataObject, OBJECT_BYTES, fold_pages, write_cut};
 

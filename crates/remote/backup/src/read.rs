@@ -54,6 +54,18 @@ pub fn read_image<'a>(
     })
 }
 
+/// Roughly what a restore of the cut downloads, with its tiered data. Reads no records.
+pub async fn restore_bytes(bucket: &Bucket, name: CutName) -> Result<u64, Error> {
+    let cut = read_cut(bucket, name).await?;
+    let image = read_image(bucket, &cut).await?;
+    let tiered =
+        cut.partitions.iter().filter_map(|(id, copy)| Some(image.tier(*id)?.clone().starting_at(copy.start)));
+    Ok(tiered
+        .filter(|pointer| !pointer.is_empty())
+        .map(|pointer| pointer.bytes)
+        .fold(cut.bytes(), u64::saturating_add))
+}
+
 /// The metadata of the oldest cut that can be restored; `None` if there is no such cut.
 pub async fn oldest_image(bucket: &Bucket) -> Result<Option<ClusterImage>, Error> {
     let Some(oldest) = oldest_cut(bucket).await? else { return Ok(None) };

@@ -15,7 +15,7 @@ const GAP_MAX: i64 = 10_000_000_000;
 /// The commands of `semel backup`.
 #[derive(Subcommand, Clone, Debug)]
 pub enum Command {
-    /// List the cuts in an object store: the points in time that can be restored
+    /// List the cuts in an object store: the points in time that can be restored, with the sizes of the newest five
     #[command(after_help = "Examples:
   semel backup list --from s3://acme/semel
   semel backup list --from file:///mnt/backups --output json")]

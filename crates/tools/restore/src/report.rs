@@ -1,8 +1,9 @@
 //! What the commands print, for people and for programs.
 
 use anyhow::Result;
+use futures::executor::block_on;
 use indicatif::HumanBytes;
-use semel_backup::CutName;
+use semel_backup::{CutName, restore_bytes};
 use semel_metadata::Topic;
 use semel_model::Timestamp;
 use serde_json::{Value, json};
@@ -14,6 +15,9 @@ use crate::{
     store,
     write::{Written, target::Target},
 };
+
+/// A size takes two downloads, and a store can have many thousand cuts. So a list has it only for each cluster's newest cuts.
+const SIZED_CUTS: usize = 5;
 
 pub(crate) fn time(time: Timestamp) -> String {
     jiff::Timestamp::from_millisecond(time.0)
@@ -28,22 +32,36 @@ pub(crate) fn cuts(sources: &[Source], terminal: &Terminal<'_>) -> Result<()> {
     let (mut sources, mut cuts) = (sources.iter().collect::<Vec<_>>(), Vec::new());
     sources.sort_by_key(|source| source.newest.time);
     for source in &sources {
-        cuts.extend(source.cuts()?.into_iter().map(|name| (*source, name)));
+        let names = source.cuts()?;
+        let first_sized = names.len().saturating_sub(SIZED_CUTS);
+        for (at, name) in names.into_iter().enumerate() {
+            // A damaged cut is still listed; `verify` says what is wrong with it.
+            let size = || block_on(restore_bytes(&source.bucket, name)).ok();
+            cuts.push((*source, name, if at < first_sized { None } else { size() }));
+        }
     }
     let width = sources.iter().map(|source| source.cluster_id.len()).fold("CLUSTER".len(), usize::max);
     if terminal.json {
-        let rows: Value = cuts.into_iter().map(|(source, name)| cut_json(source, name)).collect();
+        let row = |(source, name, bytes): (&Source, CutName, Option<u64>)| {
+            let mut row = cut_json(source, name);
+            row["size_bytes"] = json!(bytes);
+            row
+        };
+        let rows: Value = cuts.into_iter().map(row).collect();
         (terminal.print)(&format!("{rows}\n"));
     } else if cuts.is_empty() {
         (terminal.print)("No backups.\n");
     } else {
-        (terminal.print)(&format!("{:width$}  {:24}  CUT\n", "CLUSTER", "TIME"));
-        for (source, name) in cuts {
+        let digits =
+            cuts.iter().map(|(_, name, _)| name.number.to_string().len()).fold("CUT".len(), usize::max);
+        (terminal.print)(&format!("{:width$}  {:24}  {:digits$}  SIZE\n", "CLUSTER", "TIME", "CUT"));
+        for (source, name, bytes) in cuts {
             (terminal.print)(&format!(
-                "{:width$}  {}  {}\n",
+                "{:width$}  {}  {:<digits$}  {}\n",
                 source.cluster_id,
                 time(name.time),
-                name.number
+                name.number,
+                bytes.map_or_else(|| "-".to_owned(), |bytes| HumanBytes(bytes).to_string())
             ));
         }
     }

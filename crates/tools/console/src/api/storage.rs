@@ -12,7 +12,7 @@ use crate::{
 };
 
 pub(crate) async fn describe(Caller(session): Caller) -> Reply {
-    let store = session.cluster.admin().describe_object_store().await?;
+    let (store, newest_cut_bytes) = session.cluster.admin().describe_object_store().await?;
     let cut =
         |cut: &BackupCut| json!({"number": cut.number.to_string(), "time": cut.time_ms, "ageMs": cut.age_ms});
     Ok(Json(json!({
@@ -22,6 +22,7 @@ pub(crate) async fn describe(Caller(session): Caller) -> Reply {
         "backupIntervalMs": store.backup_interval_ms,
         "backupRetentionMs": store.backup_retention_ms,
         "cuts": store.cuts.iter().map(cut).collect::<Value>(),
+        "newestCutBytes": newest_cut_bytes,
         "cutCount": store.cut_count,
         "oldestCut": store.oldest_cut.as_ref().map(cut),
         "listError": given(&store.list_error),
