@@ -55,6 +55,10 @@ pageTest("a topic's partitions are drawn to scale, and the open transaction is n
 
 pageTest("records are marked, paged, searched and exported", `${home}/topics/orders/records?partition=0`, async (page) => {
   await record(page, 71).waitFor();
+  assert.deepEqual((await cells(page, "Records", 2)).slice(0, 8), ["71", "70", "69", "68", "67", "65", "64", "62"]);
+  await page.getByLabel("Show markers").check();
+  await press(page, "Show");
+  await record(page, 66).waitFor();
   const newest = [
     "committed blocked",
     "committed blocked",
@@ -101,6 +105,8 @@ pageTest("records are marked, paged, searched and exported", `${home}/topics/ord
   assert.equal(await page.getByLabel("Start at").inputValue(), "");
   await audit(page, "search");
   await press(page, "Export");
+  await sees(page.locator("dialog"), "Aborted and open records are included.");
+  await audit(page, "export");
   const [download] = await Promise.all([page.waitForEvent("download"), submit(page, {}, "Download")]);
   const exported = JSON.parse(await readFile(await download.path(), "utf8"));
   assert.deepEqual([exported.offset, exported.state], [65, "aborted"]);
@@ -258,7 +264,7 @@ pageTest("a transaction is aborted, and its records change while they are follow
   const watcher = await page.context().newPage();
   // Its first stream fails, and it takes up the next by itself.
   await watcher.route("**/api/records/follow?*", (route) => route.abort(), { times: 1 });
-  await watcher.goto(`${home}/topics/orders/records?partition=0&follow=1`);
+  await watcher.goto(`${home}/topics/orders/records?partition=0&follow=1&markers=1`);
   await sees(record(watcher, 68), "open");
   await press(page, "Abort transaction");
   await submit(page, {}, "Abort");
@@ -341,7 +347,7 @@ pageTest("dead letters are replayed after a preview", `${home}/dead-letters`, as
   await sees(page, "refunds: 2 records");
   await submit(page, {}, "Replay");
   await rows(page, "Records", "replayed").nth(1).waitFor();
-  await visit(page, `${home}/topics/refunds/records?noMarkers=1`);
+  await visit(page, `${home}/topics/refunds/records`);
   await record(page, 1).waitFor();
   assert.deepEqual(await cells(page, "Records", 5), ["order-7", "order-3"]);
 });

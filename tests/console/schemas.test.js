@@ -33,6 +33,13 @@ pageTest("a schema is registered, changed and compared", `${home}/schemas`, asyn
   await audit(page, "schema-compare");
 });
 
+pageTest("the registry's topics are listed and counted as internal", `${home}/topics`, async (page) => {
+  await sees(page, "No topics");
+  assert.equal((await (await page.request.get(`${home}/api/cluster`)).json()).topics, 0);
+  await page.getByLabel("Internal topics").check();
+  await rows(page, "Topics", "_schemas", "internal").nth(1).waitFor();
+});
+
 pageTest("a record is written and read as JSON", `${home}/topics`, async (page) => {
   await press(page, "Create topic");
   await submit(page, { Name: "orders", Partitions: "1" }, "Create");

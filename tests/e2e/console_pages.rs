@@ -8,9 +8,11 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use semel_kafka_wire::ErrorCode;
+use semel_tests::batch::Batch;
 use semel_tests::cluster::{Cluster, Kind};
 use semel_tests::node::{Dev, Process, binary};
 use semel_tests::typed::Client;
+use semel_tests::wire::{Conn, code};
 use semel_tests::{requests, tools, wait};
 use tempfile::TempDir;
 
@@ -146,6 +148,34 @@ fn queues_are_shown_and_their_dead_jobs_redriven_in_chromium() -> Result<()> {
     let read_only = Console::start(server, &["--read-only"], &node.scratch().join("read-only.log"))?;
     let mut command = browser_tests("queues.test.js", &console);
     command.env("READ_ONLY_URL", &read_only.url);
+    let output = tools::run(command, None, LIMIT)?;
+    ensure!(output.code == Some(0), "{}{}", output.stdout, output.stderr);
+    Ok(())
+}
+
+#[test]
+fn a_tiered_topic_has_a_size_and_the_restore_commands_work_in_chromium() -> Result<()> {
+    let dir = TempDir::new()?;
+    let node = Dev::set(&[
+        &format!("semel.object.store.url=file://{}", dir.path().join("ada's-store").display()),
+        "semel.backup.interval.ms=500",
+        "remote.log.manager.task.interval.ms=100",
+        "log.retention.check.interval.ms=100",
+        "log.retention.ms=-1",
+        "offsets.topic.num.partitions=1",
+        "transaction.state.log.num.partitions=1",
+    ])?;
+    node.semel("topic create _tool plain -p 1")?.ok()?;
+    node.semel("topic create cold -p 1 --set remote.storage.enable=true --set local.retention.ms=1")?.ok()?;
+    let batch = Batch::of(1_750_000_000_000, &[(None, Some(&[b'a'; 5000]))]).encode();
+    ensure!(Conn::open(node.kafka())?.produce("cold", 0, &batch)?.code == code::NONE);
+    let listed = node.semel("topic list")?.ok()?;
+    ensure!(listed.lines().last().is_some_and(|line| line.starts_with("_tool")), "{listed}");
+
+    let server = node.addresses().grpc;
+    let console = Console::start(server, &[], &dir.path().join("console.log"))?;
+    let mut command = browser_tests("storage.test.js", &console);
+    command.current_dir(dir.path()).env("SEMEL", binary("semel")?).env("SEMEL_SERVER", server.to_string());
     let output = tools::run(command, None, LIMIT)?;
     ensure!(output.code == Some(0), "{}{}", output.stdout, output.stderr);
     Ok(())

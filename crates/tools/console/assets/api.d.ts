@@ -212,6 +212,8 @@ export interface DeadJobs { name: string; confirm: string; ids?: string[]; all?:
 export interface TopicRow {
   name: string;
   internal: boolean;
+  /** Internal, or the schema registry's. */
+  system: boolean;
   partitions: number;
   replicationFactor: number;
   /** Partitions without a leader, and those with a replica out of sync. */
@@ -219,11 +221,13 @@ export interface TopicRow {
   underReplicated: number;
   /** From log start to high watermark, so with markers. */
   offsets: number | null;
-  /** Of one replica of each partition. */
+  /** On the disk of one replica of each partition. */
   sizeBytes: number | null;
+  /** In the object store; only for a tiered topic. A segment can be in both places. */
+  tieredBytes?: number;
 }
 
-export interface Topic extends TopicRow { id: string; duplicatesDropped?: number | null; /** Only for a tiered topic. */ tieredBytes?: number; partitionPage: Page<Partition> }
+export interface Topic extends TopicRow { id: string; duplicatesDropped?: number | null; partitionPage: Page<Partition> }
 export interface Partition {
   partition: number;
   leader: number | null;
@@ -384,6 +388,8 @@ export interface ObjectStore {
   backupRetentionMs: number;
   /** At most 20, the newest first. */
   cuts: BackupCut[];
+  /** What a restore of the newest cut downloads, with its tiered data. */
+  newestCutBytes: number | null;
   cutCount: number;
   oldestCut: BackupCut | null;
   listError: string | null;

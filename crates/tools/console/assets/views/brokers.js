@@ -89,7 +89,7 @@ export function brokerReplicasView(view, id) {
           directories.length > 1 && { title: "Log directory", kind: "name", cell: (row) => mono(row.directory) },
           { title: "Log start", kind: "number", cell: (row) => count(row.logStartOffset) },
           { title: "Log end", kind: "number", cell: (row) => count(row.logEndOffset) },
-          { title: "Size", kind: "number", sort: "size", cell: (row) => bytes(row.sizeBytes) },
+          { title: "Size on disk", kind: "number", sort: "size", cell: (row) => bytes(row.sizeBytes) },
         ],
       });
       return card(null, content);

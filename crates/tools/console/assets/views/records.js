@@ -69,7 +69,7 @@ function selection(topic) {
     partition: numberParameter("partition"),
     from: parameter("from") === "latest" ? undefined : parameter("from"),
     state: choiceParameter("state", STATES),
-    markers: !parameter("noMarkers"),
+    markers: Boolean(parameter("markers")),
     [choiceParameter("in", ["key", "header", "field"]) ?? "text"]: parameter("q"),
   };
 }
@@ -79,9 +79,9 @@ function controls() {
   function submit(event) {
     event.preventDefault();
     const chosen = values(form);
-    const { partition, q, state, noMarkers } = chosen;
+    const { partition, q, state, markers } = chosen;
     const from = positionValue(chosen);
-    refresh(changed({ partition, from, q, in: chosen.in, state, noMarkers, cursor: null, follow: from ? null : parameter("follow") }));
+    refresh(changed({ partition, from, q, in: chosen.in, state, markers, cursor: null, follow: from ? null : parameter("follow") }));
   }
 
   function showSyntax() {
@@ -120,7 +120,7 @@ function controls() {
       parameter("in"),
     ),
     select("State", "state", [["", "Any"], ...STATES], parameter("state")),
-    checkbox("Hide markers", "noMarkers", Boolean(parameter("noMarkers"))),
+    checkbox("Show markers", "markers", Boolean(parameter("markers"))),
     h("button", {}, "Show"),
     syntax,
   );
@@ -145,7 +145,7 @@ function browse(shown, { topic, partition, from, markers }) {
     const content = card(null, [
       recordTable(topic, from ? page.records : page.records.toReversed(), nothing),
       (page.records.length > 0 || links.some(Boolean)) &&
-        pager(`${plural(page.records.length, "offset")}, ${from ? "oldest" : "newest"} first`, links),
+        pager(`${plural(page.records.length, markers ? "offset" : "record")}, ${from ? "oldest" : "newest"} first`, links),
     ]);
     return [missing, undecodedNotice(page.records), content];
   });
@@ -163,6 +163,8 @@ function offerExport(query) {
         {},
         `Exports the matching records and their states, starting at ${query.from ? "the selected position" : "the oldest record"}.`,
       ),
+      !query.state &&
+        notice("warn", "Aborted and open records are included.", h("p", {}, "To leave them out, first set State to committed.")),
       pair(
         select("Format", "format", [
           ["jsonl", "JSON lines"],
@@ -170,6 +172,7 @@ function offerExport(query) {
         ]),
         input("Maximum records", "limit", limit),
       ),
+      h("p", { class: "muted" }, "JSON lines are exact. CSV puts a ' before text that a spreadsheet would run as a formula."),
       session.registry && checkbox("Add decoded keys and values", "decoded", true),
     ],
     submit: async (form) => {

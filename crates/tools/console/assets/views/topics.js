@@ -21,18 +21,20 @@ export function topicsView(view) {
     live(view, 5000, async (signal) => {
       const sort = choiceParameter("sort", ["name", "partitions", "problems"]);
       const page = await get("/api/topics", { ...listing(), sort, internal: Boolean(parameter("internal")) }, signal);
+      const hasTiered = page.rows.some((topic) => topic.tieredBytes != null);
       const topics = pagedTable(page, {
         label: "Topics",
         key: (topic) => topic.name,
         opens: true,
         empty: empty("No topics", "Topics that you have permission to describe are listed here."),
         columns: [
-          { title: "Name", kind: "name", sort: "name", cell: (topic) => chips(topicLink(topic.name), topic.internal && muted("internal")) },
+          { title: "Name", kind: "name", sort: "name", cell: (topic) => chips(topicLink(topic.name), topic.system && muted("internal")) },
           { title: "State", sort: "problems", cell: topicState },
           { title: "Partitions", kind: "number", sort: "partitions", cell: (topic) => count(topic.partitions) },
           { title: "Replicas", kind: "number", cell: (topic) => count(topic.replicationFactor) },
           { title: "Offsets", kind: "number", cell: (topic) => count(topic.offsets) },
-          { title: "Size", kind: "number", cell: (topic) => bytes(topic.sizeBytes) },
+          { title: hasTiered ? "Local size" : "Size", kind: "number", cell: (topic) => bytes(topic.sizeBytes) },
+          hasTiered && { title: "Tiered size", kind: "number", cell: (topic) => bytes(topic.tieredBytes) },
         ],
       });
       return card(null, topics);

@@ -13,6 +13,7 @@ use semel_client::{
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::topics::is_system;
 use crate::{
     error::{Failure, Reply, Result},
     extract::{Caller, Params},
@@ -45,7 +46,7 @@ pub(crate) async fn disks(
     let partitions: BTreeMap<_, _> = topics
         .iter()
         .flat_map(|topic| {
-            topic.partitions.iter().map(|one| ((topic.name.as_str(), one.partition), (topic.internal, one)))
+            topic.partitions.iter().map(|one| ((topic.name.as_str(), one.partition), (is_system(topic), one)))
         })
         .collect();
     let mut rows = Vec::new();

@@ -7,6 +7,7 @@ use semel_client::v1::{self, CoordinatorType, describe_cluster_response::version
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::topics::is_system;
 use crate::{
     error::{Failure, Reply},
     extract::{Caller, Params},
@@ -61,7 +62,7 @@ pub(crate) async fn describe(Caller(session): Caller) -> Reply {
         })
     });
     // As the list of topics counts them.
-    let shown = || topics.iter().filter(|topic| !topic.internal);
+    let shown = || topics.iter().filter(|topic| !is_system(topic));
     Ok(Json(json!({
         "id": cluster.cluster_id,
         "topics": shown().count(),

@@ -19,7 +19,9 @@ use crate::{
 };
 
 /// A page does without the sizes of a broker that takes longer.
-const LOG_DIRS_TIMEOUT: Duration = Duration::from_secs(2);
+const SIZES_TIMEOUT: Duration = Duration::from_secs(2);
+/// The schema registry's, under their default names. To the brokers they are ordinary topics.
+const REGISTRY_TOPICS: [&str; 2] = ["_schemas", "_schemas-ids"];
 
 #[derive(Debug, Deserialize)]
 pub(crate) struct Named {
@@ -56,15 +58,42 @@ pub(crate) async fn list(
     Params(listing): Params<Listing>,
 ) -> Reply {
     let (mut topics, matches) = (session.cluster.admin().list_topics().await?, paging.matcher());
-    topics.retain(|topic| (listing.internal || !topic.internal) && matches(&topic.name));
+    topics.retain(|topic| (listing.internal || !is_system(topic)) && matches(&topic.name));
+    // Tools begin the names of their own topics with an underscore, which sorts before lower-case letters.
+    topics.sort_by_key(|topic| topic.name.starts_with('_'));
     match listing.sort {
         Sort::Name => {}
         Sort::Partitions => topics.sort_by_key(|topic| topic.partitions.len()),
         Sort::Problems => topics.sort_by_cached_key(problems),
     }
     let (topics, total) = paging.select(topics);
-    let logs = Logs::gather(&session.cluster, &topics).await;
-    Ok(Json(paging.json(topics.iter().map(|topic| logs.topic_row(topic)), total)))
+    let (logs, tiered) = tokio::join!(
+        Box::pin(Logs::gather(&session.cluster, &topics)),
+        Box::pin(tiered_sizes(&session.cluster, &topics)),
+    );
+    let row = |topic: &v1::Topic| {
+        let mut row = logs.topic_row(topic);
+        if let Some(&bytes) = tiered.get(&topic.name) {
+            row["tieredBytes"] = bytes.into();
+        }
+        row
+    };
+    Ok(Json(paging.json(topics.iter().map(row), total)))
+}
+
+/// Whether Semel keeps its own state in the topic. Lists and totals leave these out by default.
+pub(super) fn is_system(topic: &v1::Topic) -> bool {
+    topic.internal || REGISTRY_TOPICS.contains(&topic.name.as_str())
+}
+
+/// The bytes in the object store, of those topics that are tiered.
+async fn tiered_sizes(cluster: &Cluster, topics: &[v1::Topic]) -> BTreeMap<String, u64> {
+    let names: Vec<_> = topics.iter().map(|topic| topic.name.clone()).collect();
+    if names.is_empty() {
+        return BTreeMap::new();
+    }
+    let tiered = tokio::time::timeout(SIZES_TIMEOUT, cluster.admin().tiered_topics(&names)).await;
+    tiered.iter().flatten().flatten().map(|topic| (topic.name.clone(), storage::size(topic))).collect()
 }
 
 pub(crate) async fn describe(
@@ -157,7 +186,7 @@ impl Logs {
             brokers.iter().filter(|broker| !broker.fenced).map(|broker| broker.id).collect();
         let calls: Vec<_> = brokers
             .iter()
-            .map(|id| tokio::time::timeout(LOG_DIRS_TIMEOUT, admin.describe_log_dirs(*id)))
+            .map(|id| tokio::time::timeout(SIZES_TIMEOUT, admin.describe_log_dirs(*id)))
             .collect();
         for (broker, directories) in brokers.iter().zip(join_all(calls).await) {
             for replica in
@@ -188,6 +217,7 @@ impl Logs {
         json!({
             "name": name,
             "internal": topic.internal,
+            "system": is_system(topic),
             "partitions": topic.partitions.len(),
             "replicationFactor": partitions().map(replication_factor).max().unwrap_or(0),
             "offline": offline,
