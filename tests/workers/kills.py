@@ -118,11 +118,21 @@ def await_progress(cluster: Cluster) -> None:
     until(lambda: f"invoices from {list(waiting)}", is_done)
 
 
-def kill_round(cluster: Cluster, broker: int) -> None:
-    """The workers that are killed first must recover their jobs. Their successors must outlast the broker."""
+def restart_workers(cluster: Cluster) -> int:
+    """Returns the number of jobs that the killed workers left running."""
     await_progress(cluster)
     for language in LANGUAGES:
-        cluster.processes[language].restart()
+        cluster.processes[language].kill()
+    with semel.Client(cluster.grpc) as client:
+        running: int = call(client, "DescribeQueues", queues=["billing"]).queues[0].status.running
+    for language in LANGUAGES:
+        cluster.processes[language].start()
+    return running
+
+
+def kill_round(cluster: Cluster, broker: int) -> None:
+    """The workers that are killed first must recover their jobs. Their successors must outlast the broker."""
+    print(until("a kill that hits running jobs", lambda: restart_workers(cluster)), "jobs lost their workers")
     await_progress(cluster)
     cluster.broker(broker).kill()
     await_progress(cluster)
@@ -145,9 +155,7 @@ def count_results(cluster: Cluster) -> None:
     orders, *by_language = (Counter(json.loads(record.value)["order"] for record in clients.read(cluster, topic))
                             for topic in ["orders", *LANGUAGES])
     invoices = sum(by_language, Counter())
-    repeats = sum(cluster.processes[language].log.read_text().count("attempt 2") for language in WORKERS)
-    print(f"{orders.total()} orders, at least {repeats} of them run again; invoices:",
-          {language: count.total() for language, count in zip(LANGUAGES, by_language, strict=True)})
+    print(f"{orders.total()} orders; invoices:", {language: count.total() for language, count in zip(LANGUAGES, by_language, strict=True)})
     assert invoices == orders, f"missing: {sorted(orders - invoices)}; too many: {sorted(invoices - orders)}"
-    assert all(by_language) and repeats, "the kills must have hit running jobs"
+    assert all(by_language), "every language must have written invoices"
     cluster.check_no_panic()
