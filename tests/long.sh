@@ -1,5 +1,6 @@
 # shellcheck shell=bash
 # The parts of `scripts/test long`, which sources this file. Each is split into checks of minutes: an interruption loses the one that runs.
+# Long lists are shuffled, so that a run with little time tries cases of several kinds.
 
 LONG_PARTS=(released unit e2e simulate histories sweep interruptions outages matrix tables oracle ecosystem tiering tiered-suites restore year kube install)
 # The exit code of a run that was stopped before anything failed: EX_TEMPFAIL.
@@ -38,13 +39,13 @@ long_sweep() { scripts/tools python && scripts/sweep --resume "$CHECKS_PASSED"; 
 
 long_interruptions() {
   local scene scenes
-  scenes=$(scripts/interruptions --list) || return
+  scenes=$(scripts/interruptions --list | shuf) || return
   for scene in $scenes; do attempt "interruptions of $scene" scripts/interruptions "$scene"; done
 }
 
 long_outages() {
   local name names
-  scripts/tools python java nft && names=$(scripts/outages --list) || return
+  scripts/tools python java nft && names=$(scripts/outages --list | shuf) || return
   for name in $names; do attempt "outage $name" scripts/outages --short-timeouts "$name"; done
 }
 
@@ -152,16 +153,37 @@ stop_long() {
   exit "$UNFINISHED"
 }
 
+# share_time MINUTES PART...: runs each part for at most so long, and prints a line for each.
+share_time() {
+  local name code passed result results=() ending=0
+  for name in "${@:2}"; do
+    code=0 passed=$(wc -l <"$CHECKS_PASSED")
+    scripts/test long --resume --minutes "$1" "$name" || code=$?
+    case $code in
+      0) result=passed ;;
+      "$UNFINISHED") result=unfinished; ((ending)) || ending=$UNFINISHED ;;
+      *) result=FAILED ending=1 ;;
+    esac
+    # The next part would forget them anyway.
+    sed -i '/^FAILED /d' "$CHECKS_PASSED"
+    results+=("$name: $result, $(($(wc -l <"$CHECKS_PASSED") - passed)) checks passed")
+  done
+  printf '%s\n' "${results[@]}"
+  exit "$ending"
+}
+
 long() {
-  local name minutes='' mode='' failed=() parts=()
+  local name minutes='' minutes_each='' mode='' failed=() parts=()
   while (($#)); do
     case $1 in
       --minutes) [[ ${2:-} =~ ^[1-9][0-9]*$ ]] || usage; minutes=$2; shift ;;
+      --minutes-each) [[ ${2:-} =~ ^[1-9][0-9]*$ ]] || usage; minutes_each=$2; shift ;;
       --restart | --resume) [[ -z $mode ]] || usage; mode=$1 ;;
       *) [[ " ${LONG_PARTS[*]} " == *" $1 "* ]] || usage; parts+=("$1") ;;
     esac
     shift
   done
+  [[ -z $minutes || -z $minutes_each ]] || usage
   # The end of the time is a Ctrl-C, on which every test stops its nodes.
   [[ -z $minutes ]] || exec timeout --preserve-status --signal INT --kill-after 2m "${minutes}m" scripts/test long ${mode:+"$mode"} "${parts[@]}"
   ((${#parts[@]})) || parts=("${LONG_PARTS[@]}")
@@ -171,6 +193,7 @@ long() {
     step "release build" cargo build --release --locked "${PROGRAMS[@]}"
     export SEMEL_BIN_DIR=$TARGET/release
   fi
+  [[ -z $minutes_each ]] || share_time "$minutes_each" "${parts[@]}"
   for name in "${parts[@]}"; do attempt "long $name" long_part "$name"; done
   verdict "${failed[@]}"
   echo "PASSED: ${parts[*]}"

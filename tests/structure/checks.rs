@@ -115,6 +115,23 @@ fn a_long_run_continues_with_what_has_not_passed() -> Result<()> {
 }
 
 #[test]
+fn each_part_gets_its_time_whatever_the_earlier_ones_did() -> Result<()> {
+    let target = tempfile::tempdir()?;
+    let prelude = r#"cargo() { :; }; work_tree() { :; }
+        scripts/test() { case $5 in sweep) return 75 ;; year) return 1 ;; *) echo "$5" >>"$CHECKS_PASSED" ;; esac; }"#;
+    for (parts, last_lines, code) in [
+        ("tables", "tables: passed, 1 checks passed\n", 0),
+        ("sweep tables", "sweep: unfinished, 0 checks passed\ntables: passed, 1 checks passed\n", 75),
+        ("year sweep", "year: FAILED, 0 checks passed\nsweep: unfinished, 0 checks passed\n", 1),
+    ] {
+        let output = with_checks(target.path(), &format!("{prelude}\nlong --minutes-each 1 {parts}"))?;
+        assert!(output.stdout.ends_with(last_lines), "{}{}", output.stdout, output.stderr);
+        assert_eq!(output.code, Some(code), "{parts}");
+    }
+    Ok(())
+}
+
+#[test]
 fn an_interrupted_run_reports_its_own_failed_tests() -> Result<()> {
     let target = tempfile::tempdir()?;
     for (status, code) in [("FAIL", 1), ("TIMEOUT", 1), ("SIGSEGV", 1), ("PASS", 75)] {
