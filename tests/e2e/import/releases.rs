@@ -291,6 +291,22 @@ fn an_unfinished_import_does_not_start() -> Result<()> {
 }
 
 #[test]
+fn logs_only_warns_of_a_missing_log_directory() -> Result<()> {
+    let kafka = StoppedKafka::unpack("3.5.2-two-log-dirs")?;
+    for (dirs, expected) in [
+        ("log", Some("is a log directory missing?")),
+        ("log2", Some("a missing log directory cannot be detected")),
+        ("log log2", None),
+    ] {
+        let report = kafka.import(&format!("{dirs} --logs-only --dry-run"))?.ok()?;
+        let warning = report.lines().find(|line| line.contains("all of the broker's log.dirs"));
+        ensure!(warning.is_some() == expected.is_some(), "{dirs}: {report}");
+        ensure!(warning.zip(expected).is_none_or(|(line, part)| line.contains(part)), "{dirs}: {report}");
+    }
+    Ok(())
+}
+
+#[test]
 fn a_repeated_import_says_how_far_the_first_one_got() -> Result<()> {
     let kafka = StoppedKafka::unpack("3.8.1")?;
     let meta = fs::read(kafka.path("log/meta.properties"))?;

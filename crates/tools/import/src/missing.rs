@@ -1,6 +1,9 @@
 //! Finds records that are damaged or missing in Kafka's logs, by comparing the segments with the checkpoints and indexes beside them.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use anyhow::Result;
 use semel_env::RealDisk;
@@ -15,6 +18,37 @@ use crate::{
     plan::{Plan, some_of},
     source::Source,
 };
+
+/// Warns if `--logs-only` may lack one of a broker's log directories, whose replicas would start empty and could become leaders.
+///
+/// This is a note and not a loss, because a broker's copy of the metadata can be outdated.
+pub(crate) fn directory(source: &Source) -> Option<String> {
+    const ADVICE: &str = "import all of the broker's log.dirs before you start it, or the missing replicas start empty and can become leaders";
+    // An earlier run has renamed the metadata of the directories that it converted.
+    if !source.broker_dirs().all(|dir| dir.is_kafkas) {
+        return None;
+    }
+    let Some(kraft) = &source.kraft else {
+        return Some(format!(
+            "none of these directories has Kafka's metadata, so a missing log directory cannot be detected; {ADVICE}"
+        ));
+    };
+    let found: BTreeSet<_> =
+        source.replicas.iter().map(|one| (one.broker, one.at.topic_id, one.at.name.partition.0)).collect();
+    let brokers = source.brokers();
+    let mut absent = Vec::new();
+    for (id, (name, partitions)) in &kraft.metadata.topics {
+        for (index, partition) in partitions {
+            let lacks = |broker: &BrokerId| {
+                partition.isr.contains(&broker.get()) && !found.contains(&(*broker, Some(*id), *index))
+            };
+            absent.extend(brokers.iter().any(lacks).then(|| format!("{name}-{index}")));
+        }
+    }
+    some_of(absent).map(|logs| {
+        format!("these in-sync replicas were not found (is a log directory missing?): {logs}; {ADVICE}")
+    })
+}
 
 /// Adds a loss or a repair to the plan for each disagreement.
 pub(crate) fn check(source: &Source, plan: &mut Plan) -> Result<()> {

@@ -51,6 +51,7 @@ impl Plan {
         ) {
             plan.losses.push(format!("Kafka did not shut down cleanly on {dirs}: if records are missing there and this broker starts first, the other brokers drop them"));
         }
+        plan.notes.extend(missing::directory(source));
         plan.look_at_directories(source)?;
         Ok(plan)
     }
