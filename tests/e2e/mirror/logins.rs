@@ -40,7 +40,14 @@ fn a_mirror_logs_in_with_its_credentials_file_and_stores_no_secret() -> Result<(
     ensure!(refused.code == Some(1) && output.contains("authentication failed"), "{output}");
     ensure!(!output.contains(SECRET), "{output}");
 
-    fs::write(&path, format!("{properties}\n"))?;
+    let unrestricted = properties.replace(&format!("bootstrap.servers={from}\n"), "");
+    for (text, warns) in [(&unrestricted, true), (&properties, false)] {
+        fs::write(&path, format!("{text}\n"))?;
+        let check =
+            semel(target, &["mirror", "check", "--from", &from, "--topics=orders", "--credentials=old"])?;
+        let output = format!("{}{}", check.stdout, check.stderr);
+        ensure!(check.code == Some(0) && output.contains("has no bootstrap.servers") == warns, "{output}");
+    }
     fs::write(files.path("records"), "one\ntwo\n")?;
     tools::run(tools::kcat(&["-F", &path, "-P", "-t", "orders", "-l", &files.path("records")]), None, LIMIT)?
         .ok()?;

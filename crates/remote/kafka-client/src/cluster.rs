@@ -160,6 +160,11 @@ impl Cluster {
         credentials::registry_properties(&self.endpoint).await
     }
 
+    /// Whether the credentials file has a SASL login and no `bootstrap.servers`, so that the login is sent to any address.
+    pub async fn logs_in_anywhere(&self) -> Result<bool, Error> {
+        credentials::allow_any_server(&self.endpoint).await
+    }
+
     async fn list_offsets_at(
         &self,
         leader: i32,

@@ -64,6 +64,13 @@ pub(crate) async fn registry_properties(endpoint: &Endpoint) -> Result<BTreeMap<
     read(endpoint, |settings| Ok(settings.of_registry())).await
 }
 
+pub(crate) async fn allow_any_server(endpoint: &Endpoint) -> Result<bool, Error> {
+    read(endpoint, |settings| {
+        Ok(settings.get("sasl.mechanism").is_some() && settings.get_even_empty("bootstrap.servers").is_none())
+    })
+    .await
+}
+
 /// Reads and interprets the endpoint's file on a blocking thread.
 async fn read<T: Default + Send + 'static>(
     endpoint: &Endpoint,

@@ -111,6 +111,15 @@ pub(crate) async fn check(
             }
         }
     }
+    // The file was just used to connect, and the next connection reports it if it has become unreadable.
+    if cluster.logs_in_anywhere().await.unwrap_or(false) {
+        found.add(
+            Warning,
+            "credentials_unrestricted",
+            "the credentials file has no bootstrap.servers, so anyone who may check or create a mirror can send its login \
+             to another server: list the source's addresses there",
+        );
+    }
     found.about(Blocker, "source_too_old", "the source lacks these requests, which a mirror needs", missing);
     response.findings.extend(found.finish().map(|(severity, kind, message)| {
         let severity = match severity {
