@@ -26,6 +26,7 @@ mod replicated;
 mod retrying;
 mod tiered;
 mod tiered_scans;
+mod unchecked_keys;
 mod upkeep;
 mod validation;
 mod verified;
@@ -115,6 +116,7 @@ pub struct Partition {
     flushing: Mutex<()>,
     pub(crate) feed_cache: replicated::FeedCache,
     faults: failures::FaultState,
+    unchecked_keys: unchecked_keys::UncheckedKeys,
     /// Where its refusals to truncate go.
     pub(crate) reports: Arc<crate::LogReports>,
     metrics: Arc<PartitionMetrics>,
@@ -181,6 +183,7 @@ impl Partition {
             flushing: Mutex::new(()),
             feed_cache: replicated::FeedCache::default(),
             faults: failures::FaultState::default(),
+            unchecked_keys: unchecked_keys::UncheckedKeys::default(),
             reports: Arc::default(),
             metrics,
             state: Mutex::new(State {

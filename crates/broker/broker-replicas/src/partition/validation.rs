@@ -119,12 +119,25 @@ impl BatchCheck<'_> {
     }
 
     /// Also hashes idempotency keys. Topics without schema validation use the loop that is compiled, and inlined, within `record`.
-    fn inspect(&self, limits: &Limits, visit: impl FnMut(&RecordView<'_>)) -> Result<Inspected, BatchError> {
+    fn inspect(
+        &self,
+        limits: &Limits,
+        mut visit: impl FnMut(&RecordView<'_>),
+    ) -> Result<Inspected, BatchError> {
         let (records, settings) = (self.records.clone(), self.settings);
         let with_keys = settings.idempotency_window.is_some();
-        let mut inspected = match settings.schemas {
-            None => inspect_produced(records, limits, settings.compressed, with_keys)?,
-            Some(_) => inspect_visiting(records, limits, settings.compressed, with_keys, visit)?,
+        let Partition { unchecked_keys, topic, .. } = self.partition;
+        let is_sample =
+            !with_keys && self.options.connection.is_some() && unchecked_keys.is_due(self.options.now);
+        let mut inspected = if settings.schemas.is_none() && !is_sample {
+            inspect_produced(records, limits, settings.compressed, with_keys)?
+        } else {
+            inspect_visiting(records, limits, settings.compressed, with_keys, |record| {
+                if is_sample && matches!(record.idempotency_key(), Ok(Some(_))) {
+                    unchecked_keys.warn(topic);
+                }
+                visit(record);
+            })?
         };
         if self.options.keeps_duplicates {
             // The original may have stored any header before it checked keys.
