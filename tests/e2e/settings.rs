@@ -25,3 +25,4 @@ mod share_groups;
 mod tiering;
 mod topics;
 mod transactions;
+mod warnings;

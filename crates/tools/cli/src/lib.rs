@@ -64,6 +64,7 @@ mod registry;
 mod reset;
 mod scale;
 mod schema;
+mod setting_warnings;
 mod startup;
 mod throttle;
 mod tiering;

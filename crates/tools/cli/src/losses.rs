@@ -22,7 +22,7 @@ pub(crate) async fn retention_losses(
                 entry.source() == v1::describe_configs_response::Source::Topic
             }
             ("retention.ms" | "retention.bytes", Some(value)) => limit(value)? < limit(now)?,
-            ("remote.storage.enable", _) => {
+            ("remote.storage.enable" | "semel.idempotency.keys", _) => {
                 let is_true = |value: &str| value.trim().eq_ignore_ascii_case("true");
                 is_true(now) && !value.is_some_and(is_true)
             }
@@ -32,9 +32,9 @@ pub(crate) async fn retention_losses(
             _ => false,
         };
         let value = value.unwrap_or("its default");
-        loses.then(|| {
-            format!("change {name} of topic {topic} from {now} to {value}, which may delete records")
-        })
+        let what = if name == "semel.idempotency.keys" { "its idempotency keys" } else { "records" };
+        loses
+            .then(|| format!("change {name} of topic {topic} from {now} to {value}, which may delete {what}"))
     };
     Ok(changes.iter().filter_map(loss).collect())
 }

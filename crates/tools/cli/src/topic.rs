@@ -19,6 +19,7 @@ use crate::{
     output::{Io, Table, count, list, many, size, span},
     position::Position,
     reassign::{self, ReassignArgs},
+    setting_warnings::warn_of_topic_settings,
     tiering, time,
     trash::{self, RestoreArgs},
 };
@@ -349,6 +350,9 @@ async fn create(cluster: &Cluster, args: CreateArgs, io: &mut Io) -> Result<(), 
         };
         match cluster.admin().create_topic(new, args.validate_only).await {
             Ok(result) => {
+                if !args.validate_only {
+                    warn_of_topic_settings(cluster, name, &args.set, io).await;
+                }
                 if !io.is_json {
                     let verb = if args.validate_only { "could be created" } else { "created" };
                     io.print(&format!(
@@ -379,7 +383,7 @@ async fn create(cluster: &Cluster, args: CreateArgs, io: &mut Io) -> Result<(), 
 
 async fn print_topics(cluster: &Cluster, internal: bool, io: &mut Io) -> Result<(), Failure> {
     let topics = cluster.admin().list_topics().await?;
-    let topics: Vec<&v1::Topic> = topics.iter().filter(|topic| internal || !topic.internal).collect();
+    let mut topics: Vec<&v1::Topic> = topics.iter().filter(|topic| internal || !topic.internal).collect();
     if io.is_json {
         return io.json(&topics.iter().copied().map(topic_json).collect());
     }
@@ -387,6 +391,8 @@ async fn print_topics(cluster: &Cluster, internal: bool, io: &mut Io) -> Result<
         io.tell("no topics; create one with: semel topic create NAME\n");
         return Ok(());
     }
+    // The topics of tools, such as `_schemas`, come after the user's own.
+    topics.sort_by_key(|topic| topic.name.starts_with('_'));
     let mut table = Table::new(&["TOPIC", ">PARTITIONS", ">REPLICAS", "HEALTH"]);
     for topic in topics {
         let replicas = topic.partitions.iter().map(|one| one.replicas.len()).max().unwrap_or(0);
@@ -534,7 +540,7 @@ async fn alter(cluster: &Cluster, args: AlterArgs, io: &mut Io) -> Result<(), Fa
         io.confirm(&losses)?;
     }
     let changes: Vec<ConfigChange> =
-        (args.set.into_iter().map(|(name, value)| ConfigChange::Set(name, value)))
+        (args.set.iter().cloned().map(|(name, value)| ConfigChange::Set(name, value)))
             .chain(args.unset.into_iter().map(ConfigChange::Delete))
             .chain(args.append.into_iter().map(|(name, value)| ConfigChange::Append(name, value)))
             .chain(args.subtract.into_iter().map(|(name, value)| ConfigChange::Subtract(name, value)))
@@ -544,6 +550,7 @@ async fn alter(cluster: &Cluster, args: AlterArgs, io: &mut Io) -> Result<(), Fa
     }
     let resource = Resource::Topic(args.topic.clone());
     cluster.admin().alter_configs(&resource, &changes, args.validate_only).await?;
+    warn_of_topic_settings(cluster, &args.topic, &args.set, io).await;
     if io.is_json {
         return io.json(&json!({
             "topic": args.topic,
@@ -559,9 +566,14 @@ async fn alter(cluster: &Cluster, args: AlterArgs, io: &mut Io) -> Result<(), Fa
     ))
 }
 
-/// Says nothing if the topic's configuration cannot be read.
-async fn warn_of_moved_keys(cluster: &Cluster, topic: &str, io: &mut Io) {
+/// Warns of what breaks when added partitions move keys. Says nothing if the topic's configuration cannot be read.
+pub(crate) async fn warn_of_moved_keys(cluster: &Cluster, topic: &str, io: &mut Io) {
     let settings = readable_settings(cluster, topic).await;
+    if settings.iter().any(|one| one.name == "cleanup.policy" && one.value.contains("compact")) {
+        io.tell_line(&format!(
+            "warning: {topic} is compacted, and adding partitions maps many keys to a different partition; their old values stay in the old partition, even after a tombstone"
+        ));
+    }
     if settings
         .iter()
         .any(|one| one.name == "semel.idempotency.keys" && one.value.eq_ignore_ascii_case("true"))

@@ -1,0 +1,122 @@
+//! Warnings about settings that the cluster accepts, but that do not do what their names suggest.
+
+use semel_client::{Cluster, Resource, v1};
+use semel_metadata::config::{
+    Support,
+    group::{ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE, ERRORS_DEADLETTERQUEUE_TOPIC_NAME},
+    topic::{
+        FLUSH_MESSAGES, FLUSH_MS, SEMEL_DURABILITY, SEMEL_HTTP_IDEMPOTENCY_KEY, SEMEL_IDEMPOTENCY_WINDOW_MS,
+    },
+    topic_setting,
+};
+
+use crate::{acl::is_denied, flags::setting_number, output::Io, topic::readable_settings};
+
+/// Common webhook senders, such as Stripe, retry a delivery for three days.
+const WEBHOOK_RETRIES_MS: i64 = 3 * 24 * 60 * 60 * 1000;
+
+/// Warns about the values that were just `set` on a topic.
+pub(crate) async fn warn_of_topic_settings(
+    cluster: &Cluster,
+    topic: &str,
+    set: &[(String, String)],
+    io: &mut Io,
+) {
+    let declared = set.iter().filter_map(|(name, _)| topic_setting(name));
+    for inert in declared.filter(|setting| setting.support != Support::Acts) {
+        io.tell_line(&format!("{}: {}", inert.def.name, inert.def.doc));
+    }
+    warn_of_unsynced_topic(cluster, topic, set, io).await;
+    warn_of_unread_headers(topic, set, io);
+    warn_of_short_webhook_window(cluster, topic, set, io).await;
+    crate::tiering::warn_of_no_local_retention(cluster, topic, set, io).await;
+}
+
+/// Warns if the values that were just `set` leave a topic without the syncs that its settings seem to ask for.
+pub(crate) async fn warn_of_unsynced_topic(
+    cluster: &Cluster,
+    topic: &str,
+    set: &[(String, String)],
+    io: &mut Io,
+) {
+    let names = [SEMEL_DURABILITY.name(), FLUSH_MESSAGES.name(), FLUSH_MS.name()];
+    if !set.iter().any(|(name, _)| names.contains(&name.as_str())) {
+        return;
+    }
+    // The broker that responds may not have the change yet, so the new values take precedence.
+    let described = readable_settings(cluster, topic).await;
+    let [durability, messages, ms] = names.map(|name| {
+        let new = set.iter().find(|(one, _)| one == name).map(|(_, value)| value);
+        new.or_else(|| described.iter().find(|entry| entry.name == name).map(|entry| &entry.value))
+    });
+    let limits = [(FLUSH_MESSAGES.name(), messages), (FLUSH_MS.name(), ms)]
+        .map(|(name, value)| setting_number(name, value?).map(|limit| limit < i64::MAX));
+    let warning = match durability.map(|value| value.trim().to_lowercase()).as_deref() {
+        Some("os") if limits.contains(&Some(true)) => {
+            "flush.messages and flush.ms have no effect with semel.durability=os; set semel.durability=interval"
+        }
+        Some("interval") if limits == [Some(false); 2] => {
+            "semel.durability=interval sets no limit on unsynced records; set flush.messages or flush.ms"
+        }
+        _ => return,
+    };
+    io.tell_line(&format!("warning: topic {topic}: {warning}"));
+}
+
+/// Warns if a topic was just `set` to deduplicate webhooks, and nobody chose a window that outlasts their retries.
+pub(crate) async fn warn_of_short_webhook_window(
+    cluster: &Cluster,
+    topic: &str,
+    set: &[(String, String)],
+    io: &mut Io,
+) {
+    let window = SEMEL_IDEMPOTENCY_WINDOW_MS.name();
+    if !has_value(set, SEMEL_HTTP_IDEMPOTENCY_KEY.name()) || has_value(set, window) {
+        return;
+    }
+    let described = readable_settings(cluster, topic).await;
+    let ms = described.iter().find(|entry| entry.name == window);
+    if ms.and_then(|entry| setting_number(window, &entry.value)).is_some_and(|ms| ms < WEBHOOK_RETRIES_MS) {
+        io.tell_line(&format!(
+            "warning: topic {topic} remembers ids for less than the 3 days for which webhook senders retry, so a late retry can be stored twice; set {window}=7d"
+        ));
+    }
+}
+
+/// Warns if a share group was just `set` to write dead-letter records, and nobody chose whether they have the original's content.
+pub(crate) async fn warn_of_empty_dead_letters(
+    cluster: &Cluster,
+    group: &str,
+    set: &[(String, String)],
+    io: &mut Io,
+) {
+    let copy = ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE.name();
+    if !has_value(set, ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name()) || has_value(set, copy) {
+        return;
+    }
+    // A refused request would be audited as a denial.
+    if is_denied(cluster, v1::AclOperation::DescribeConfigs, v1::AclResourceType::Group, group).await {
+        return;
+    }
+    let resource = Resource::Group(group.to_owned());
+    let described = cluster.admin().describe_configs(&resource).await.unwrap_or_default();
+    if described.iter().any(|entry| entry.name == copy && entry.value.eq_ignore_ascii_case("false")) {
+        io.tell_line(&format!(
+            "warning: the dead-letter records of group {group} will have no key or value, and cannot be replayed; set {copy}=true"
+        ));
+    }
+}
+
+fn has_value(set: &[(String, String)], name: &str) -> bool {
+    set.iter().any(|(one, value)| one == name && !value.is_empty())
+}
+
+/// Warns if the values that were just `set` stop the broker from reading the headers in compressed batches.
+pub(crate) fn warn_of_unread_headers(topic: &str, set: &[(String, String)], io: &mut Io) {
+    let is_off = |value: &str| value.trim().eq_ignore_ascii_case("false");
+    if set.iter().any(|(name, value)| name == "semel.compressed.validation" && is_off(value)) {
+        io.tell_line(&format!(
+            "warning: topic {topic}: without validation, the header semel-expected-offset may be ignored in compressed batches"
+        ));
+    }
+}
