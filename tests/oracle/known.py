@@ -1,4 +1,4 @@
-"""The differences in docs/reference/kafka.md. A rule gives the APIs, the field or the two errors, and a condition on the request."""
+"""The differences in tests/oracle/README.md. A rule gives the APIs, the field or the two errors, and a condition on the request."""
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -56,8 +56,7 @@ from .conditions import (
 from .draw import TOPICS
 from .steps import OWN, Ref, Step, values
 
-MANUAL = ROOT / "docs/reference/kafka.md"
-HEADING = "## Differences in single requests"
+MANUAL = ROOT / "tests/oracle/README.md"
 
 
 @dataclass(frozen=True)
@@ -359,5 +358,4 @@ def rule_for(found: Difference, sent: list[Step]) -> tuple[str, Rule] | None:
 
 def unlike_manual() -> list[str]:
     """The rows that have no rules, and the rules that have no row."""
-    section = MANUAL.read_text().partition(HEADING)[2].partition("\n## ")[0]
-    return sorted(set(re.findall(r"(?m)^\| (?!Case \|)([^|]+?) \|", section)) ^ ROWS)
+    return sorted(set(re.findall(r"(?m)^\| (?!Case \|)([^|]+?) \|", MANUAL.read_text())) ^ ROWS)
