@@ -78,6 +78,28 @@ fn every_server_accepts_the_same_hosts_and_origins() -> Result<()> {
 }
 
 #[test]
+fn every_server_enforces_its_limit_on_headers() -> Result<()> {
+    let secrets = Secrets::new()?;
+    let mut node = scram_node(&secrets, false, "")?;
+    let [console, registry, rest] = urls(&mut node)?;
+    let file = secrets.path("header");
+    for (url, limit) in [
+        (format!("{console}/api/session"), 64 << 10),
+        (format!("{registry}/subjects"), 64 << 10),
+        (format!("{rest}/openapi.json"), 64 << 10),
+        (format!("{}/livez", node.addresses().http), 408 << 10),
+    ] {
+        // curl's own headers take less than 300 bytes.
+        for (bytes, status) in [(limit - 300, "200"), (limit, "431")] {
+            std::fs::write(&file, format!("x-padding: {}", "a".repeat(bytes)))?;
+            let response = curl(&secrets, &format!("-ualice:pencil -H@{file} {url}"))?;
+            assert!(response.ends_with(status), "{url} with {bytes} bytes: {response}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
 fn with_scram_alone_basic_works_over_tls_and_on_loopback() -> Result<()> {
     let secrets = Secrets::new()?;
     let empty_message = secrets.path("message");

@@ -17,7 +17,6 @@ use crate::{Config, Logins, auth::ProviderOptions, routes, schemas::access::Regi
 pub const DEFAULT_PORT: u16 = 9390;
 const LIMITS: Limits = Limits {
     connections_max: 1024,
-    head_bytes_max: 64 << 10,
     // A proxy that translates HTTP/2 may send each cookie in a separate header.
     headers_max: 512,
     stop_grace: Duration::ZERO,

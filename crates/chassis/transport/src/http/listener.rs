@@ -2,7 +2,13 @@
 
 use std::{convert::Infallible, io, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
-use axum::{Router, body::Body, extract::Request, response::Response};
+use axum::{
+    Router,
+    body::Body,
+    extract::Request,
+    http::{StatusCode, header::CONNECTION, uri::PathAndQuery},
+    response::{IntoResponse as _, Response},
+};
 use futures::future::BoxFuture;
 use hyper::{body::Incoming, service::service_fn};
 use hyper_util::{
@@ -44,6 +50,7 @@ pub struct Limits {
     pub connections_max: usize,
     /// A connection is closed if the head of its next request takes longer.
     pub head_timeout: Option<Duration>,
+    /// A request whose URL and headers are larger gets status 431.
     pub head_bytes_max: usize,
     pub headers_max: usize,
     /// Whether HTTP/2 is accepted beside HTTP/1. No budget counts its buffers.
@@ -60,7 +67,7 @@ impl Limits {
             budget,
             connections_max: 4096,
             head_timeout: Some(Duration::from_secs(30)),
-            head_bytes_max: 32 << 10,
+            head_bytes_max: 64 << 10,
             headers_max: 100,
             has_http2: false,
             stop_grace: Duration::from_secs(5),
@@ -135,7 +142,14 @@ async fn serve_connection(
     let client = Arc::new(Client { address: peer.address(), peer, first_user: Arc::default(), disconnect });
     let service = service_fn(|request: Request<Incoming>| {
         let (handler, client) = (handler.clone(), client.clone());
-        async move { Ok::<_, Infallible>(handler.respond(&client, request.map(Body::new)).await) }
+        async move {
+            // hyper checks `max_buf_size` only while a head is incomplete, so a larger head passes if it arrives in few reads.
+            if head_bytes(&request) > limits.head_bytes_max {
+                let status = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
+                return Ok((status, [(CONNECTION, "close")]).into_response());
+            }
+            Ok::<_, Infallible>(handler.respond(&client, request.map(Body::new)).await)
+        }
     });
     let builder = auto::Builder::new(TokioExecutor::new());
     let mut builder = if limits.has_http2 { builder } else { builder.http1_only() };
@@ -160,4 +174,11 @@ async fn serve_connection(
     if let Some(Err(error)) = client.disconnect.run_until_cancelled(served).await {
         tracing::debug!(budget = limits.budget, %error, "an HTTP connection ended");
     }
+}
+
+/// The size of a request's URL and headers, with `: ` and a line break for each header.
+fn head_bytes(request: &Request<Incoming>) -> usize {
+    let url = request.uri().path_and_query().map_or("", PathAndQuery::as_str);
+    let headers = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len() + 4);
+    url.len() + headers.sum::<usize>()
 }
