@@ -381,6 +381,27 @@ fn rules_are_added_explained_replaced_and_removed() -> Result<()> {
 }
 
 #[test]
+fn a_streams_preset_that_covers_another_users_application_warns() -> Result<()> {
+    let secured = Secured::with(&[], &[])?;
+    let grant = |user: &str, application: &str| -> Result<String> {
+        let words = format!("{AS_NODE} acl grant {user} --streams {application} --from orders");
+        let said = secured.run(&words, "")?;
+        ensure!(said.code == Some(0), "{}", said.stderr);
+        Ok(said.stderr)
+    };
+    for (user, application) in [("bob", "shop-2"), ("bob", "shop-2-b"), ("carol", "shopping")] {
+        ensure!(!grant(user, application)?.contains("warning"), "{application}");
+    }
+    let said = grant("alice", "shop")?;
+    let expected =
+        "User:alice can also delete the topics of User:bob, because the prefix shop- covers shop-2-";
+    ensure!(said.contains(expected) && !said.contains("carol"), "{said}");
+    let said = grant("dave", "shopping-cart")?;
+    ensure!(said.contains("User:carol can also delete the topics of User:dave"), "{said}");
+    Ok(())
+}
+
+#[test]
 fn long_java_streams_run_exactly_once_with_their_preset() -> Result<()> {
     streams_run_with_their_preset("classic")
 }

@@ -32,7 +32,7 @@ pub enum UserCommand {
         #[arg(value_name = "DIR")]
         folder: PathBuf,
     },
-    /// Delete a user; its open connections are not closed
+    /// Delete a user; its connections and streams are closed within a minute
     Delete {
         /// The user name
         name: String,

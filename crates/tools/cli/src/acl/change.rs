@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use semel_client::v1;
+use semel_client::{
+    Admin,
+    v1::{self, AclOperation, AclPatternType, AclPermission, AclResourceType},
+};
 use serde_json::{Value, json};
 
 use super::rule;
@@ -45,8 +48,40 @@ impl Change {
                 "list the rules with `semel acl list`; add --prefixed to match a prefixed rule, or --deny to match a deny rule",
             ));
         }
+        warn_of_nested_prefixes(&admin, &changed, io).await;
         report(changed, dry_run, io)
     }
+}
+
+/// The Streams preset for `shop` covers the prefix `shop-`, and so the internal topics of another user's application `shop-2`.
+async fn warn_of_nested_prefixes(admin: &Admin, changed: &v1::AlterAclsResponse, io: &mut Io) {
+    let created: Vec<_> = changed.created.iter().filter(|acl| deletes_by_prefix(acl)).collect();
+    if created.is_empty() {
+        return;
+    }
+    let filter = v1::AclFilter { operation: AclOperation::Delete.into(), ..v1::AclFilter::default() };
+    // The change has been made, so a failure here must not fail the command.
+    let existing = admin.describe_acls(filter).await.unwrap_or_default();
+    let mut warnings = BTreeSet::new();
+    for other in existing.iter().filter(|acl| deletes_by_prefix(acl) && !changed.deleted.contains(acl)) {
+        for &new in created.iter().filter(|new| new.principal != other.principal) {
+            let (outer, inner) = if new.name.len() < other.name.len() { (new, other) } else { (other, new) };
+            if inner.name != outer.name && inner.name.starts_with(&outer.name) {
+                warnings.insert(format!(
+                    "warning: {} can also delete the topics of {}, because the prefix {} covers {}",
+                    outer.principal, inner.principal, outer.name, inner.name
+                ));
+            }
+        }
+    }
+    for warning in warnings {
+        io.tell_line(&warning);
+    }
+}
+
+fn deletes_by_prefix(acl: &v1::Acl) -> bool {
+    (acl.permission(), acl.operation(), acl.resource_type(), acl.pattern_type())
+        == (AclPermission::Allow, AclOperation::Delete, AclResourceType::Topic, AclPatternType::Prefixed)
 }
 
 fn actions(preview: &v1::AlterAclsResponse) -> Vec<String> {
