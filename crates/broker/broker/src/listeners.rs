@@ -61,7 +61,11 @@ impl ListenerPlans {
         }
         let grpc = planner.grpc(&kafka)?;
         let logins = planner.logins(&kafka, &grpc);
-        let warnings = planner.warnings(&kafka, &logins);
+        let mut warnings = planner.warnings(&kafka, &logins);
+        for one in &kafka {
+            warnings.extend(token_warnings(&one.config.name, &one.settings, one.speaks.is_some()));
+        }
+        warnings.extend(token_warnings(GRPC, &grpc, has_tls));
         Ok(Self { kafka, grpc, logins, warnings })
     }
 }
@@ -149,10 +153,7 @@ impl Planner<'_> {
         mechanisms.sort();
         mechanisms.dedup();
         own.entry(SASL_ENABLED_MECHANISMS.name().to_owned()).or_insert_with(|| mechanisms.join(","));
-        let takes_tokens = |one: &&ListenerPlan| {
-            one.settings.list(SASL_ENABLED_MECHANISMS.name()).any(|name| name == "OAUTHBEARER")
-        };
-        if let Some(first) = kafka.iter().find(takes_tokens) {
+        if let Some(first) = kafka.iter().find(|one| takes_tokens(&one.settings)) {
             for name in token_settings() {
                 own.entry(name.to_owned())
                     .or_insert_with(|| first.settings.text(name).unwrap_or_default().to_owned());
@@ -290,6 +291,33 @@ impl Planner<'_> {
 
 fn has_mechanisms(settings: &Effective) -> bool {
     !settings.value(SASL_ENABLED_MECHANISMS).is_empty()
+}
+
+fn takes_tokens(settings: &Effective) -> bool {
+    settings.list(SASL_ENABLED_MECHANISMS.name()).any(|name| name == "OAUTHBEARER")
+}
+
+/// Warnings about a listener's OAUTHBEARER settings that work, but let in more clients than intended.
+fn token_warnings(listener: &str, settings: &Effective, is_encrypted: bool) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if !takes_tokens(settings) {
+        return warnings;
+    }
+    if !is_encrypted {
+        warnings.push(format!(
+            "listener {listener} accepts OAUTHBEARER without TLS: anyone who can read its traffic can reuse the tokens"
+        ));
+    }
+    if settings.value(SASL_OAUTHBEARER_EXPECTED_ISSUER).trim_start_matches("https://")
+        == "accounts.google.com"
+        && settings.value(SEMEL_OAUTHBEARER_REQUIRED_CLAIMS).is_empty()
+    {
+        warnings.push(format!(
+            "listener {listener} accepts the tokens of all Google accounts, and any service account can get one for any audience: \
+             set semel.oauthbearer.required.claims, such as hd=example.com"
+        ));
+    }
+    warnings
 }
 
 const fn invalid(message: String) -> ConfigError {
