@@ -12,7 +12,9 @@ printed would_deny billing salaries
 holds salaries :42
 if echo 43 | capture semel --user billing --password-file billing.txt produce salaries; then fail "ACLs are not enforced again"; fi
 
-run docs/how-to/read-only-user/1-create-the-user.sh
-run docs/how-to/read-only-user/2-grant-access-and-set-the-quota.sh
-run_failing docs/how-to/read-only-user/check-the-result.sh
-printed analyst $'\n42\n' denied
+run docs/how-to/acls/create-a-read-only-user.sh
+printed $'\n42\n'
+capture semel quota list
+printed analyst
+if capture semel acl explain analyst write --topic orders; then fail "a read-only user may write"; fi
+printed denied
