@@ -2,12 +2,14 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use futures::{StreamExt as _, stream};
 use semel_client::{
     BrokerId, Cluster, LeaderEpoch, Offset, PartitionRecovery, ReplicaRecovery,
     v1::{self, ErrorCode},
 };
 use semel_input::escaped;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use crate::{
     dry_run::end_dry_run,
@@ -19,6 +21,8 @@ use crate::{
 
 /// Other partitions of a topic, or the coordinators, may still be down after an election.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
+const GROUPS_TIMEOUT: Duration = Duration::from_secs(3);
+const CONCURRENT_GROUPS_MAX: usize = 32;
 
 /// Lets preferred replicas lead, or the most complete ones that live.
 pub(crate) async fn elect(
@@ -57,6 +61,8 @@ pub(crate) async fn elect(
     }
     let changed: BTreeSet<&str> =
         results.iter().filter(|one| unclean && one.error.is_none()).map(|one| one.topic.as_str()).collect();
+    let elected = results.iter().filter(|one| one.error.is_none()).filter_map(recovery_of).collect();
+    warn_of_groups_ahead(cluster, elected, io).await;
     for topic in changed {
         abort_unmarked(cluster, topic, io).await;
     }
@@ -67,11 +73,55 @@ pub(crate) async fn elect(
     }
 }
 
+/// New records reuse the offsets of lost ones. A group that had committed those gets no error once the log has grown past its offset.
+async fn warn_of_groups_ahead(cluster: &Cluster, mut elected: Vec<&PartitionRecovery>, io: &mut Io) {
+    elected.retain(|one| one.lost_offsets > 0 || one.uncertainty.is_some());
+    if !elected.is_empty()
+        && !matches!(timeout(GROUPS_TIMEOUT, check_groups(cluster, &elected, io)).await, Ok(Ok(())))
+    {
+        io.tell_line(
+            "warning: cannot check all groups' offsets; one that is beyond the new log end skips new records: see `semel group describe GROUP`",
+        );
+    }
+}
+
+async fn check_groups(cluster: &Cluster, elected: &[&PartitionRecovery], io: &mut Io) -> Result<(), Failure> {
+    // A cluster that has never had a group may have no coordinator to ask.
+    let offsets_topic = cluster.admin().describe_topic("__consumer_offsets").await;
+    if offsets_topic.is_err_and(|error| error.code() == Some(ErrorCode::UnknownTopicOrPartition)) {
+        return Ok(());
+    }
+    let groups = cluster.list_groups().await?.into_iter().map(|group| group.group_id);
+    let lookups = groups.map(|id| async move { (cluster.group(&id).positions(Vec::new()).await, id) });
+    let mut lookups = stream::iter(lookups).buffer_unordered(CONCURRENT_GROUPS_MAX);
+    let mut outcome = Ok(());
+    while let Some((positions, group)) = lookups.next().await {
+        let positions = positions.unwrap_or_else(|error| {
+            outcome = Err(error.into());
+            Vec::new()
+        });
+        for position in positions {
+            let (topic, partition, offset) = (&position.topic, position.partition, position.offset);
+            let recovery = elected.iter().find(|one| one.topic == *topic && one.partition == partition);
+            if let Some(end) = recovery.copied().and_then(elected_log_end).filter(|end| offset > *end) {
+                io.tell_line(&format!(
+                    "warning: group {group} has offset {offset} in {topic}-{partition}, but new records start at {end}; so that it skips none, stop it and run: semel group reset-offsets {} --topic {topic} --partition {partition} --to {end}",
+                    semel_explain::quoted(&group)
+                ));
+            }
+        }
+    }
+    outcome
+}
+
+/// Where the new leader's log ended before the election; producers may have appended since.
+fn elected_log_end(recovery: &PartitionRecovery) -> Option<Offset> {
+    recovery.replicas.iter().find(|replica| Some(replica.broker) == recovery.candidate)?.log_end_offset
+}
+
 /// An unclean election may cut off a transaction's marker. The election stands whatever comes of this.
 async fn abort_unmarked(cluster: &Cluster, topic: &str, io: &mut Io) {
-    let Ok(Ok(aborted)) =
-        tokio::time::timeout(ABORT_TIMEOUT, trash::abort_orphans(cluster, topic, false)).await
-    else {
+    let Ok(Ok(aborted)) = timeout(ABORT_TIMEOUT, trash::abort_orphans(cluster, topic, false)).await else {
         return io.tell(&format!(
             "transactions may hang in {topic}: see `semel txn find-hanging --topic {topic} --open-for 0`\n"
         ));

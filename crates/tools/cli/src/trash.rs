@@ -74,6 +74,11 @@ pub(crate) async fn restore(cluster: &Cluster, args: RestoreArgs, io: &mut Io) -
         Some(ErrorCode::TopicAlreadyExists) => name_taken(Failure::chain(&error).to_string()),
         _ => error.into(),
     })?;
+    if replace {
+        io.tell_line(&format!(
+            "note: offsets that were committed for the replaced {name} do not apply to the restored one; set them with `semel group reset-offsets`, and restart producers that wrote to both"
+        ));
+    }
     let aborted = abort_orphans(cluster, &name, !keeps_markers).await.map_err(|cause| Failure::Partly {
         done: format!(
             "topic {name} is restored, but transactions may hang in it: see `semel txn find-hanging --topic {name} --open-for 0`"

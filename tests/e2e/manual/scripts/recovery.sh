@@ -19,8 +19,14 @@ semel topic delete orders
 run docs/how-to/recovery/a-topic-was-deleted-by-mistake.sh
 printed orders restored
 await holds orders alice:10
+semel topic delete orders
+semel topic create orders
+capture semel topic restore orders --replace
+printed "semel group reset-offsets" restored
+semel topic purge orders
+await holds orders alice:10
 
-run docs/how-to/backup/back-up-the-metadata.sh
+run docs/reference/backups/back-up-the-metadata.sh
 stop c1
 rm -r c1
 cp -r backup c1
