@@ -14,6 +14,8 @@ use crate::{
     losses::{replica_loss, retention_losses},
     output::{Io, many},
     reassign,
+    setting_warnings::{warn_of_new_topic, warn_of_topic_settings},
+    topic::warn_of_moved_keys,
 };
 
 /// The JSON output for a topic that needs no change. Scripts compare it, so it must not be reworded.
@@ -126,6 +128,10 @@ async fn one(cluster: &Cluster, wanted: &Wanted, dry_run: bool, io: &mut Io) -> 
     };
     match admin.create_topic(new, dry_run).await {
         Ok(made) => {
+            if !dry_run {
+                let set: Vec<_> = wanted.config.clone().into_iter().collect();
+                warn_of_new_topic(cluster, &wanted.name, made.replication_factor, &set, io).await;
+            }
             let partitions = many(made.partitions.into(), "partition");
             return Ok(vec![format!(
                 "created with {partitions}, {} of each",
@@ -151,6 +157,7 @@ async fn one(cluster: &Cluster, wanted: &Wanted, dry_run: bool, io: &mut Io) -> 
         }
         Some(count) if count > partitions => {
             let topic = wanted.name.clone();
+            warn_of_moved_keys(cluster, &topic, io).await;
             admin
                 .create_partitions(v1::CreatePartitionsRequest {
                     topic,
@@ -179,16 +186,13 @@ async fn one(cluster: &Cluster, wanted: &Wanted, dry_run: bool, io: &mut Io) -> 
         };
         entries.iter().any(|entry| entry.name == name && is_same(&entry.value))
     };
-    let changes: Vec<ConfigChange> = wanted
-        .config
-        .iter()
-        .filter(|(name, value)| !has(name, value))
-        .map(|(name, value)| ConfigChange::Set(name.clone(), value.clone()))
-        .collect();
-    if !changes.is_empty() {
+    let set: Vec<_> = wanted.config.clone().into_iter().filter(|(name, value)| !has(name, value)).collect();
+    if !set.is_empty() {
+        let changes: Vec<_> =
+            set.iter().cloned().map(|(name, value)| ConfigChange::Set(name, value)).collect();
         admin.alter_configs(&resource, &changes, dry_run).await?;
-        let names = wanted.config.iter().filter(|(name, value)| !has(name, value));
-        done.extend(names.map(|(name, value)| format!("{name}={value}")));
+        warn_of_topic_settings(cluster, &wanted.name, &set, io).await;
+        done.extend(set.iter().map(|(name, value)| format!("{name}={value}")));
     }
     if done.is_empty() {
         done.push(UNCHANGED.to_owned());
