@@ -18,7 +18,7 @@ on_both!(
 
 const ROWS: [&str; 2] = ["--rows", "SELECT 'in', part, place FROM applied;"];
 
-/// The steps of docs/how-to/backup.md.
+/// The steps of docs/reference/backups.md.
 #[test]
 fn long_a_sink_and_an_outbox_continue_after_the_cluster_is_restored() -> Result<()> {
     super::worker::or(|| {

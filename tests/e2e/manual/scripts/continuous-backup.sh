@@ -1,21 +1,21 @@
 # shellcheck shell=bash
-run_serving docs/how-to/backup/turn-on-continuous-backup.sh
-old=$!
+STORE=file://$PWD/store
+serve old semel dev --set semel.object.store.url="$STORE" --set semel.backup.interval.ms=1s
 semel topic create orders
 echo alice:10 | semel produce orders -k :
-cuts() { semel backup list --from "file://$PWD/store" | grep -c Z || true; }
+cuts() { semel backup list --from "$STORE" | grep -c Z || true; }
 wanted=$(($(cuts) + 2))
 has_cut() { (($(cuts) >= wanted)); }
 await has_cut
-run docs/how-to/backup/list-and-verify-cuts.sh
-printed CLUSTER intact
-kill "$(pgrep -P "$old")"
-wait "$old"
+capture semel backup verify --from "$STORE"
+printed intact
+stop old
 
-run docs/how-to/backup/restore-several-nodes.sh
+run docs/reference/backups/restore-a-cluster.sh
 printed nodes/controller-1 nodes/broker-3
-run docs/how-to/backup/restore-on-separate-hosts.sh
+run docs/reference/backups/restore-on-separate-hosts.sh
 printed 'broker-2: broker-data'
-run_serving docs/how-to/backup/restore-a-cluster.sh
+capture semel backup restore --from "$STORE" --to restored
+serve new semel dev --data restored --set semel.object.store.url="$STORE"
 await holds orders alice:10
 await semel cluster health

@@ -13,24 +13,42 @@ ip link set lan up
 mount --bind "$HOSTS/names" /etc/hosts
 export no_proxy='*'
 
-# Replaces systemd on a host: runs a service as the user semel, with the command of its packaged unit.
+# start_unit UNIT: runs a service as the user semel, with the command and the environment file of its packaged unit.
+start_unit() {
+  local variables=()
+  [[ ! -e /etc/default/$1 ]] || mapfile -t variables <"/etc/default/$1"
+  env -i "${variables[@]}" setpriv --reuid=semel --regid=semel --clear-groups "/var/lib/programs/$1" --config "/etc/semel/${1#semel-}.toml" \
+    >>"$HOSTS/../$HOSTNAME-$1.log" 2>&1 &
+  echo $! >"/etc/enabled/$1"
+}
+
+stop_unit() {
+  kill "$(<"/etc/enabled/$1")"
+  while [[ -e /proc/$(<"/etc/enabled/$1")/exe ]]; do sleep 0.1; done
+  rm "/etc/enabled/$1"
+}
+
+# Replaces systemd on a host.
 systemctl() {
   local unit
-  for unit in "${@:3}"; do
-    case "$1 $2" in
-      'enable --now')
-        setpriv --reuid=semel --regid=semel --clear-groups "/var/lib/programs/$unit" --config "/etc/semel/${unit#semel-}.toml" \
-          >"$HOSTS/../$HOSTNAME-$unit.log" 2>&1 &
-        echo $! >"/etc/enabled/$unit"
-        ;;
-      'disable --now')
-        kill "$(<"/etc/enabled/$unit")"
-        while [[ -e /proc/$(<"/etc/enabled/$unit")/exe ]]; do sleep 0.1; done
-        rm "/etc/enabled/$unit"
-        ;;
-      *) return 1 ;;
-    esac
-  done
+  case "$1 $2" in
+    'enable --now') for unit in "${@:3}"; do start_unit "$unit"; done ;;
+    'disable --now') for unit in "${@:3}"; do stop_unit "$unit"; done ;;
+    'restart '*)
+      # The units' After= makes them stop in the reverse order.
+      for unit in $(printf '%s\n' "${@:2}" | tac); do stop_unit "$unit"; done
+      for unit in "${@:2}"; do start_unit "$unit"; done
+      ;;
+    *) return 1 ;;
+  esac
+}
+
+# Replace `ssh root@HOST COMMAND` and `scp [-r] SOURCE root@HOST:/etc/PATH` on the workstation.
+ssh() { on "${1#root@}" "${*:2}"; }
+scp() {
+  local target=${*: -1}
+  target=${target#root@}
+  cp "${@:1:$#-1}" "$HOSTS/${target/:/}"
 }
 
 # The first process of a host.
@@ -45,7 +63,7 @@ boot() {
   exec sleep infinity
 }
 export HOSTS
-export -f systemctl boot
+export -f start_unit stop_unit systemctl boot
 
 # on HOST COMMAND: runs a shell command there.
 on() { nsenter --target "$(<"$HOSTS/$1/pid")" --net --pid --mount --uts env -u HOSTNAME bash -euo pipefail -c "$2"; }
@@ -56,17 +74,16 @@ run_on() {
   for host in "${@:2}"; do capture on "$host" ". '$BLOCKS/$1'"; done
 }
 
-# new_host HOST: starts a host with empty disks, the user semel, and the certificate from ./HOST/tls.
+# new_host HOST: starts a host with empty disks and the user semel.
 new_host() {
   local root=$HOSTS/$1
   rm -rf "$root"
-  mkdir -p "$root"/etc/{semel,enabled} "$root"/lib/{semel,programs}
+  mkdir -p "$root"/etc/{semel,default,enabled} "$root"/lib/{semel,programs}
   printf 'root:x:0:0::/:\nsemel:x:900:900::/:\n' >"$root/etc/passwd"
   printf 'root:x:0:\nsemel:x:900:\n' >"$root/etc/group"
   echo 'hosts: files' >"$root/etc/nsswitch.conf"
   chown 900:900 "$root/lib/semel"
   cp "$HOSTS/names" "$root/etc/hosts"
-  cp -r "$1/tls" "$root/etc/semel"
   power_on "$1"
 }
 

@@ -7,7 +7,9 @@ stop node
 
 serve node semel dev
 await holds orders alice:10
-run docs/how-to/upgrade/upgrade-the-nodes.sh
-printed healthy metadata.version
-capture semel cluster features
+capture semel cluster health
+capture semel cluster upgrade --dry-run
+run docs/how-to/upgrade/raise-the-metadata-version.sh
+printed metadata.version
+run docs/how-to/upgrade/check-the-result.sh
 grep -qE 'metadata.version +31' "$OUTPUT"
