@@ -1,10 +1,11 @@
-//! The warning about idempotency keys in a topic that does not check them.
+//! The warnings about a Kafka client's idempotency keys that do not prevent duplicates.
 //!
-//! Other clients can ask for an error in that case. The Kafka protocol has no such flag, and the header is legal in any topic.
+//! Other clients get an error, or choose the partition by the key. The Kafka protocol can do neither, and the header is legal in any topic.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use semel_model::{Timestamp, TopicName};
+use semel_record::RecordView;
 
 /// The value of [`UncheckedKeys`] after its warning.
 const WARNED: i64 = i64::MAX;
@@ -23,9 +24,22 @@ impl UncheckedKeys {
             && self.0.compare_exchange(last, second, Ordering::Relaxed, Ordering::Relaxed).is_ok()
     }
 
-    /// Logs the warning, once while the replica is open.
-    pub(super) fn warn(&self, topic: &TopicName) {
-        if self.0.swap(WARNED, Ordering::Relaxed) != WARNED {
+    /// Warns if the record's idempotency key may be in vain, once while the replica is open.
+    pub(super) fn check(&self, record: &RecordView<'_>, topic: &TopicName, topic_checks_keys: bool) {
+        let is_protected = topic_checks_keys && record.key.is_some();
+        if is_protected
+            || !matches!(record.idempotency_key(), Ok(Some(_)))
+            || self.0.swap(WARNED, Ordering::Relaxed) == WARNED
+        {
+            return;
+        }
+        if topic_checks_keys {
+            tracing::warn!(
+                %topic,
+                "a Kafka client sends the header idempotency-key without a record key, so a retry may go to another partition \
+                 and be stored again; give the records a key, unless the client chooses their partition itself"
+            );
+        } else {
             tracing::warn!(
                 %topic,
                 "a Kafka client sends the header idempotency-key, but the topic does not check it and stores duplicates; \

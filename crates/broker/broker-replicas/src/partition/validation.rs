@@ -126,15 +126,17 @@ impl BatchCheck<'_> {
     ) -> Result<Inspected, BatchError> {
         let (records, settings) = (self.records.clone(), self.settings);
         let with_keys = settings.idempotency_window.is_some();
-        let Partition { unchecked_keys, topic, .. } = self.partition;
+        let Partition { unchecked_keys, topic, id, .. } = self.partition;
+        // Partition 0 may be the only one, where every retry meets its original.
+        let may_duplicate = !with_keys || id.partition.get() > 0;
         let is_sample =
-            !with_keys && self.options.connection.is_some() && unchecked_keys.is_due(self.options.now);
+            may_duplicate && self.options.connection.is_some() && unchecked_keys.is_due(self.options.now);
         let mut inspected = if settings.schemas.is_none() && !is_sample {
             inspect_produced(records, limits, settings.compressed, with_keys)?
         } else {
             inspect_visiting(records, limits, settings.compressed, with_keys, |record| {
-                if is_sample && matches!(record.idempotency_key(), Ok(Some(_))) {
-                    unchecked_keys.warn(topic);
+                if is_sample {
+                    unchecked_keys.check(record, topic, with_keys);
                 }
                 visit(record);
             })?
