@@ -1,7 +1,7 @@
 //! What a user is told about settings that are accepted, but do not protect records as it may seem.
 
 use anyhow::Result;
-use semel_tests::node::Dev;
+use semel_tests::{batch::Batch, clock, cluster::Cluster, node::Dev, typed::Client, wait, wire::LIMIT};
 
 use crate::keys::writer::Writer;
 
@@ -48,4 +48,40 @@ fn semel_warns_once_of_idempotency_keys_that_a_topic_does_not_check() -> Result<
     let lines = warnings(process.tail());
     assert!(matches!(&lines[..], [line] if line.contains("forgotten")), "{lines:?}");
     Ok(())
+}
+
+#[test]
+fn semel_warns_of_idempotency_keys_whose_retry_may_go_to_another_partition() -> Result<()> {
+    let mut node = Dev::start()?;
+    node.semel("topic create keyed first unkeyed -p 2 --set semel.idempotency.keys=true")?.ok()?;
+    let mut client = Client::open(node.kafka())?;
+    for (topic, partition, key) in [("keyed", 1, Some(&b"k"[..])), ("first", 0, None), ("unkeyed", 1, None)] {
+        let record = ((key, Some(&b"v"[..])), vec![("idempotency-key", Some(&b"a"[..]))]);
+        client.produce_batch(9, None, topic, partition, &Batch::with_headers(clock::unix_ms(), &[record]))?;
+    }
+    let process = node.process()?;
+    process.stop()?;
+    let log = process.tail();
+    let lines: Vec<_> = log.lines().filter(|line| line.contains("without a record key")).collect();
+    assert!(matches!(&lines[..], [line] if line.contains("unkeyed")), "{lines:?}");
+    Ok(())
+}
+
+#[test]
+fn semel_warns_of_records_that_one_disk_would_take_with_it() -> Result<()> {
+    let cluster = Cluster::of(1, 3, &[])?;
+    let told = |command: &str| -> Result<String> {
+        let output = cluster.semel(30, &command.split(' ').collect::<Vec<_>>())?;
+        let stderr = output.stderr.clone();
+        output.ok().map(|_| stderr)
+    };
+    assert!(told("topic create a -r 3")?.contains("on one disk only"));
+    assert_eq!(told("topic create b -r 3 --set min.insync.replicas=1")?, "");
+    assert_eq!(told("topic create _schemas -r 1")?, "");
+    let health = || Ok(told("cluster health").ok());
+    let warning = wait::until("a healthy cluster", LIMIT, health)?;
+    let (_, remedy) = warning.trim().split_once("run: semel ").unwrap_or_default();
+    assert!(warning.contains("_schemas has one replica"), "{warning}");
+    told(remedy)?;
+    wait::until("no warning", LIMIT, || Ok(health()?.filter(String::is_empty))).map(drop)
 }

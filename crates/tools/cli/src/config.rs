@@ -8,7 +8,7 @@ use semel_client::{
     v1::describe_configs_response::{Entry, Source},
 };
 use semel_metadata::config::{
-    Change, Setting, Support, broker_setting, group_setting, suggestion, topic_setting, topic_setting_of,
+    Change, Setting, broker_setting, group_setting, suggestion, topic_setting, topic_setting_of,
 };
 use semel_model::BrokerId;
 use serde_json::{Value, json};
@@ -18,7 +18,7 @@ use crate::{
     failure::Failure,
     losses::{backup_loss, retention_losses},
     output::{Io, Table, list},
-    setting_warnings::{warn_of_empty_dead_letters, warn_of_short_webhook_window, warn_of_unsynced_topic},
+    setting_warnings::{warn_of_empty_dead_letters, warn_of_inert_settings, warn_of_topic_settings},
     topic::{pair, source, with_unit},
 };
 
@@ -280,20 +280,15 @@ async fn change(
             .iter()
             .for_each(|loss| io.tell_line(&format!("would {loss}")));
     }
-    let set =
-        changes.iter().filter(|(_, value)| value.is_some()).filter_map(|(name, _)| declared(resource, name));
-    for inert in set.filter(|setting| setting.support != Support::Acts) {
-        io.tell_line(&format!("{}: {}", inert.def.name, inert.def.doc));
-    }
     let set: Vec<_> =
         changes.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect();
+    if let Resource::Topic(topic) = resource {
+        warn_of_topic_settings(cluster, topic, &set, io).await;
+    } else {
+        warn_of_inert_settings(set.iter().filter_map(|(name, _)| declared(resource, name)), io);
+    }
     if let Resource::Group(group) = resource {
         warn_of_empty_dead_letters(cluster, group, &set, io).await;
-    } else if let Resource::Topic(topic) = resource {
-        warn_of_unsynced_topic(cluster, topic, &set, io).await;
-        crate::setting_warnings::warn_of_unread_headers(topic, &set, io);
-        warn_of_short_webhook_window(cluster, topic, &set, io).await;
-        crate::tiering::warn_of_no_local_retention(cluster, topic, &set, io).await;
     }
     if io.is_json {
         let changes: Vec<Value> =

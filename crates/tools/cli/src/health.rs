@@ -14,6 +14,7 @@ use crate::{
     Global,
     failure::Failure,
     output::{Io, Table, many},
+    setting_warnings::warn_of_few_internal_replicas,
 };
 
 /// A broker gives each node 2 s: with a shorter `--timeout` the broker that waits would be blamed.
@@ -66,6 +67,7 @@ pub(crate) async fn run(args: HealthArgs, global: &Global, io: &mut Io) -> Resul
     let notes = if !causes.iter().any(is_outage)
         && let Ok(cluster) = crate::explain::connect(global).await
     {
+        Box::pin(warn_of_few_internal_replicas(&cluster, io)).await;
         Some(Box::pin(semel_explain::address_notes(&cluster)).await)
     } else {
         None

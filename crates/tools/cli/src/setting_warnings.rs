@@ -2,15 +2,21 @@
 
 use semel_client::{Cluster, Resource, v1};
 use semel_metadata::config::{
-    Support,
+    Setting, Support,
     group::{ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE, ERRORS_DEADLETTERQUEUE_TOPIC_NAME},
     topic::{
-        FLUSH_MESSAGES, FLUSH_MS, SEMEL_DURABILITY, SEMEL_HTTP_IDEMPOTENCY_KEY, SEMEL_IDEMPOTENCY_WINDOW_MS,
+        FLUSH_MESSAGES, FLUSH_MS, MIN_INSYNC_REPLICAS, SEMEL_DURABILITY, SEMEL_HTTP_IDEMPOTENCY_KEY,
+        SEMEL_IDEMPOTENCY_WINDOW_MS,
     },
     topic_setting,
 };
 
-use crate::{acl::is_denied, flags::setting_number, output::Io, topic::readable_settings};
+use crate::{
+    acl::is_denied,
+    flags::setting_number,
+    output::Io,
+    topic::{readable_settings, source},
+};
 
 /// Common webhook senders, such as Stripe, retry a delivery for three days.
 const WEBHOOK_RETRIES_MS: i64 = 3 * 24 * 60 * 60 * 1000;
@@ -22,23 +28,60 @@ pub(crate) async fn warn_of_topic_settings(
     set: &[(String, String)],
     io: &mut Io,
 ) {
-    let declared = set.iter().filter_map(|(name, _)| topic_setting(name));
-    for inert in declared.filter(|setting| setting.support != Support::Acts) {
-        io.tell_line(&format!("{}: {}", inert.def.name, inert.def.doc));
-    }
+    warn_of_inert_settings(set.iter().filter_map(|(name, _)| topic_setting(name)), io);
     warn_of_unsynced_topic(cluster, topic, set, io).await;
     warn_of_unread_headers(topic, set, io);
     warn_of_short_webhook_window(cluster, topic, set, io).await;
     crate::tiering::warn_of_no_local_retention(cluster, topic, set, io).await;
 }
 
-/// Warns if the values that were just `set` leave a topic without the syncs that its settings seem to ask for.
-pub(crate) async fn warn_of_unsynced_topic(
+pub(crate) fn warn_of_inert_settings(set: impl Iterator<Item = &'static Setting>, io: &mut Io) {
+    for inert in set.filter(|setting| setting.support != Support::Acts) {
+        io.tell_line(&format!("{}: {}", inert.def.name, inert.def.doc));
+    }
+}
+
+/// Warns about the values that a topic was just created with, and about the default that leaves its `replicas` unused.
+pub(crate) async fn warn_of_new_topic(
     cluster: &Cluster,
     topic: &str,
+    replicas: i32,
     set: &[(String, String)],
     io: &mut Io,
 ) {
+    warn_of_topic_settings(cluster, topic, set, io).await;
+    if replicas < 3 {
+        return;
+    }
+    let described = readable_settings(cluster, topic).await;
+    let minimum = described.iter().find(|entry| entry.name == MIN_INSYNC_REPLICAS.name());
+    if minimum.is_some_and(|entry| entry.value == "1" && source(entry) == "default") {
+        io.tell_line(&format!(
+            "warning: while its other replicas are down, topic {topic} acknowledges records that are on one disk only; to refuse them, run: semel config set min.insync.replicas=2"
+        ));
+    }
+}
+
+/// Warns about the topics that Semel created for itself while the cluster had fewer brokers than now.
+pub(crate) async fn warn_of_few_internal_replicas(cluster: &Cluster, io: &mut Io) {
+    let admin = cluster.admin();
+    if !admin.describe_cluster().await.is_ok_and(|described| described.brokers.len() >= 3) {
+        return;
+    }
+    for topic in admin.list_topics().await.unwrap_or_default() {
+        let is_own = topic.internal && !topic.name.starts_with("__queue.")
+            || matches!(&*topic.name, "_schemas" | "_schemas-ids");
+        if is_own && topic.partitions.iter().any(|partition| partition.replicas.len() == 1) {
+            io.tell_line(&format!(
+                "warning: {0} has one replica, and is lost with that broker's disk; run: semel topic alter {0} -r 3",
+                topic.name
+            ));
+        }
+    }
+}
+
+/// Warns if the values that were just `set` leave a topic without the syncs that its settings seem to ask for.
+async fn warn_of_unsynced_topic(cluster: &Cluster, topic: &str, set: &[(String, String)], io: &mut Io) {
     let names = [SEMEL_DURABILITY.name(), FLUSH_MESSAGES.name(), FLUSH_MS.name()];
     if !set.iter().any(|(name, _)| names.contains(&name.as_str())) {
         return;
@@ -64,12 +107,7 @@ pub(crate) async fn warn_of_unsynced_topic(
 }
 
 /// Warns if a topic was just `set` to deduplicate webhooks, and nobody chose a window that outlasts their retries.
-pub(crate) async fn warn_of_short_webhook_window(
-    cluster: &Cluster,
-    topic: &str,
-    set: &[(String, String)],
-    io: &mut Io,
-) {
+async fn warn_of_short_webhook_window(cluster: &Cluster, topic: &str, set: &[(String, String)], io: &mut Io) {
     let window = SEMEL_IDEMPOTENCY_WINDOW_MS.name();
     if !has_value(set, SEMEL_HTTP_IDEMPOTENCY_KEY.name()) || has_value(set, window) {
         return;
@@ -112,7 +150,7 @@ fn has_value(set: &[(String, String)], name: &str) -> bool {
 }
 
 /// Warns if the values that were just `set` stop the broker from reading the headers in compressed batches.
-pub(crate) fn warn_of_unread_headers(topic: &str, set: &[(String, String)], io: &mut Io) {
+fn warn_of_unread_headers(topic: &str, set: &[(String, String)], io: &mut Io) {
     let is_off = |value: &str| value.trim().eq_ignore_ascii_case("false");
     if set.iter().any(|(name, value)| name == "semel.compressed.validation" && is_off(value)) {
         io.tell_line(&format!(

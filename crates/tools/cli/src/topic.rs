@@ -19,7 +19,7 @@ use crate::{
     output::{Io, Table, count, list, many, size, span},
     position::Position,
     reassign::{self, ReassignArgs},
-    setting_warnings::warn_of_topic_settings,
+    setting_warnings::{warn_of_new_topic, warn_of_topic_settings},
     tiering, time,
     trash::{self, RestoreArgs},
 };
@@ -351,7 +351,7 @@ async fn create(cluster: &Cluster, args: CreateArgs, io: &mut Io) -> Result<(), 
         match cluster.admin().create_topic(new, args.validate_only).await {
             Ok(result) => {
                 if !args.validate_only {
-                    warn_of_topic_settings(cluster, name, &args.set, io).await;
+                    warn_of_new_topic(cluster, name, result.replication_factor, &args.set, io).await;
                 }
                 if !io.is_json {
                     let verb = if args.validate_only { "could be created" } else { "created" };
@@ -566,8 +566,11 @@ async fn alter(cluster: &Cluster, args: AlterArgs, io: &mut Io) -> Result<(), Fa
     ))
 }
 
-/// Warns of what breaks when added partitions move keys. Says nothing if the topic's configuration cannot be read.
+/// Warns of what breaks when added partitions move keys, as far as the topic's configuration can be read.
 pub(crate) async fn warn_of_moved_keys(cluster: &Cluster, topic: &str, io: &mut Io) {
+    io.tell_line(&format!(
+        "note: new records of many keys of {topic} will go to another partition, and can be read before their older ones"
+    ));
     let settings = readable_settings(cluster, topic).await;
     if settings.iter().any(|one| one.name == "cleanup.policy" && one.value.contains("compact")) {
         io.tell_line(&format!(
