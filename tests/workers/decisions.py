@@ -1,6 +1,7 @@
 """A worker's decisions in the cases that a healthy broker does not bring about, with a clock that the test sets."""
 import logging
 from pathlib import Path
+from unittest import mock
 
 import semel
 from semel._jobs import returned
@@ -18,6 +19,18 @@ def run(_folder: Path, _programs: Path) -> None:
                  ends_without_a_broker, goes_on_while_a_partition_is_offline):
         case(Leases("q", concurrency=2, shutdown_timeout=25, timeout=None))
     logging.disable(logging.NOTSET)
+    warns_once_of_a_handler_without_an_end()
+
+
+def warns_once_of_a_handler_without_an_end() -> None:
+    for timeout, warnings in (None, [0, 1, 1]), (3600, [0, 0, 0]):
+        leases, counts = Leases("q", concurrency=2, shutdown_timeout=25, timeout=timeout), []
+        receive(leases, "a")
+        with mock.patch.object(logging.getLogger("semel"), "warning") as warning:
+            for now in 599, 600, 1200:
+                leases.enforce_deadlines(now)
+                counts.append(warning.call_count)
+        assert counts == warnings, counts
 
 
 def receive(leases: Leases, *receipts: str) -> list[Lease]:

@@ -17,6 +17,8 @@ _BATCH_BYTES = 4 << 20
 _FLUSH_S, _HURRIED_FLUSH_S = 3.0, 1.5
 # A worker tolerates this many cancelled handlers that still run, or twice its concurrency: one outage can cancel all its handlers.
 _ABANDONED_MIN = 16
+# Without a timeout, a handler that hangs keeps its job for ever.
+_SLOW_HANDLER_S = 600.0
 _log = logging.getLogger("semel")
 
 
@@ -34,6 +36,7 @@ class Lease:
     duration: float
     extend_at: float
     time_limit_at: float = math.inf
+    slow_at: float = math.inf
     interrupt: Callable[[], object] = lambda: None
     # None while the handler runs.
     settlement: "Settlement | None" = None
@@ -97,6 +100,10 @@ class Leases:
                 _log.warning("job %s of queue %s is returned unfinished, because the worker stops", lease.job.id, self.queue)
                 self._cancel(lease)
                 self._decide(lease, _wire.jobs.Release())
+            elif lease.settlement is None and now >= lease.slow_at:
+                lease.slow_at = math.inf
+                _log.warning("job %s of queue %s has run for %d minutes, and stays leased until its handler returns; to limit that, "
+                             "pass timeout to work()", lease.job.id, self.queue, _SLOW_HANDLER_S // 60)
         if self.abandoned > max(_ABANDONED_MIN, 2 * self._concurrency) and not self._is_stopping():
             text = f"{self.abandoned} handlers of queue {self.queue} still run after they were cancelled; restart the process to end them"
             _log.error("the worker stops: %s", text)
@@ -125,6 +132,7 @@ class Leases:
             else:
                 self.handlers += 1
                 lease.time_limit_at = now + (self._timeout or math.inf)
+                lease.slow_at = math.inf if self._timeout else now + _SLOW_HANDLER_S
         return [lease for lease in leases if lease.settlement is None]
 
     def handled(self, lease: Lease, settlement: Settlement) -> None:

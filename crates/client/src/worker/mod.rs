@@ -139,14 +139,24 @@ impl Worker {
     }
 }
 
+/// When a handler without a time limit is reported, as one that hangs keeps its job for ever.
+const SLOW_HANDLER: Duration = Duration::from_secs(600);
+
 /// Runs the handler once. A panic, or the end of the time limit, is a failed attempt.
 async fn attempt(handler: Handler, job: Job, limit: Option<Duration>) -> Result<Vec<JobOutput>, JobError> {
-    let caught = AssertUnwindSafe(async move { handler(job).await }).catch_unwind();
+    let id = job.id.clone();
+    let mut caught = std::pin::pin!(AssertUnwindSafe(async move { handler(job).await }).catch_unwind());
     let ended = match limit {
         Some(limit) => tokio::time::timeout(limit, caught)
             .await
             .map_err(|_| format!("the handler exceeded its time limit of {limit:?}"))?,
-        None => caught.await,
+        None => match tokio::time::timeout(SLOW_HANDLER, &mut caught).await {
+            Ok(ended) => ended,
+            Err(_) => {
+                tracing::warn!(job = id, after = ?SLOW_HANDLER, "the handler still runs and keeps its job; it has no time limit");
+                caught.await
+            }
+        },
     };
     ended.unwrap_or_else(|panic| {
         let text =
