@@ -19,7 +19,7 @@ VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package
 def from_the_wheel(folder: Path, programs: Path) -> None:
     """`scripts/tools wheel` has built it with scripts/package."""
     python = install(folder, ROOT / f".tools/wheel/dist/semel-{VERSION}-py3-none-any.whl")
-    check_worker(folder, programs, python, "docs/how-to/work-queue.md", "Write a worker")
+    check_worker(folder, programs, python, "README.md", "An exactly-once program")
     # An application's own stubs stay importable.
     (folder / "semel/v1").mkdir(parents=True)
     (folder / "semel/v1/log_pb2.py").touch()

@@ -1,3 +1,3 @@
 # shellcheck shell=bash
-run README/exactly-once-with-everything-breaking.sh
+run README/with-everything-breaking.sh
 printed books=exact

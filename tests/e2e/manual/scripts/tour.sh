@@ -1,13 +1,13 @@
 # shellcheck shell=bash
-# What `scripts/start` does after its build.
 serve node semel dev --data ./semel-data
-await grep -q "^semel rest " node.out
-diff node.out "$BLOCKS/README/build-run-and-test.text"
 
-run README/a-tour.sh
-printed $'0/0 alice=10\n0/1 bob=20\n' $'10\n20\n'
-run README/a-tour-2.sh
-printed 'topic invoices created' 'dave=40' 'lag             0 records' healthy
+printf 'alice:10\nbob:20\n' | kcat -b 127.0.0.1:9092 -P -t payments -K: -X enable.idempotence=true -z zstd
+capture kcat -b 127.0.0.1:9092 -C -t payments -e -f '%p/%o %k=%s\n'
+printed $'0/0 alice=10\n0/1 bob=20\n'
+capture kcat -b 127.0.0.1:9092 -G billing -X auto.offset.reset=earliest -e payments
+printed $'10\n20\n'
+capture semel group describe billing
+printed 'lag             0 records'
 
 run docs/getting-started/from-kafka/coming-from-kafka.sh
 printed 'Created topic orders' payments 'key: bob payload: 20'
@@ -18,7 +18,9 @@ run docs/concepts/once/conditional-append.sh
 printed '--expect-offset 1' '--expect-offset 2'
 
 run docs/how-to/share-groups/configure-the-group.sh
-run docs/how-to/share-groups/configure-the-group-2.sh
+if grep 'cannot be replayed' "$OUTPUT"; then fail "the manual's settings cause a warning"; fi
+capture semel config set --group others errors.deadletterqueue.topic.name=dlq.jobs
+printed 'cannot be replayed; set errors.deadletterqueue.copy.record.enable=true'
 run docs/how-to/share-groups/check-the-result.sh
 printed $'dlq.jobs\n'
 
