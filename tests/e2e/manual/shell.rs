@@ -27,14 +27,14 @@ macro_rules! scripts {
 
 scripts! {
     the_kcat_tour_and_its_sequels_with_java_tools: "tour.sh",
-    the_quickstart_and_a_python_application_that_is_killed: "first-steps.sh",
-    three_hosts_survive_a_failure_and_replace_brokers: "three-hosts.sh",
-    go_java_python_and_kafkajs_log_in_over_tls: "connect-clients.sh",
+    the_short_path_runs_on_one_cluster: "short-path.sh",
+    the_readmes_worker_bills_once: "readme.sh",
     long_the_readmes_bank: "bank.sh",
     curl_publishes_once_and_reads: "http.sh",
     curl_works_on_a_queue: "work-queue.sh",
     long_grpcurl_publishes_once: "grpcurl.sh",
     a_cluster_on_one_machine: "operations.sh",
+    offsets_are_reset_and_partitions_added: "topics-and-groups.sh",
     schemas_are_used_and_moved_with_kcat: "schemas.sh",
     kcat_logs_in_over_tls: "logins.sh",
     kcat_logs_in_and_sees_what_acls_allow: "security.sh",
@@ -57,7 +57,7 @@ scripts! {
 
 /// Shell blocks that no script runs, by the start of their ids, with the reason.
 const NOT_RUN: &[(&str, &str)] = &[
-    ("README/build-run-and-test.", "builds, and runs these tests"),
+    ("README/run-it.", "builds, and runs these tests"),
     ("deploy/README/", "builds images"),
     ("docs/reference/configuration/in-a-container.", "needs a container runtime"),
     ("docs/contributing/README/references.", "builds, and runs these tests"),
@@ -67,20 +67,9 @@ const NOT_RUN: &[(&str, &str)] = &[
         "shows output; the tests of explain bring that cause about, and run its command",
     ),
     ("docs/how-to/identity-providers/", "needs a provider; console::providers runs the console commands"),
+    ("docs/examples/README/", "`tests/install/run examples` runs them in the unpacked archive"),
     ("docs/getting-started/install/", "`scripts/test long install` runs them"),
     ("docs/how-to/kubernetes/", "needs Kubernetes; kubernetes.sh renders each helm install and upgrade"),
-    (
-        "docs/contributing/testing/interrupted-starts-and-stops.",
-        "takes hours; `samples` runs the first command",
-    ),
-    (
-        "docs/contributing/testing/regression-seeds.",
-        "builds the simulator, whose own tests run each regression",
-    ),
-    (
-        "docs/contributing/testing/the-fault-sweep.",
-        "builds, and runs the sweep, which is a part of `scripts/test`",
-    ),
 ];
 
 fn scripts_dir() -> PathBuf {
