@@ -184,6 +184,7 @@ fn the_newest_acls_are_restored() -> Result<()> {
     ensure!(
         semel(at, "acl list", "")?.contains("shop") && report["notes"].to_string().contains("full access")
     );
+    ensure!(report["notes"].to_string().contains("--offset-gap"), "{report}");
     Ok(())
 }
 
@@ -210,6 +211,7 @@ fn open_transactions_are_aborted_and_groups_continue_behind_the_gap() -> Result<
     store.next_cut()?;
 
     let report = store.replace(&mut node, "--offset-gap 3000000000")?;
+    ensure!(!report["notes"].to_string().contains("--offset-gap"), "{report}");
     assert_eq!(report["aborted_transactions"], 1);
     assert_eq!(report["first_aborted_offsets"], serde_json::json!({"t-0": 2}));
     let mut client = Client::open(node.kafka())?;
@@ -314,13 +316,18 @@ fn no_cut_expires_by_the_settings_of_recovered_metadata() -> Result<()> {
             let has_grown = |cuts: &Value| cuts.as_array().map(Vec::len) > before.map(|count| count + 2);
             Ok(Some(store.json("list")?).filter(has_grown))
         })?;
-        ensure!(cuts.as_array().is_some_and(|cuts| cuts.contains(&first)), "{first} is gone");
+        ensure!(cuts.as_array().is_some_and(|cuts| has_cut(cuts, &first)), "{first} is gone");
         let retention = if has_forgotten { "3153600000000" } else { "2592000000" };
         ensure!(
             cluster.semel(30, &["config", "get", "semel.backup.retention.ms"])?.ok()?.contains(retention)
         );
     }
     Ok(())
+}
+
+/// Only the newest cuts are listed with a size, so whole rows cannot be compared.
+fn has_cut(cuts: &[Value], wanted: &Value) -> bool {
+    cuts.iter().any(|cut| ["cluster_id", "cut", "time_ms"].iter().all(|key| cut[key] == wanted[key]))
 }
 
 #[test]
@@ -342,7 +349,7 @@ fn no_cut_expires_after_an_import_until_every_broker_has_reported() -> Result<()
         let health = cluster.semel(30, &["cluster", "health"])?;
         Ok(health.stdout.contains("broker 2 may know a longer retention").then_some(()))
     })?;
-    ensure!(store.json("list")?.as_array().is_some_and(|cuts| cuts.contains(&first)), "{first} is gone");
+    ensure!(store.json("list")?.as_array().is_some_and(|cuts| has_cut(cuts, &first)), "{first} is gone");
     Ok(())
 }
 
