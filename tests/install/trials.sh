@@ -14,6 +14,9 @@ schema() {
   expect Invoice semel schema show invoices-value
 }
 
+# bank: the README's demo, on separate processes of the installed programs. The quick trial leaves it to the bank's own test.
+bank() { [[ $IS_QUICK == true ]] || (cd "$(mktemp -d)" && expect books=exact semel demo bank --seconds 30); }
+
 # cluster_files DIR DATA: the files of a cluster of one of each role, on the default ports.
 cluster_files() {
   local role
@@ -34,6 +37,7 @@ trial_cargo() {
   expect "$CARGO_INSTALL_ROOT/bin/semel" command -v semel
   transaction
   schema
+  bank
 }
 
 trial_program() {
@@ -114,6 +118,7 @@ trial_archive_installed() {
   schema
   expect semel stat -c %U /var/lib/semel/dev
   systemctl stop semel-dev
+  bank
 }
 
 trial_deb() { overlay deb_installed; }
@@ -126,6 +131,7 @@ trial_deb_installed() {
   manual "Running under systemd" 3
   transaction
   schema
+  bank
   dpkg --install semel_*.deb
   expect localhost:9092 cat /etc/semel/broker.toml
   expect 'order 1' semel consume invoices --from beginning --isolation committed --count 1
