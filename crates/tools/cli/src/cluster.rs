@@ -20,6 +20,7 @@ use crate::{
     scale::{self, MakeWayArgs, SettleArgs},
     topic::{Health, pair},
     upgrade::{self, version_of},
+    wait::Wait,
     watch::{self, broker_json},
 };
 
@@ -120,11 +121,9 @@ pub(crate) async fn run(command: ClusterCommand, global: &Global, io: &mut Io) -
         ClusterCommand::Quorum => quorum(global, io).await,
         ClusterCommand::AddController { id, address } => {
             let voter = v1::change_voters_request::Voter { id, grpc_address: address };
-            change_voters(&cluster().await?, Change::Add(voter), io).await
+            add_controller(&cluster().await?, voter, Wait::new(global.timeout), io).await
         }
-        ClusterCommand::RemoveController { id } => {
-            change_voters(&cluster().await?, Change::Remove(id), io).await
-        }
+        ClusterCommand::RemoveController { id } => remove_controller(&cluster().await?, id, io).await,
         ClusterCommand::Features { set, allow_downgrade } => {
             features(&cluster().await?, set, allow_downgrade, io).await
         }
@@ -289,12 +288,47 @@ async fn bytes(cluster: &Cluster, broker: i32) -> Option<i64> {
     Some(replicas.map(|one| one.size_bytes).fold(0, i64::saturating_add))
 }
 
-async fn change_voters(cluster: &Cluster, change: Change, io: &mut Io) -> Result<(), Failure> {
-    let (id, votes) = match &change {
-        Change::Add(voter) => (voter.id, true),
-        Change::Remove(id) => (*id, false),
-    };
-    cluster.admin().change_voters(change).await?;
+/// The controllers make one change at a time, and a controller that has just started is still joining, which is one.
+async fn add_controller(
+    cluster: &Cluster,
+    voter: v1::change_voters_request::Voter,
+    mut wait: Wait,
+    io: &mut Io,
+) -> Result<(), Failure> {
+    let mut is_retry = false;
+    while let Err(error) = cluster.admin().change_voters(Change::Add(voter.clone())).await {
+        match error.code() {
+            Some(v1::ErrorCode::RequestTimedOut) => {
+                wait.longer("a change of the controllers is in progress", || error.into(), io).await?;
+            }
+            // The attempt that timed out took effect.
+            Some(v1::ErrorCode::DuplicateVoter) if is_retry => break,
+            _ => return Err(error.into()),
+        }
+        is_retry = true;
+    }
+    print_vote(voter.id, true, io)
+}
+
+async fn remove_controller(cluster: &Cluster, id: u64, io: &mut Io) -> Result<(), Failure> {
+    // Only the warning needs it, so its failure must not prevent the removal.
+    let before = cluster.admin().describe_cluster().await.map(|all| all.controllers).unwrap_or_default();
+    cluster.admin().change_voters(Change::Remove(id)).await?;
+    let voters: Vec<u64> = before.iter().filter(|one| !one.observer).map(|one| one.id).collect();
+    let left = voters.iter().filter(|voter| **voter != id).count();
+    let tolerated = |voters: usize| voters.saturating_sub(1) / 2;
+    if tolerated(left) < tolerated(voters.len()) {
+        io.tell_line(&format!(
+            "warning: the quorum has {left} voters left, and tolerates {} instead of {}; \
+             to add a voter: semel cluster add-controller ID HOST:PORT",
+            many(tolerated(left) as i64, "failure"),
+            tolerated(voters.len())
+        ));
+    }
+    print_vote(id, false, io)
+}
+
+fn print_vote(id: u64, votes: bool, io: &mut Io) -> Result<(), Failure> {
     if io.is_json {
         return io.json(&json!({"controller": id, "votes": votes}));
     }

@@ -12,13 +12,16 @@ use serde_json::{Value, json};
 
 use crate::{
     Global,
+    certificate::ClientCertificate,
     failure::Failure,
-    output::{Io, Table, many},
+    output::{Io, Table, many, span},
     setting_warnings::warn_of_few_internal_replicas,
 };
 
 /// A broker gives each node 2 s: with a shorter `--timeout` the broker that waits would be blamed.
 const TIMEOUT: Duration = Duration::from_secs(4);
+/// The brokers' default for `--min-certificate-validity`.
+const CERTIFICATE_VALIDITY_MS: u64 = 7 * 86_400_000;
 
 /// The thresholds of `semel cluster health`.
 #[derive(Args, Debug, Default)]
@@ -32,6 +35,9 @@ pub struct HealthArgs {
     /// How much of each log directory's disk must be free [default: 15]
     #[arg(long, value_name = "PERCENT", value_parser = percent)]
     min_free_disk: Option<u32>,
+    /// Exit with 1 only for causes that make it unsafe to restart a node, such as a missing node or replicas that are out of sync
+    #[arg(long)]
+    for_restart: bool,
 }
 
 fn millis(text: &str) -> Result<u64, semel_input::QuantityError> {
@@ -46,8 +52,23 @@ fn percent(text: &str) -> Result<u32, &'static str> {
 }
 
 pub(crate) async fn run(args: HealthArgs, global: &Global, io: &mut Io) -> Result<(), Failure> {
+    let own = ClientCertificate::read(global.tls().as_ref());
+    let min_validity_ms = args.min_certificate_validity.unwrap_or(CERTIFICATE_VALIDITY_MS);
+    if let Some(own) = &own
+        && u64::try_from(own.valid_for_ms).is_ok_and(|left| left < min_validity_ms)
+    {
+        io.tell_line(&format!(
+            "warning: your client certificate {} expires in {}: renew it, or nodes will refuse your connections",
+            own.path,
+            span(own.valid_for_ms)
+        ));
+    }
+    let own_expired = own.filter(ClientCertificate::has_expired);
     let (causes, checked_by) = match check(&args, global).await {
         Ok(health) => (health.causes, Some(health.broker_id)),
+        Err(Failure::Client(_)) if own_expired.is_some() => {
+            (own_expired.map(locked_out).into_iter().collect(), None)
+        }
         Err(Failure::Client(Error::Unreachable { tried })) => {
             (tried.iter().filter_map(expired).chain(tried.iter().map(unreachable)).collect(), None)
         }
@@ -83,8 +104,27 @@ pub(crate) async fn run(args: HealthArgs, global: &Global, io: &mut Io) -> Resul
     if causes.is_empty() {
         return printed;
     }
+    if args.for_restart && causes.iter().all(|cause| allows_restart(&cause.kind)) {
+        io.tell_line("none of these causes prevents restarting one host");
+        return printed;
+    }
     // Also if nobody read to the end: `| head` must not turn the exit code into 0.
     Err(Failure::other(format!("the cluster is not healthy: {}", many(causes.len() as i64, "cause"))))
+}
+
+/// Whether a cause is unrelated to the nodes, the replicas and the quorum. One that a newer broker adds is assumed to matter.
+fn allows_restart(kind: &str) -> bool {
+    ["object_store_", "tiered_", "mirror_", "queue_"].iter().any(|family| kind.starts_with(family))
+        || matches!(
+            kind,
+            "backup_failing"
+                | "certificate_expiring"
+                | "cleanup_policy_unknown"
+                | "dead_letters_wait"
+                | "disk_nearly_full"
+                | "listener_open"
+                | "transaction_open_too_long"
+        )
 }
 
 /// The check with its default thresholds, for the commands that must agree with it.
@@ -110,6 +150,21 @@ fn expired(tried: &semel_client::Tried) -> Option<v1::HealthCause> {
         remedy: "replace the file; no restart is needed".to_owned(),
         ..unreachable(tried)
     })
+}
+
+/// The cause when the command's own certificate has expired. The failed connections then say nothing about the brokers.
+fn locked_out(own: ClientCertificate) -> v1::HealthCause {
+    v1::HealthCause {
+        kind: "certificate_expired".to_owned(),
+        severity: HealthSeverity::Critical.into(),
+        subject: own.path,
+        message: format!(
+            "your client certificate expired {} ago: nodes refuse your connections, so nothing else was checked",
+            span(-own.valid_for_ms)
+        ),
+        remedy: "renew it and replace the file".to_owned(),
+        ..Default::default()
+    }
 }
 
 /// The cause when no broker responds.

@@ -181,8 +181,13 @@ fn how_to_start(arguments: &RestoreArgs) -> String {
     let settings =
         [("semel.object.store.url".to_owned(), url.clone())].into_iter().chain(store::settings(given));
     let flags = settings.map(|(name, value)| format!("--set {}", quoted(&format!("{name}={value}"))));
+    let caution = if arguments.new_store.is_none() {
+        "\nThat node writes to the backup's store, under its new cluster id. For a rehearsal, restore with --new-store instead."
+    } else {
+        ""
+    };
     format!(
-        "To start it: semel dev --data {} {}",
+        "To start it: semel dev --data {} {}{caution}",
         quoted(&arguments.to.to_string_lossy()),
         joined(flags, " ")
     )

@@ -357,6 +357,22 @@ async fn features_and_controllers_change() {
     .await;
 }
 
+#[tokio::test]
+async fn add_controller_waits_for_another_change_until_its_timeout() {
+    let fake = FakeCluster::start(1).await;
+    // The fake's controller 1 is a voter already, as if the attempt that timed out had taken effect.
+    for id in [4, 1] {
+        fake.call_fault(CallFault::Refuse(ErrorCode::RequestTimedOut));
+        let ran = semel(&fake, &format!("cluster add-controller {id} 127.0.0.1:9194"), "").await;
+        assert_eq!((ran.code, &*ran.err), (0, "waiting: a change of the controllers is in progress\n"));
+    }
+    for _ in 0..100 {
+        fake.call_fault(CallFault::Refuse(ErrorCode::RequestTimedOut));
+    }
+    let ran = semel(&fake, "cluster add-controller 4 127.0.0.1:9194 --timeout 1", "").await;
+    assert!(ran.code == 1 && ran.err.contains("REQUEST_TIMED_OUT"), "{}", ran.err);
+}
+
 #[test]
 fn commands_that_make_no_sense_are_refused() {
     for args in [
