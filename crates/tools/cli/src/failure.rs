@@ -7,7 +7,7 @@ use semel_input::escaped;
 use semel_model::causes;
 use semel_registry_client::ErrorKind;
 
-use crate::{DEFAULT_SERVER, Global, denial};
+use crate::{DEFAULT_SERVER, Global, certificate::ClientCertificate, denial};
 
 /// Why a command could not be done.
 #[derive(Debug, thiserror::Error)]
@@ -118,6 +118,14 @@ impl Failure {
         let server = global.server_flag();
         let topic = topic.unwrap_or("TOPIC");
         let error = self.client()?;
+        if let Some(own) =
+            ClientCertificate::read(global.tls().as_ref()).filter(ClientCertificate::has_expired)
+        {
+            return Some(format!(
+                "your client certificate {} has expired, so nodes refuse new connections: renew it",
+                own.path
+            ));
+        }
         match error {
             Error::Unreachable { .. } => {
                 return Some(

@@ -19,6 +19,7 @@ mod apply;
 mod auto_reassign;
 mod balance;
 mod bench;
+mod certificate;
 mod cluster;
 mod compat;
 mod completion;
