@@ -4,12 +4,13 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use semel_client::{Admin, ConfigChange, Resource, v1};
+use semel_metadata::config::quota::{Entity, Who};
 use serde_json::{Value, json};
 
 use crate::{
     Global,
     failure::Failure,
-    output::{Io, Table},
+    output::{Io, Table, many},
 };
 
 /// The subcommands of `user`.
@@ -64,8 +65,31 @@ pub(crate) async fn run(command: UserCommand, global: &Global, io: &mut Io) -> R
             let user = find(&admin, &name).await?;
             let changes: Vec<_> = user.mechanisms.into_iter().map(ConfigChange::Delete).collect();
             admin.alter_configs(&Resource::User(user.name), &changes, false).await?;
-            io.report(&format!("user {name}: deleted"), &json!({"name": name, "deleted": true}))
+            io.report(&format!("user {name}: deleted"), &json!({"name": name, "deleted": true}))?;
+            note_leftovers(&admin, &name, io).await;
+            Ok(())
         }
+    }
+}
+
+/// ACLs and quotas belong to the name, so a later user with that name inherits them.
+async fn note_leftovers(admin: &Admin, name: &str, io: &mut Io) {
+    let principal = format!("User:{name}");
+    let filter = v1::AclFilter { principal: Some(principal.clone()), ..v1::AclFilter::default() };
+    // The user is deleted, so a failure here must not fail the command. ACLs may also be off.
+    let acls = admin.describe_acls(filter).await.unwrap_or_default().len();
+    let is_own = |entity: &Entity| matches!(&entity.user, Who::Named(user) if **user == *name);
+    let quotas = admin.describe_quotas().await.unwrap_or_default();
+    let quotas = quotas.iter().filter_map(|quota| Entity::parse(&quota.entity)).filter(is_own).count();
+    let leftovers = [
+        (acls, "ACL", format!("semel acl remove {principal} --all")),
+        (quotas, "quota", "semel quota list, then semel quota unset".to_owned()),
+    ];
+    for (count, what, command) in leftovers.into_iter().filter(|(count, ..)| *count > 0) {
+        io.tell_line(&format!(
+            "note: the name {name} still has {}, which a new user with this name would inherit; to clean up: {command}",
+            many(count as i64, what)
+        ));
     }
 }
 

@@ -18,3 +18,10 @@ capture semel quota list
 printed analyst
 if capture semel acl explain analyst write --topic orders; then fail "a read-only user may write"; fi
 printed denied
+
+# A deleted user's ACLs and quotas stay, and the command says so.
+capture semel user delete analyst
+printed deleted 'note: the name analyst still has' 'semel acl remove User:analyst --all' 'still has 1 quota'
+capture semel user set intern --password-file billing.txt
+capture semel user delete intern
+if grep -q note: "$OUTPUT"; then fail "a user without ACLs and quotas has a note"; fi
