@@ -16,6 +16,7 @@ printed nodes/controller-1 nodes/broker-3
 run docs/reference/backups/restore-on-separate-hosts.sh
 printed 'broker-2: broker-data'
 capture semel backup restore --from "$STORE" --to restored
+printed 'To start it' 'For a rehearsal, restore with --new-store'
 serve new semel dev --data restored --set semel.object.store.url="$STORE"
 await holds orders alice:10
 await semel cluster health

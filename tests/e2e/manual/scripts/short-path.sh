@@ -101,6 +101,7 @@ run docs/how-to/three-hosts/check-the-result-2.sh
 printed 'no record lost or duplicated'
 run_failing docs/how-to/replace-broker/replace-a-dead-broker.sh
 for cause in broker_fenced controller_unreachable partitions_under_replicated; do printed "$cause"; done
+if capture semel cluster health --for-restart; then fail "a restart was allowed while a host is down"; fi
 power_on semel-1
 run docs/how-to/three-hosts/check-the-result-3.sh
 
@@ -137,16 +138,34 @@ work_on_the_queue
 page backup
 # The reader's bucket is a MinIO on the workstation's address. Only the endpoint differs from the page.
 mkdir -p bucket/acme
-MINIO_ROOT_USER=your-key-id MINIO_ROOT_PASSWORD=your-secret-key MINIO_BROWSER=off MINIO_UPDATE=off \
-  "$SOURCE/.tools/bin/minio" server --quiet --config-dir minio --address 192.0.2.100:9000 bucket >minio.log 2>&1 &
-await curl -fsS http://192.0.2.100:9000/minio/health/cluster
+# start_minio SECRET
+start_minio() {
+  MINIO_ROOT_USER=your-key-id MINIO_ROOT_PASSWORD=$1 MINIO_BROWSER=off MINIO_UPDATE=off \
+    "$SOURCE/.tools/bin/minio" server --quiet --config-dir minio --address 192.0.2.100:9000 bucket >minio.log 2>&1 &
+  echo $! >minio.pid
+  await curl -fsS http://192.0.2.100:9000/minio/health/cluster
+}
+start_minio your-secret-key
+save backup/turn-on-continuous-backup-2.ini store.keys
 save backup/turn-on-continuous-backup.ini store.env
 sed -i 's|https://s3.example.com|http://192.0.2.100:9000|' store.env
 run docs/how-to/backup/turn-on-continuous-backup.sh
+# The old key is revoked. That does not hold up a rolling restart, and the new key needs none.
+stop minio
+start_minio renewed-secret-key
+allows_restart_despite() { semel cluster health --for-restart >causes && grep -q "$1" causes; }
+await allows_restart_despite object_store_failing
+sed -i s/your-secret-key/renewed-secret-key/ store.keys
+run docs/how-to/backup/turn-on-continuous-backup-2.sh
+await semel cluster health
 run docs/how-to/backup/list-and-verify-cuts.sh
 printed intact CLUSTER
 run docs/how-to/backup/rehearse-a-restore.sh
-printed --offset-gap 'Restored as cluster'
+printed --offset-gap 'Restored as cluster' "semel dev --data rehearsal --set semel.object.store.url=file://$PWD/rehearsal-store"
+await compgen -G 'rehearsal-store/*/claims/*'
+await semel --profile rehearsal cluster health
+# The bucket has only the production cluster's prefix.
+test "$(find bucket/acme/semel -mindepth 1 -maxdepth 1 | wc -l)" = 1
 run docs/how-to/backup/check-the-result.sh
 printed 'all receipts restored' 'lag             0 records'
 run docs/reference/backups/restore-one-topic.sh
@@ -204,3 +223,13 @@ stores_everything() {
 }
 for host in semel-{2,4}; do await stores_everything "$host"; done
 semel consume smoke-test --group smoke-test -eq | sort -n | diff - <(seq 101 200)
+
+# The new controller is added as soon as it has been started, while it may still be joining.
+page move-the-controller
+run_on docs/how-to/three-hosts/6-replace-voters-with-join.sh semel-4
+on semel-4 'systemctl enable --now semel-controller'
+run docs/how-to/replace-broker/move-the-controller-and-the-coordinators.sh
+printed 'controller 4 is a voter now' 'controller 3 was removed' semel-{1,2,4}:9191
+if grep 'warning: the quorum\|observer' "$OUTPUT"; then fail "the quorum is not whole"; fi
+capture semel cluster remove-controller 4
+printed 'warning: the quorum has 2 voters left, and tolerates 0 failures instead of 1'
