@@ -27,6 +27,7 @@ use semel_tests::{clock, http, wait};
 use serde_json::{Value, json};
 
 use self::remedies::{appends, commits, creates_topic, produce_again, reads, rehearse, run_printed, runs};
+use crate::nodes::Authority;
 
 /// How soon a cause must be named.
 const NAMED_WITHIN: Duration = Duration::from_secs(10);
@@ -673,4 +674,64 @@ fn certificates_that_expire_or_do_not_fit() -> Result<()> {
     fs::write(own_dir.join("tls.crt"), expired)?;
     cli.names("certificate_expired", "group coordinator")?;
     cluster.halt()
+}
+
+#[test]
+fn a_renewal_with_a_subject_that_is_no_nodes_is_refused() -> Result<()> {
+    let ca = Authority::new()?;
+    let (own, stranger) = (ca.issue("node", |_| ())?, ca.issue("semel-2", |_| ())?);
+    let mut node = Dev::start_with(&[
+        &format!("--tls-dir={}", own.display()),
+        "--set=semel.node.principals=CN=node",
+        "--set=sasl.enabled.mechanisms=SCRAM-SHA-512",
+    ])?;
+    let cli = Cli(node.addresses().grpc, format!("--tls-dir={}", ca.issue("admin", |_| ())?.display()));
+    cli.await_healthy()?;
+
+    for file in ["tls.key", "tls.crt"] {
+        fs::copy(stranger.join(file), own.join(file))?;
+    }
+    let reason = "\"CN=semel-2\", which is not in semel.node.principals (CN=node)";
+    let has_reason = |cause: &Value| {
+        cause["cause"] == "certificate_unusable"
+            && cause["message"].as_str().is_some_and(|text| text.contains(reason))
+    };
+    cli.await_causes(reason, LIMIT, |causes| causes.iter().any(has_reason).then_some(()))?;
+    let mut handshake = Command::new("openssl");
+    handshake.args(["s_client", "-connect", &cli.0.to_string()]);
+    let served = tools::run(handshake, None, LIMIT)?.stdout.replace(' ', "");
+    ensure!(served.contains("subject=CN=node"), "{served}");
+
+    ca.issue("node", |_| ())?;
+    cli.await_healthy()?;
+    node.stop()
+}
+
+#[test]
+fn the_clients_own_certificate_is_named_before_and_after_it_expires() -> Result<()> {
+    let ca = Authority::new()?;
+    let mut node = Dev::start_with(&[&format!("--tls-dir={}", ca.issue("node", |_| ())?.display())])?;
+    let now = date_time_ymd(1970, 1, 1) + Duration::from_millis(clock::unix_ms().unsigned_abs());
+    let day = Duration::from_secs(86_400);
+    let admin = ca.issue("admin", |params| params.not_after = now + 10 * day)?;
+    let file = admin.join("tls.crt").display().to_string();
+    let cli = Cli(node.addresses().grpc, format!("--tls-dir={}", admin.display()));
+    cli.await_healthy()?;
+    let warning = format!("warning: your client certificate {file} expires in ");
+    for (flag, warns) in [("", false), ("--min-certificate-validity 30d", true)] {
+        let said = cli.run(&format!("cluster health {flag}"))?;
+        ensure!(said.stderr.contains(&warning) == warns, "{said:?}");
+    }
+    ca.issue("admin", |params| params.not_after = now + 3 * day)?;
+    ensure!(cli.run("cluster health")?.stderr.contains(&warning));
+
+    ca.issue("admin", |params| params.not_after = now - day)?;
+    let causes = cli.causes()?;
+    ensure!(
+        matches!(&causes[..], [only] if only["cause"] == "certificate_expired" && only["subject"] == *file),
+        "{causes:?}"
+    );
+    let said = cli.run("topic list")?;
+    ensure!(said.stderr.contains(&format!("your client certificate {file} has expired")), "{said:?}");
+    node.stop()
 }

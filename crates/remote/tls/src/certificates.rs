@@ -93,6 +93,8 @@ pub struct Tls {
     loaded: Arc<Mutex<(Stamps, Configs)>>,
     /// Set if renewals are inspected: the host that peers connect to, where it is known.
     inspected_for: Arc<OnceLock<Option<String>>>,
+    /// Set if peers accept only some subjects: the setting that lists them, and the subjects.
+    accepted_subjects: Arc<OnceLock<(&'static str, Vec<String>)>>,
 }
 
 /// When each file was written, and its size.
@@ -145,7 +147,31 @@ impl Tls {
         self.inspected_for.get_or_init(|| host.map(str::to_owned));
     }
 
-    pub(crate) fn load_for(purpose: Purpose, settings: &Settings) -> Result<Self, Error> {
+    /// From now on a certificate with one of these `subjects` is not replaced by one with another. Errors name the `setting`.
+    #[doc(hidden)]
+    pub fn keep_subject_among(&self, setting: &'static str, subjects: Vec<String>) {
+        self.accepted_subjects.get_or_init(|| (setting, subjects));
+    }
+
+    /// Reads the files as the successors of `current`.
+    pub(crate) fn read_renewal(&self, current: &Configs) -> Result<Configs, Error> {
+        let renewed = read(&self.dir, self.purpose)?;
+        let Some((setting, subjects)) = self.accepted_subjects.get() else { return Ok(renewed) };
+        let is_listed =
+            |configs: &Configs| subjects.iter().any(|one| configs.subject.as_deref() == Some(one));
+        // A node that runs with an unlisted subject has peers with another list, and must still be able to renew.
+        if is_listed(&renewed) || !is_listed(current) {
+            return Ok(renewed);
+        }
+        let cause = format!(
+            "tls.crt has the subject {:?}, which is not in {setting} ({}), so other nodes would refuse this node",
+            renewed.subject.as_deref().unwrap_or_default(),
+            subjects.join(";")
+        );
+        Err(Error::Unusable { dir: self.dir.to_path_buf(), cause: cause.into() })
+    }
+
+    fn load_for(purpose: Purpose, settings: &Settings) -> Result<Self, Error> {
         let name = |name: &String| name.clone().try_into().map_err(|_| Error::ServerName(name.clone()));
         Ok(Self {
             dir: settings.dir.as_path().into(),
@@ -153,6 +179,7 @@ impl Tls {
             purpose,
             loaded: Arc::new(Mutex::new((stamps(&settings.dir), read(&settings.dir, purpose)?))),
             inspected_for: Arc::default(),
+            accepted_subjects: Arc::default(),
         })
     }
 
@@ -160,7 +187,7 @@ impl Tls {
         let now = stamps(&self.dir);
         let (seen, configs) = &mut *self.loaded.lock();
         if now != *seen {
-            match read(&self.dir, self.purpose) {
+            match self.read_renewal(configs) {
                 Ok(renewed) => {
                     tracing::info!(dir = %self.dir.display(), "certificates renewed");
                     (*seen, *configs) = (now, renewed);

@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use crate::{Error, Settings, Tls, certificates::is_absent, x509::Certificate};
+use crate::{Error, Tls, certificates::is_absent, x509::Certificate};
 
 /// When handshakes begin to fail because of one file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,9 +18,10 @@ impl Tls {
     /// Reads the files as they are now. Of `tls.crt` the certificate that ends first counts. Of `ca.crt` the CA that issued that
     /// chain does: a bundle may keep retired CAs. For a listener without `ca.crt` both are of `tls.crt`.
     ///
-    /// Errors: as [`Tls::load`]. The process then still uses earlier certificates, which these files say nothing about.
+    /// Errors: as [`Tls::load`], or peers would refuse the new subject. The process then still uses earlier certificates, which these
+    /// files say nothing about.
     pub fn expiries(&self) -> Result<[Expiry; 2], Error> {
-        Self::load_for(self.purpose, &Settings { dir: self.dir.to_path_buf(), server_name: None })?;
+        self.read_renewal(&self.configs())?;
         let [chain_path, ca_path] = ["tls.crt", "ca.crt"].map(|name| self.dir.join(name));
         let chain = self.validities("tls.crt")?;
         let chain_end = chain.iter().map(|one| one.not_after).min();
@@ -65,6 +66,7 @@ mod tests {
     use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd};
 
     use super::*;
+    use crate::Settings;
 
     fn ca(name: &str, year: i32) -> CertifiedIssuer<'static, KeyPair> {
         let mut params = CertificateParams::default();

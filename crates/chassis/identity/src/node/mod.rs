@@ -188,6 +188,10 @@ impl Identity {
     pub fn install(self, usage: tls::Usage<'_>) -> Result<(), IdentityError> {
         if let Some(tls) = tls::own() {
             tls.inspect_renewals(usage.advertised.map(semel_config::host_of));
+            // Without a secret, the subject is all that identifies this node to the others.
+            if self.is_closed() && self.secrets.is_none() {
+                tls.keep_subject_among(SEMEL_NODE_PRINCIPALS.name(), self.principals.clone());
+            }
         }
         self.secrets.clone().map(SecretFile::watch).transpose().map_err(IdentityError::Thread)?;
         OWN.get_or_init(|| self);
