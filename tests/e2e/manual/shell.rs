@@ -39,6 +39,7 @@ scripts! {
     kcat_logs_in_over_tls: "logins.sh",
     kcat_logs_in_and_sees_what_acls_allow: "security.sh",
     kcat_writes_to_a_new_secure_cluster: "secure-cluster.sh",
+    certificates_are_renewed_and_the_ca_is_rotated: "certificates.sh",
     python_processes_exactly_once: "python.sh",
     go_processes_exactly_once: "go.sh",
     long_java_processes_exactly_once: "java.sh",
