@@ -11,7 +11,13 @@ use semel_tests::{disk::SmallDisk, wait};
 use super::worker::{self, ends_with};
 use super::{LIMIT, Stage, on_both};
 
-on_both!(killed_at_every_step, zombies_send_nothing, rows_count_when_they_are_committed, mistakes_are_named);
+on_both!(
+    killed_at_every_step,
+    zombies_send_nothing,
+    rows_count_when_they_are_committed,
+    mistakes_are_named,
+    lost_receipts_send_no_row_twice
+);
 
 pub(super) const STEPS: [&str; 5] = ["sealing", "sealed", "sending", "sent", "deleting"];
 const DRAIN: [&str; 4] = ["outbox", "relay", "outbox", "--exit"];
@@ -109,8 +115,36 @@ fn rows_count_when_they_are_committed(stage: &mut Stage) -> Result<()> {
     Ok(())
 }
 
+fn lost_receipts_send_no_row_twice(stage: &mut Stage) -> Result<()> {
+    let losses: [&[&str]; 3] = [
+        &[
+            "topic alter outbox.receipts --set cleanup.policy=compact,delete",
+            "topic delete-records outbox.receipts --before latest --all-partitions",
+        ],
+        &["topic delete outbox.receipts"],
+        &["topic delete outbox.receipts", "topic create outbox.receipts"],
+    ];
+    for (number, commands) in (0..).zip(losses) {
+        stage.enqueue(number..number + 1)?;
+        stage.kill_at("relay", "sent", 1)?;
+        for command in commands {
+            stage.node.semel(command)?.ok()?;
+        }
+        for _ in 0..2 {
+            stage.refuses(&DRAIN, "may have been sent already")?;
+        }
+        stage.sql("DELETE FROM semel_outbox WHERE batch IS NOT NULL")?;
+        stage.sql("UPDATE semel_outbox_relay SET batch = NULL")?;
+        stage.semel(&DRAIN)?.ok()?;
+    }
+    assert_eq!(stage.numbers("out")?, [0, 1, 2]);
+    Ok(())
+}
+
 fn mistakes_are_named(stage: &mut Stage) -> Result<()> {
     stage.enqueue(0..3)?;
+    stage.node.semel("topic create shop.receipts")?.ok()?;
+    stage.refuses(&["outbox", "relay", "shop", "--exit"], "exists and is not compacted")?;
     stage.sql("UPDATE semel_outbox SET headers = 'a=b' WHERE id = 2")?;
     stage.refuses(&DRAIN, "row 2 of semel_outbox has headers")?;
     stage.sql("UPDATE semel_outbox SET headers = NULL, topic = 'nowhere' WHERE id = 2")?;

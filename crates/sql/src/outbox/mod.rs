@@ -115,7 +115,8 @@ impl<DB: Database> OutboxRelay<DB> {
     /// Takes the outbox over: an earlier relay is fenced, and ends when it next has something to send. Each wait for the
     /// database ends after [`DEFAULT_TIMEOUT`].
     ///
-    /// Errors: [`Error::OutboxNamedOtherwise`], [`Error::OutboxNameTaken`], and the database's and the cluster's.
+    /// Errors: [`Error::OutboxNamedOtherwise`], [`Error::OutboxNameTaken`], [`Error::OutboxTopicInUse`],
+    /// [`Error::OutboxReceiptsLost`], and the database's and the cluster's.
     ///
     /// ```no_run
     /// # async fn example(cluster: semel_client::Cluster, pool: sqlx::SqlitePool) -> Result<(), semel_sql::Error> {
@@ -148,7 +149,14 @@ impl<DB: Database> OutboxRelay<DB> {
         let id_if_so_named =
             |(name, id)| if name == config.name { Ok(id) } else { Err(Error::OutboxNamedOtherwise { name }) };
         let known = table::identity(&pool).await?.map(id_if_so_named).transpose()?;
-        let receipts = Receipts::open(cluster, &config.name).await?;
+        let receipts = Receipts::of(&config.name);
+        // Before the topic is created, as a new one would pass for that of an outbox whose first batch is unsent.
+        if table::has_sealed_batch(&pool).await? && receipts.are_lost(cluster).await? {
+            return Err(Error::OutboxReceiptsLost { receipts: receipts.topic });
+        }
+        if !receipts.create(cluster).await? && known.is_none() && receipts.is_foreign(cluster).await? {
+            return Err(Error::OutboxTopicInUse { receipts: receipts.topic });
+        }
         // Before the name is kept, and before its rightful relay is fenced.
         last_sent(cluster, &receipts, known.as_deref(), Isolation::ReadCommitted).await?;
         let outbox_id = id_if_so_named(table::christen(&pool, &config.name).await?)?;

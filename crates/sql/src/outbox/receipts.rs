@@ -4,7 +4,7 @@
 //! They are in a compacted topic and not among a group's offsets, which expire: a relay may be away for any time.
 
 use semel_client::{
-    Cluster, Error, Isolation, PartitionIndex, ProducerRecord, ReadOptions,
+    Cluster, Error, Isolation, PartitionIndex, ProducerRecord, ReadOptions, Resource,
     v1::{self, ErrorCode},
 };
 
@@ -22,17 +22,43 @@ pub(super) struct Receipt {
 }
 
 impl Receipts {
-    /// Makes the topic unless it is there.
-    pub(super) async fn open(cluster: &Cluster, name: &str) -> Result<Self, Error> {
-        let topic = format!("{name}.receipts");
+    pub(super) fn of(name: &str) -> Self {
+        Self { topic: format!("{name}.receipts") }
+    }
+
+    /// Creates the topic; `false` if it exists.
+    pub(super) async fn create(&self, cluster: &Cluster) -> Result<bool, Error> {
         let configs =
             [("cleanup.policy", "compact"), ("segment.bytes", "16777216"), ("semel.durability", "fsync")];
         let configs = configs.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        let new = v1::NewTopic { name: topic.clone(), partitions: 1, configs, ..Default::default() };
+        let new = v1::NewTopic { name: self.topic.clone(), partitions: 1, configs, ..Default::default() };
         match cluster.admin().create_topic(new, false).await {
-            Err(error) if error.code() != Some(ErrorCode::TopicAlreadyExists) => Err(error),
-            Ok(_) | Err(_) => Ok(Self { topic }),
+            Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => Ok(false),
+            created => created.map(|_| true),
         }
+    }
+
+    /// Whether the topic is not compacted, and so was not created by a relay. `false` if its settings may not be read.
+    pub(super) async fn is_foreign(&self, cluster: &Cluster) -> Result<bool, Error> {
+        match cluster.admin().describe_configs(&Resource::Topic(self.topic.clone())).await {
+            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => Ok(false),
+            described => Ok(described?
+                .iter()
+                .any(|one| one.name == "cleanup.policy" && !one.value.contains("compact"))),
+        }
+    }
+
+    /// Whether the topic was deleted, emptied or replaced, so that a missing receipt does not show that its batch is unsent.
+    pub(super) async fn are_lost(&self, cluster: &Cluster) -> Result<bool, Error> {
+        match cluster.admin().describe_topic(&self.topic).await {
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => return Ok(true),
+            described => described?,
+        };
+        if self.last(cluster, Isolation::ReadCommitted).await?.is_some() {
+            return Ok(false);
+        }
+        let offsets = cluster.offsets(&self.topic, PARTITION, Isolation::ReadCommitted).await?;
+        Ok(offsets.start.get() > 0 || self.is_foreign(cluster).await?)
     }
 
     pub(super) fn record<'a>(&'a self, outbox_id: &'a str, batch: &'a str) -> ProducerRecord<'a> {

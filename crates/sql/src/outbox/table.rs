@@ -108,6 +108,14 @@ pub(super) async fn identity<DB: Database>(pool: &TimedPool<DB>) -> sqlx::Result
     row.map(|row| Ok((required(DB::text(&row, 0))?, required(DB::text(&row, 1))?))).transpose()
 }
 
+/// Whether a relay has sealed a batch and not deleted it yet.
+pub(super) async fn has_sealed_batch<DB: Database>(pool: &TimedPool<DB>) -> sqlx::Result<bool> {
+    Ok(!pool
+        .query_retrying("SELECT one FROM semel_outbox_relay WHERE batch IS NOT NULL", &[])
+        .await?
+        .is_empty())
+}
+
 /// Gives the outbox a name and an id, unless it has them; those that it has then.
 pub(super) async fn christen<DB: Database>(
     pool: &TimedPool<DB>,
