@@ -53,17 +53,27 @@ fn semel_warns_once_of_idempotency_keys_that_a_topic_does_not_check() -> Result<
 #[test]
 fn semel_warns_of_idempotency_keys_whose_retry_may_go_to_another_partition() -> Result<()> {
     let mut node = Dev::start()?;
-    node.semel("topic create keyed first unkeyed -p 2 --set semel.idempotency.keys=true")?.ok()?;
+    node.semel("topic create hashed misplaced unkeyed single --set semel.idempotency.keys=true")?.ok()?;
+    for topic in ["hashed", "misplaced", "unkeyed"] {
+        node.semel(&format!("topic add-partitions {topic} --total 3"))?.ok()?;
+    }
     let mut client = Client::open(node.kafka())?;
-    for (topic, partition, key) in [("keyed", 1, Some(&b"k"[..])), ("first", 0, None), ("unkeyed", 1, None)] {
+    // Among three partitions, Java's hash of this key is 0.
+    let alice = Some(&b"alice"[..]);
+    for (topic, partition, key) in
+        [("hashed", 0, alice), ("single", 0, None), ("misplaced", 1, alice), ("unkeyed", 0, None)]
+    {
         let record = ((key, Some(&b"v"[..])), vec![("idempotency-key", Some(&b"a"[..]))]);
         client.produce_batch(9, None, topic, partition, &Batch::with_headers(clock::unix_ms(), &[record]))?;
     }
     let process = node.process()?;
     process.stop()?;
     let log = process.tail();
-    let lines: Vec<_> = log.lines().filter(|line| line.contains("without a record key")).collect();
-    assert!(matches!(&lines[..], [line] if line.contains("unkeyed")), "{lines:?}");
+    let lines: Vec<_> = log.lines().filter(|line| line.contains("to another partition than")).collect();
+    assert!(
+        matches!(&lines[..], [one, other] if one.contains("misplaced") && other.contains("unkeyed")),
+        "{lines:?}"
+    );
     Ok(())
 }
 

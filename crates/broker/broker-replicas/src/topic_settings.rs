@@ -30,6 +30,8 @@ pub struct TopicSettings {
     pub append_time: bool,
     /// `semel.idempotency.window.ms`, if the topic checks idempotency keys.
     pub idempotency_window: Option<Millis>,
+    /// The topic's number of partitions.
+    pub(crate) partitions: usize,
     timestamp_before_max: Millis,
     timestamp_after_max: Millis,
     pub(crate) flush_messages: i64,
@@ -56,6 +58,7 @@ impl TopicSettings {
         let schemas = SchemaRules::of(effective);
         let mut settings = Self {
             tier: TierSettings::default(),
+            partitions: 1,
             log: semel_log::Config {
                 segment_bytes: size(SEGMENT_BYTES)
                     .clamp(semel_log::Config::SEGMENT_BYTES_MIN, i32::MAX as u32),

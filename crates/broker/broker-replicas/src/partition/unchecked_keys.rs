@@ -4,8 +4,11 @@
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use semel_model::{Timestamp, TopicName};
+use semel_client_core::producer::partition_for_key;
+use semel_model::{PartitionIndex, Timestamp, TopicName};
 use semel_record::RecordView;
+
+use crate::topic_settings::TopicSettings;
 
 /// The value of [`UncheckedKeys`] after its warning.
 const WARNED: i64 = i64::MAX;
@@ -25,8 +28,16 @@ impl UncheckedKeys {
     }
 
     /// Warns if the record's idempotency key may be in vain, once while the replica is open.
-    pub(super) fn check(&self, record: &RecordView<'_>, topic: &TopicName, topic_checks_keys: bool) {
-        let is_protected = topic_checks_keys && record.key.is_some();
+    pub(super) fn check(
+        &self,
+        record: &RecordView<'_>,
+        topic: &TopicName,
+        partition: PartitionIndex,
+        settings: &TopicSettings,
+    ) {
+        let topic_checks_keys = settings.idempotency_window.is_some();
+        let is_protected = topic_checks_keys
+            && record.key.is_some_and(|key| partition_for_key(key, settings.partitions) == partition);
         if is_protected
             || !matches!(record.idempotency_key(), Ok(Some(_)))
             || self.0.swap(WARNED, Ordering::Relaxed) == WARNED
@@ -36,8 +47,9 @@ impl UncheckedKeys {
         if topic_checks_keys {
             tracing::warn!(
                 %topic,
-                "a Kafka client sends the header idempotency-key without a record key, so a retry may go to another partition \
-                 and be stored again; give the records a key, unless the client chooses their partition itself"
+                "a Kafka client sends the header idempotency-key to another partition than Java's and Semel's clients would, \
+                 so a resent record may be stored again; set a record key, and in librdkafka partitioner=murmur2_random, \
+                 unless all producers choose partitions alike"
             );
         } else {
             tracing::warn!(

@@ -127,8 +127,7 @@ impl BatchCheck<'_> {
         let (records, settings) = (self.records.clone(), self.settings);
         let with_keys = settings.idempotency_window.is_some();
         let Partition { unchecked_keys, topic, id, .. } = self.partition;
-        // Partition 0 may be the only one, where every retry meets its original.
-        let may_duplicate = !with_keys || id.partition.get() > 0;
+        let may_duplicate = !with_keys || settings.partitions > 1;
         let is_sample =
             may_duplicate && self.options.connection.is_some() && unchecked_keys.is_due(self.options.now);
         let mut inspected = if settings.schemas.is_none() && !is_sample {
@@ -136,7 +135,7 @@ impl BatchCheck<'_> {
         } else {
             inspect_visiting(records, limits, settings.compressed, with_keys, |record| {
                 if is_sample {
-                    unchecked_keys.check(record, topic, with_keys);
+                    unchecked_keys.check(record, topic, id.partition, settings);
                 }
                 visit(record);
             })?

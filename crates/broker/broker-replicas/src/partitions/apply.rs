@@ -54,6 +54,13 @@ impl Partitions {
             to_reconfigure.extend(self.all().iter().map(|partition| partition.id.topic));
         }
         let changes = changes_between(before, after);
+        // The settings of a topic's replicas have its number of partitions.
+        to_reconfigure.extend(changes.iter().filter_map(|change| match change {
+            Change::Partition(id) if before.topic(id.topic).is_some() && before.partition(*id).is_none() => {
+                Some(id.topic)
+            }
+            _ => None,
+        }));
         self.store_elections(&changes, after);
         if is_new_phase
             || before.cluster_configs() != after.cluster_configs()

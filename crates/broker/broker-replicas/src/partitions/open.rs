@@ -24,6 +24,7 @@ const RECOVERY_THREADS: usize = 4;
 impl Partitions {
     pub(super) fn settings(&self, image: &ClusterImage, topic: &Topic) -> Arc<TopicSettings> {
         let mut settings = TopicSettings::new(&self.resolve(image, topic));
+        settings.partitions = topic.partitions.len();
         // A default reaches also the coordinators' topics, and from a file a cluster whose upgrade is not finished.
         if topic.name.is_internal() || image.metadata_version() < semel_metadata::version::IDEMPOTENCY_KEYS {
             settings.idempotency_window = None;
