@@ -14,8 +14,7 @@ use crate::{
     losses::{replica_loss, retention_losses},
     output::{Io, many},
     reassign,
-    setting_warnings::{warn_of_new_topic, warn_of_topic_settings},
-    topic::warn_of_moved_keys,
+    setting_warnings::{note_reordered_keys, warn_of_moved_keys, warn_of_new_topic, warn_of_topic_settings},
 };
 
 /// The JSON output for a topic that needs no change. Scripts compare it, so it must not be reworded.
@@ -166,6 +165,7 @@ async fn one(cluster: &Cluster, wanted: &Wanted, dry_run: bool, io: &mut Io) -> 
                     ..Default::default()
                 })
                 .await?;
+            note_reordered_keys(&wanted.name, io);
             done.push(format!("{} instead of {partitions}", many(count.into(), "partition")));
         }
         _ => {}

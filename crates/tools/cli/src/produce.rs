@@ -41,8 +41,9 @@ use crate::{
     interrupt::{Cleanup, stop_signal},
     json::{self, Encode, Form},
     lines::{RecordReader, UTF8_MARK},
+    lookup::readable_settings,
     output::{Io, count, many, progress_bar, size},
-    topic::{pair, readable_settings},
+    topic::pair,
 };
 
 /// Receipts waited for at once; the producer's buffer is the tighter bound unless records are tiny.

@@ -1,22 +1,20 @@
-//! Warnings about settings that the cluster accepts, but that do not do what their names suggest.
+//! Warnings about topics and settings that the cluster accepts, but that protect records less than it may seem.
 
-use semel_client::{Cluster, Resource, v1};
+use semel_client::{
+    Cluster, Resource,
+    v1::{self, describe_configs_response::Source},
+};
 use semel_metadata::config::{
     Setting, Support,
     group::{ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE, ERRORS_DEADLETTERQUEUE_TOPIC_NAME},
     topic::{
-        FLUSH_MESSAGES, FLUSH_MS, MIN_INSYNC_REPLICAS, SEMEL_DURABILITY, SEMEL_HTTP_IDEMPOTENCY_KEY,
-        SEMEL_IDEMPOTENCY_WINDOW_MS,
+        FLUSH_MESSAGES, FLUSH_MS, LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS, MIN_INSYNC_REPLICAS,
+        REMOTE_STORAGE_ENABLE, SEMEL_DURABILITY, SEMEL_HTTP_IDEMPOTENCY_KEY, SEMEL_IDEMPOTENCY_WINDOW_MS,
     },
     topic_setting,
 };
 
-use crate::{
-    acl::is_denied,
-    flags::setting_number,
-    output::Io,
-    topic::{readable_settings, source},
-};
+use crate::{acl::is_denied, flags::setting_number, lookup::readable_settings, output::Io};
 
 /// Common webhook senders, such as Stripe, retry a delivery for three days.
 const WEBHOOK_RETRIES_MS: i64 = 3 * 24 * 60 * 60 * 1000;
@@ -32,7 +30,7 @@ pub(crate) async fn warn_of_topic_settings(
     warn_of_unsynced_topic(cluster, topic, set, io).await;
     warn_of_unread_headers(topic, set, io);
     warn_of_short_webhook_window(cluster, topic, set, io).await;
-    crate::tiering::warn_of_no_local_retention(cluster, topic, set, io).await;
+    warn_of_no_local_retention(cluster, topic, set, io).await;
 }
 
 pub(crate) fn warn_of_inert_settings(set: impl Iterator<Item = &'static Setting>, io: &mut Io) {
@@ -55,7 +53,7 @@ pub(crate) async fn warn_of_new_topic(
     }
     let described = readable_settings(cluster, topic).await;
     let minimum = described.iter().find(|entry| entry.name == MIN_INSYNC_REPLICAS.name());
-    if minimum.is_some_and(|entry| entry.value == "1" && source(entry) == "default") {
+    if minimum.is_some_and(|entry| entry.value == "1" && entry.source() == Source::Default) {
         io.tell_line(&format!(
             "warning: while its other replicas are down, topic {topic} acknowledges records that are on one disk only; to refuse them, run: semel config set min.insync.replicas=2"
         ));
@@ -157,4 +155,48 @@ fn warn_of_unread_headers(topic: &str, set: &[(String, String)], io: &mut Io) {
             "warning: topic {topic}: without validation, the header semel-expected-offset may be ignored in compressed batches"
         ));
     }
+}
+
+/// Warns if the values that were just `set` turn tiering on without a local limit, as Kafka's defaults do.
+async fn warn_of_no_local_retention(cluster: &Cluster, topic: &str, set: &[(String, String)], io: &mut Io) {
+    let new = |name: &str| set.iter().find(|(one, _)| one == name).map(|(_, value)| value);
+    if !new(REMOTE_STORAGE_ENABLE.name()).is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) {
+        return;
+    }
+    // The broker that responds may not have the change yet, so the new values take precedence.
+    let described = readable_settings(cluster, topic).await;
+    let is_unlimited = |name: &str| {
+        let value = new(name).or_else(|| described.iter().find(|one| one.name == name).map(|one| &one.value));
+        value.and_then(|value| setting_number(name, value)).is_some_and(|limit| limit < 0)
+    };
+    if is_unlimited(LOCAL_RETENTION_MS.name()) && is_unlimited(LOCAL_RETENTION_BYTES.name()) {
+        io.tell_line(&format!(
+            "warning: topic {topic}: tiering saves no disk space until you set local.retention.ms or local.retention.bytes"
+        ));
+    }
+}
+
+/// Warns of what breaks when added partitions move keys. Says nothing if the topic's configuration cannot be read.
+pub(crate) async fn warn_of_moved_keys(cluster: &Cluster, topic: &str, io: &mut Io) {
+    let settings = readable_settings(cluster, topic).await;
+    if settings.iter().any(|one| one.name == "cleanup.policy" && one.value.contains("compact")) {
+        io.tell_line(&format!(
+            "warning: {topic} is compacted, and adding partitions maps many keys to a different partition; their old values stay in the old partition, even after a tombstone"
+        ));
+    }
+    if settings
+        .iter()
+        .any(|one| one.name == "semel.idempotency.keys" && one.value.eq_ignore_ascii_case("true"))
+    {
+        io.tell_line(&format!(
+            "warning: adding partitions maps most idempotency keys of {topic} to a different partition, so a Kafka client that resends an earlier record will create a duplicate"
+        ));
+    }
+}
+
+/// Says, after partitions were added, what that means for the order of records.
+pub(crate) fn note_reordered_keys(topic: &str, io: &mut Io) {
+    io.tell_line(&format!(
+        "note: new records of many keys of {topic} will go to another partition, and can be read before their older ones"
+    ));
 }

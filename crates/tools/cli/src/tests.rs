@@ -147,6 +147,7 @@ async fn topics_live_and_die() {
                     2       0      0  0         0    -
             $ semel topic add-partitions orders --total 4
             topic orders has 4 partitions
+            ! note: new records of many keys of orders will go to another partition, and can be read before their older ones
             $ semel topic add-partitions orders --total 2
             ! semel: cannot add partitions to topic orders at BROKER0: INVALID_PARTITIONS: topic orders has 4 partitions already
             !   see its partition count: semel topic describe orders --server BROKER0,BROKER1

@@ -3,15 +3,9 @@
 use std::collections::BTreeMap;
 
 use semel_client::{Cluster, storage_v1::PartitionTiering};
-use semel_metadata::config::topic::{LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS, REMOTE_STORAGE_ENABLE};
 use serde_json::{Value, json};
 
-use crate::{
-    failure::Failure,
-    flags::setting_number,
-    output::{Io, size},
-    topic::readable_settings,
-};
+use crate::{failure::Failure, output::size};
 
 pub(crate) const TITLES: [&str; 4] = [">TIERED START", ">TIERED END", ">TIERED SIZE", ">LOCAL START"];
 
@@ -26,30 +20,6 @@ pub(crate) async fn describe(
         topics => topics?,
     };
     Ok(topics.into_iter().map(|topic| (topic.name, topic.partitions)).collect())
-}
-
-/// Warns if the values that were just `set` turn tiering on without a local limit, as Kafka's defaults do.
-pub(crate) async fn warn_of_no_local_retention(
-    cluster: &Cluster,
-    topic: &str,
-    set: &[(String, String)],
-    io: &mut Io,
-) {
-    let new = |name: &str| set.iter().find(|(one, _)| one == name).map(|(_, value)| value);
-    if !new(REMOTE_STORAGE_ENABLE.name()).is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) {
-        return;
-    }
-    // The broker that responds may not have the change yet, so the new values take precedence.
-    let described = readable_settings(cluster, topic).await;
-    let is_unlimited = |name: &str| {
-        let value = new(name).or_else(|| described.iter().find(|one| one.name == name).map(|one| &one.value));
-        value.and_then(|value| setting_number(name, value)).is_some_and(|limit| limit < 0)
-    };
-    if is_unlimited(LOCAL_RETENTION_MS.name()) && is_unlimited(LOCAL_RETENTION_BYTES.name()) {
-        io.tell_line(&format!(
-            "warning: topic {topic}: tiering saves no disk space until you set local.retention.ms or local.retention.bytes"
-        ));
-    }
 }
 
 pub(crate) fn cells(one: PartitionTiering) -> [String; 4] {

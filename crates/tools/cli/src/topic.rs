@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 
 use crate::{
     Global,
-    acl::is_denied,
     apply::{self, ApplyArgs},
     failure::Failure,
     flags,
@@ -19,7 +18,7 @@ use crate::{
     output::{Io, Table, count, list, many, size, span},
     position::Position,
     reassign::{self, ReassignArgs},
-    setting_warnings::{warn_of_new_topic, warn_of_topic_settings},
+    setting_warnings::{note_reordered_keys, warn_of_moved_keys, warn_of_new_topic, warn_of_topic_settings},
     tiering, time,
     trash::{self, RestoreArgs},
 };
@@ -287,6 +286,7 @@ pub(crate) async fn run(command: TopicCommand, global: &Global, io: &mut Io) -> 
             };
             warn_of_moved_keys(&cluster, &topic, io).await;
             cluster.admin().create_partitions(request).await?;
+            note_reordered_keys(&topic, io);
             if io.is_json {
                 return io
                     .json(&json!({"topic": topic, "partitions": total, "validated_only": validate_only}));
@@ -564,36 +564,6 @@ async fn alter(cluster: &Cluster, args: AlterArgs, io: &mut Io) -> Result<(), Fa
         args.topic,
         many(changes.len() as i64, "entry").replace("entrys", "entries")
     ))
-}
-
-/// Warns of what breaks when added partitions move keys, as far as the topic's configuration can be read.
-pub(crate) async fn warn_of_moved_keys(cluster: &Cluster, topic: &str, io: &mut Io) {
-    io.tell_line(&format!(
-        "note: new records of many keys of {topic} will go to another partition, and can be read before their older ones"
-    ));
-    let settings = readable_settings(cluster, topic).await;
-    if settings.iter().any(|one| one.name == "cleanup.policy" && one.value.contains("compact")) {
-        io.tell_line(&format!(
-            "warning: {topic} is compacted, and adding partitions maps many keys to a different partition; their old values stay in the old partition, even after a tombstone"
-        ));
-    }
-    if settings
-        .iter()
-        .any(|one| one.name == "semel.idempotency.keys" && one.value.eq_ignore_ascii_case("true"))
-    {
-        io.tell_line(&format!(
-            "warning: adding partitions maps most idempotency keys of {topic} to a different partition, so a Kafka client that resends an earlier record will create a duplicate"
-        ));
-    }
-}
-
-/// A topic's settings, or none if they cannot be read.
-pub(crate) async fn readable_settings(cluster: &Cluster, topic: &str) -> Vec<Entry> {
-    // A refused request would be audited as a denial.
-    if is_denied(cluster, v1::AclOperation::DescribeConfigs, v1::AclResourceType::Topic, topic).await {
-        return Vec::new();
-    }
-    cluster.admin().describe_configs(&Resource::Topic(topic.to_owned())).await.unwrap_or_default()
 }
 
 async fn configs(

@@ -506,6 +506,7 @@ async fn topics_become_what_a_file_says() {
             topic audit: up to date
             $ semel topic apply -
             topic orders: 3 partitions instead of 2, 2 replicas of each partition, retention.ms=60000
+            ! note: new records of many keys of orders will go to another partition, and can be read before their older ones
             $ semel topic apply -
             ! semel: topic orders has 3 partitions and cannot be reduced to 2
             !   the number of partitions cannot be lowered: create another topic
