@@ -86,7 +86,9 @@ fn is_current_and_has_every_metric_that_the_manual_names() -> Result<()> {
 
 /// Rust paths, files and the SQL sink's table begin in the same way.
 fn is_metric(span: &str) -> bool {
-    span.starts_with("semel_") && !span.contains([':', '.']) && span != "semel_sink_positions"
+    span.starts_with("semel_")
+        && !span.contains([':', '.'])
+        && !["semel_outbox", "semel_sink_positions"].contains(&span)
 }
 
 /// Only the registry's own metrics: it has no gRPC server, and so lacks some of those of other nodes.
