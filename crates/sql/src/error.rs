@@ -127,16 +127,16 @@ pub enum Error {
     Config(#[from] ConsumerConfigError),
     /// A new outbox would write its receipts into an application's topic.
     #[error(
-        "the relay keeps its state in the topic {receipts}, which exists and is not compacted: choose another name, or set \
+        "the relay keeps its state in the topic {receipts}, which has other records or is not compacted: choose another name, or set \
          cleanup.policy=compact if you created that topic for the relay"
     )]
     OutboxTopicInUse {
         /// The topic.
         receipts: String,
     },
-    /// A batch is sealed, and the topic that says whether it was sent has been deleted or emptied.
+    /// A batch is sealed, and the topic that says whether it was sent has been deleted, emptied or replaced.
     #[error(
-        "the topic {receipts} was deleted or emptied, so the rows of semel_outbox that have a batch may have been sent already: \
+        "the topic {receipts} was deleted, emptied or replaced, so the rows of semel_outbox that have a batch may have been sent already: \
          delete those that are in their topics, and then run UPDATE semel_outbox_relay SET batch = NULL"
     )]
     OutboxReceiptsLost {

@@ -122,7 +122,7 @@ fn lost_receipts_send_no_row_twice(stage: &mut Stage) -> Result<()> {
             "topic delete-records outbox.receipts --before latest --all-partitions",
         ],
         &["topic delete outbox.receipts"],
-        &["topic delete outbox.receipts", "topic create outbox.receipts"],
+        &["topic delete outbox.receipts", "topic create outbox.receipts --set cleanup.policy=compact"],
     ];
     for (number, commands) in (0..).zip(losses) {
         stage.enqueue(number..number + 1)?;
@@ -144,7 +144,16 @@ fn lost_receipts_send_no_row_twice(stage: &mut Stage) -> Result<()> {
 fn mistakes_are_named(stage: &mut Stage) -> Result<()> {
     stage.enqueue(0..3)?;
     stage.node.semel("topic create shop.receipts")?.ok()?;
-    stage.refuses(&["outbox", "relay", "shop", "--exit"], "exists and is not compacted")?;
+    stage.refuses(&["outbox", "relay", "shop", "--exit"], "choose another name")?;
+    stage.node.semel("topic alter shop.receipts --set cleanup.policy=compact")?.ok()?;
+    stage
+        .node
+        .semel(&format!(
+            "produce shop.receipts --key alice --file {}/Cargo.toml",
+            env!("CARGO_MANIFEST_DIR")
+        ))?
+        .ok()?;
+    stage.refuses(&["outbox", "relay", "shop", "--exit"], "has other records")?;
     stage.sql("UPDATE semel_outbox SET headers = 'a=b' WHERE id = 2")?;
     stage.refuses(&DRAIN, "row 2 of semel_outbox has headers")?;
     stage.sql("UPDATE semel_outbox SET headers = NULL, topic = 'nowhere' WHERE id = 2")?;

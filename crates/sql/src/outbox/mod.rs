@@ -86,6 +86,8 @@ pub struct OutboxRelay<DB: Database> {
     config: OutboxConfig,
     outbox_id: String,
     receipts: Receipts,
+    /// Of the receipts' topic.
+    topic_id: String,
     producer: Transactional,
     /// The last batch that is known to be in the log.
     sent: Option<String>,
@@ -151,19 +153,25 @@ impl<DB: Database> OutboxRelay<DB> {
         let known = table::identity(&pool).await?.map(id_if_so_named).transpose()?;
         let receipts = Receipts::of(&config.name);
         // Before the topic is created, as a new one would pass for that of an outbox whose first batch is unsent.
-        if table::has_sealed_batch(&pool).await? && receipts.are_lost(cluster).await? {
+        if let Some(sealed) = table::sealed_batch(&pool).await?
+            && receipts.are_lost(cluster, &sealed).await?
+        {
             return Err(Error::OutboxReceiptsLost { receipts: receipts.topic });
         }
-        if !receipts.create(cluster).await? && known.is_none() && receipts.is_foreign(cluster).await? {
-            return Err(Error::OutboxTopicInUse { receipts: receipts.topic });
-        }
+        let topic_id = match receipts.create(cluster).await? {
+            Some(id) => id,
+            None if known.is_none() && receipts.is_foreign(cluster).await? => {
+                return Err(Error::OutboxTopicInUse { receipts: receipts.topic });
+            }
+            None => cluster.admin().describe_topic(&receipts.topic).await?.topic_id,
+        };
         // Before the name is kept, and before its rightful relay is fenced.
         last_sent(cluster, &receipts, known.as_deref(), Isolation::ReadCommitted).await?;
         let outbox_id = id_if_so_named(table::christen(&pool, &config.name).await?)?;
         let producer = cluster.transactional(&config.name, config.transaction.clone()).await?;
         // Only now can nobody else add a receipt.
         let sent = last_sent(cluster, &receipts, Some(&outbox_id), Isolation::ReadUncommitted).await?;
-        Ok(Self { pool, config, outbox_id, receipts, producer, sent, committing: None })
+        Ok(Self { pool, config, outbox_id, receipts, topic_id, producer, sent, committing: None })
     }
 
     /// Goes on until something ends it. The future may be dropped at any time.
@@ -212,7 +220,7 @@ impl<DB: Database> OutboxRelay<DB> {
 
     /// `false`: the outbox is empty.
     async fn relay_batch(&mut self, deleted: &mut Deleted) -> Result<bool, Error> {
-        let Some(batch) = table::seal(&self.pool, self.config.rows_max.max(1)).await? else {
+        let Some(batch) = table::seal(&self.pool, self.config.rows_max.max(1), &self.topic_id).await? else {
             return Ok(false);
         };
         tracing::trace!(step = "sealed");
@@ -259,6 +267,10 @@ async fn last_sent(
     upto: Isolation,
 ) -> Result<Option<String>, Error> {
     match receipts.last(cluster, upto).await? {
+        // An outbox's id is a UUID.
+        Some(last) if last.outbox_id.len() != 36 => {
+            Err(Error::OutboxTopicInUse { receipts: receipts.topic.clone() })
+        }
         Some(last) if Some(&*last.outbox_id) != outbox_id => {
             Err(Error::OutboxNameTaken { receipts: receipts.topic.clone() })
         }

@@ -26,15 +26,15 @@ impl Receipts {
         Self { topic: format!("{name}.receipts") }
     }
 
-    /// Creates the topic; `false` if it exists.
-    pub(super) async fn create(&self, cluster: &Cluster) -> Result<bool, Error> {
+    /// Creates the topic; its id, or `None` if it exists.
+    pub(super) async fn create(&self, cluster: &Cluster) -> Result<Option<String>, Error> {
         let configs =
             [("cleanup.policy", "compact"), ("segment.bytes", "16777216"), ("semel.durability", "fsync")];
         let configs = configs.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         let new = v1::NewTopic { name: self.topic.clone(), partitions: 1, configs, ..Default::default() };
         match cluster.admin().create_topic(new, false).await {
-            Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => Ok(false),
-            created => created.map(|_| true),
+            Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => Ok(None),
+            created => Ok(Some(created?.topic_id)),
         }
     }
 
@@ -48,17 +48,19 @@ impl Receipts {
         }
     }
 
-    /// Whether the topic was deleted, emptied or replaced, so that a missing receipt does not show that its batch is unsent.
-    pub(super) async fn are_lost(&self, cluster: &Cluster) -> Result<bool, Error> {
-        match cluster.admin().describe_topic(&self.topic).await {
+    /// Whether the topic was deleted, emptied or replaced, so that it cannot show that the `sealed` batch is unsent.
+    pub(super) async fn are_lost(&self, cluster: &Cluster, sealed: &str) -> Result<bool, Error> {
+        let topic = match cluster.admin().describe_topic(&self.topic).await {
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => return Ok(true),
             described => described?,
         };
-        if self.last(cluster, Isolation::ReadCommitted).await?.is_some() {
-            return Ok(false);
+        // Earlier releases named a batch without the topic's id.
+        let is_replaced = sealed.split_once('@').is_some_and(|(_, id)| id != topic.topic_id);
+        if let Some(last) = self.last(cluster, Isolation::ReadCommitted).await? {
+            return Ok(is_replaced && last.batch != sealed);
         }
         let offsets = cluster.offsets(&self.topic, PARTITION, Isolation::ReadCommitted).await?;
-        Ok(offsets.start.get() > 0 || self.is_foreign(cluster).await?)
+        Ok(is_replaced || offsets.start.get() > 0)
     }
 
     pub(super) fn record<'a>(&'a self, outbox_id: &'a str, batch: &'a str) -> ProducerRecord<'a> {

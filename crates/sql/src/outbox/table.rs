@@ -108,12 +108,10 @@ pub(super) async fn identity<DB: Database>(pool: &TimedPool<DB>) -> sqlx::Result
     row.map(|row| Ok((required(DB::text(&row, 0))?, required(DB::text(&row, 1))?))).transpose()
 }
 
-/// Whether a relay has sealed a batch and not deleted it yet.
-pub(super) async fn has_sealed_batch<DB: Database>(pool: &TimedPool<DB>) -> sqlx::Result<bool> {
-    Ok(!pool
-        .query_retrying("SELECT one FROM semel_outbox_relay WHERE batch IS NOT NULL", &[])
-        .await?
-        .is_empty())
+/// The batch that a relay has sealed and not deleted yet.
+pub(super) async fn sealed_batch<DB: Database>(pool: &TimedPool<DB>) -> sqlx::Result<Option<String>> {
+    let row = pool.query_retrying("SELECT batch FROM semel_outbox_relay", &[]).await?.pop();
+    row.map_or(Ok(None), |row| DB::text(&row, 0))
 }
 
 /// Gives the outbox a name and an id, unless it has them; those that it has then.
@@ -130,8 +128,13 @@ pub(super) async fn christen<DB: Database>(
 
 /// The batch that is sealed; if none is, the oldest `rows_max` rows become one. `None`: the outbox is empty.
 ///
-/// A batch is named at random and not counted: after a restore a number would come again, and new rows pass for sent.
-pub(super) async fn seal<DB: Database>(pool: &TimedPool<DB>, rows_max: u32) -> sqlx::Result<Option<String>> {
+/// A batch is named at random and not counted: after a restore a number would come again, and new rows pass for sent. The name ends
+/// in the id of the topic that gets its receipt.
+pub(super) async fn seal<DB: Database>(
+    pool: &TimedPool<DB>,
+    rows_max: u32,
+    topic_id: &str,
+) -> sqlx::Result<Option<String>> {
     // An idle relay writes nothing, but on a server that was made read-only: that fails, and it looks for the new primary.
     let session = pool.acquire().await?;
     let probe = match session.dialect() {
@@ -143,7 +146,7 @@ pub(super) async fn seal<DB: Database>(pool: &TimedPool<DB>, rows_max: u32) -> s
     if session.autocommit(probe, &[]).await?.is_empty() {
         return Ok(None);
     }
-    let new = RealEntropy.uuid().to_string();
+    let new = format!("{}@{topic_id}", RealEntropy.uuid());
     let mut work = pool.begin_durable(idle(pool)).await?;
     let sql = "UPDATE semel_outbox_relay SET batch = COALESCE(batch, $1) RETURNING batch";
     let row = work.rows(sql, &[new.as_str().into()]).await?.pop().ok_or(sqlx::Error::RowNotFound)?;
@@ -237,7 +240,7 @@ mod tests {
             CREATE TRIGGER sealed AFTER UPDATE ON semel_outbox BEGIN INSERT INTO seen SELECT * FROM pragma_synchronous; END;
             INSERT INTO semel_outbox (topic) VALUES ('t')";
         pool.query(script, &[]).await.unwrap();
-        assert!(seal(&pool, 10).await.unwrap().is_some());
+        assert!(seal(&pool, 10, "topic").await.unwrap().is_some());
         let seen = pool.query("SELECT level FROM seen", &[]).await.unwrap();
         let levels: Vec<i64> = seen.iter().map(|row| sqlx::Row::get(row, 0)).collect();
         assert_eq!(levels, [3], "EXTRA");
@@ -249,7 +252,7 @@ mod tests {
         christen(&pool, "outbox").await.unwrap();
         pool.query("INSERT INTO semel_outbox (topic) VALUES ('t')", &[]).await.unwrap();
         assert!(entries(&pool, "sealed elsewhere").await.is_err_and(|error| error.is_retriable()));
-        let batch = seal(&pool, 10).await.unwrap().unwrap();
+        let batch = seal(&pool, 10, "topic").await.unwrap().unwrap();
         assert_eq!(entries(&pool, &batch).await.unwrap().len(), 1);
     }
 
