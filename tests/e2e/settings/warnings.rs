@@ -95,3 +95,31 @@ fn semel_warns_of_records_that_one_disk_would_take_with_it() -> Result<()> {
     told(remedy)?;
     wait::until("no warning", LIMIT, || Ok(health()?.filter(String::is_empty))).map(drop)
 }
+
+#[test]
+fn semel_takes_a_header_for_an_idempotency_key_only_in_lower_case() -> Result<()> {
+    let mut node = Dev::start()?;
+    node.semel("topic create t -p 6 --set semel.idempotency.keys=true")?.ok()?;
+    let file = node.scratch().join("line");
+    std::fs::write(&file, "v\n")?;
+    let produce =
+        |header: &str| node.semel(&format!("produce t --key a -H {header} --file {}", file.display()));
+    produce("idempotency-key=k")?.ok()?;
+    node.semel("topic add-partitions t --total 7")?.ok()?;
+    produce("idempotency-key=k")?.ok()?;
+    assert_eq!(node.semel("consume t -eq")?.ok()?.lines().count(), 1);
+
+    assert!(produce("Idempotency-Key=k")?.stderr.contains("an ordinary header"));
+    let record = ((None, Some(&b"v"[..])), vec![("Idempotency-Key", Some(&b"k"[..]))]);
+    Client::open(node.kafka())?.produce_batch(
+        9,
+        None,
+        "t",
+        0,
+        &Batch::with_headers(clock::unix_ms(), &[record]),
+    )?;
+    let process = node.process()?;
+    process.stop()?;
+    assert!(process.tail().contains("with capital letters"));
+    Ok(())
+}

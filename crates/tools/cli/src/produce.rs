@@ -21,8 +21,8 @@ use bytes::Bytes;
 use clap::Args;
 use indicatif::ProgressBar;
 use semel_client::{
-    Acks, Codec, Confirmation, Header, NewRecord, Offset, Producer, ProducerConfig, ProducerRecord, Receipt,
-    Refusal,
+    Acks, Codec, Confirmation, Header, IDEMPOTENCY_KEY, NewRecord, Offset, Producer, ProducerConfig,
+    ProducerRecord, Receipt, Refusal,
 };
 use semel_model::PartitionIndex;
 use serde_json::{Value, json};
@@ -210,6 +210,13 @@ pub(crate) async fn run(args: ProduceArgs, global: &Global, io: &mut Io) -> Resu
             "warning: the header's name is {name:?}, because --header expects NAME=VALUE, not rpk's NAME:VALUE"
         ));
     }
+    for (name, _) in &args.header {
+        if name != IDEMPOTENCY_KEY && name.eq_ignore_ascii_case(IDEMPOTENCY_KEY) {
+            io.tell_line(&format!(
+                "warning: {name} is an ordinary header; an idempotency key's name is {IDEMPOTENCY_KEY}"
+            ));
+        }
+    }
     let cluster = global.connect().await?;
     // A topic that isn't there should not cost a read of the input.
     cluster.topic(&args.topic).await?;
@@ -219,6 +226,10 @@ pub(crate) async fn run(args: ProduceArgs, global: &Global, io: &mut Io) -> Resu
     let settings = readable_settings(&cluster, &args.topic).await;
     let allowed =
         settings.iter().find(|one| one.name == "max.message.bytes").and_then(|one| one.value.parse().ok());
+    let checks_keys = matches!(args.acks, AcksArg::All)
+        && settings
+            .iter()
+            .any(|one| one.name == "semel.idempotency.keys" && one.value.eq_ignore_ascii_case("true"));
     let default = ProducerConfig::default();
     let record_bytes_max = default.request_bytes_max.max(allowed.unwrap_or(0));
     let config = ProducerConfig {
@@ -243,7 +254,7 @@ pub(crate) async fn run(args: ProduceArgs, global: &Global, io: &mut Io) -> Resu
             let appended = conditional::append(&cluster, &mut input, expected, record_bytes_max, global, io);
             appended.await.map(|tally| (tally, Ok(())))
         }
-        None => stream(&cluster, &cluster.producer(config).await?, &mut input, io).await,
+        None => stream(&cluster, &cluster.producer(config).await?, &mut input, checks_keys, io).await,
     };
     input.bar.finish_and_clear();
     let (tally, reading) = ended?;
@@ -256,6 +267,7 @@ async fn stream(
     cluster: &semel_client::Cluster,
     producer: &Producer,
     input: &mut Input<'_>,
+    checks_keys: bool,
     io: &mut Io,
 ) -> Result<(Tally, Result<(), Failure>), Failure> {
     let (receipts, inbox) = mpsc::channel(RECEIPTS_MAX);
@@ -263,8 +275,11 @@ async fn stream(
     let tally = tokio::spawn(gather(inbox, Arc::clone(&stop)));
     let reading = async {
         while !stop.load(Ordering::Relaxed)
-            && let Some(Line { number, partition, record, idempotency_key }) = input.next(io).await?
+            && let Some(Line { number, partition, mut record, idempotency_key }) = input.next(io).await?
         {
+            // Only `send_once` also looks in the partitions that a key had before more were added.
+            let idempotency_key =
+                idempotency_key.or_else(|| checks_keys.then(|| keys::take_header(&mut record))?);
             let size = payload_bytes(&record);
             let record = ProducerRecord { partition, ..record.to(&input.args.topic) };
             let receipt = match idempotency_key {

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use semel_client_core::producer::partition_for_key;
 use semel_model::{PartitionIndex, Timestamp, TopicName};
-use semel_record::RecordView;
+use semel_record::{RecordView, idempotency::IDEMPOTENCY_KEY};
 
 use crate::topic_settings::TopicSettings;
 
@@ -35,28 +35,24 @@ impl UncheckedKeys {
         partition: PartitionIndex,
         settings: &TopicSettings,
     ) {
-        let topic_checks_keys = settings.idempotency_window.is_some();
-        let is_protected = topic_checks_keys
-            && record.key.is_some_and(|key| partition_for_key(key, settings.partitions) == partition);
-        if is_protected
-            || !matches!(record.idempotency_key(), Ok(Some(_)))
-            || self.0.swap(WARNED, Ordering::Relaxed) == WARNED
-        {
-            return;
-        }
-        if topic_checks_keys {
-            tracing::warn!(
-                %topic,
-                "a Kafka client sends the header idempotency-key to another partition than Java's and Semel's clients would, \
-                 so a resent record may be stored again; set a record key, and in librdkafka partitioner=murmur2_random, \
-                 unless all producers choose partitions alike"
-            );
+        let is_key = |name: &[u8]| name.eq_ignore_ascii_case(IDEMPOTENCY_KEY.as_bytes());
+        let Some((name, _)) = record.headers().find(|(name, _)| is_key(name)) else { return };
+        let is_hashed = |key| partition_for_key(key, settings.partitions) == partition;
+        let problem = if settings.idempotency_window.is_none() {
+            if name != IDEMPOTENCY_KEY.as_bytes() {
+                return;
+            }
+            "but the topic does not check it and stores duplicates; to drop them, set semel.idempotency.keys=true on the topic"
+        } else if matches!(record.idempotency_key(), Ok(None)) {
+            "but with capital letters, so it is ignored and duplicates are stored; write its name in lower case"
+        } else if settings.partitions > 1 && !record.key.is_some_and(is_hashed) {
+            "but to another partition than Java's and Semel's clients would, so a resent record may be stored again; set a \
+             record key, and in librdkafka partitioner=murmur2_random, unless all producers choose partitions alike"
         } else {
-            tracing::warn!(
-                %topic,
-                "a Kafka client sends the header idempotency-key, but the topic does not check it and stores duplicates; \
-                 to drop them, set semel.idempotency.keys=true on the topic"
-            );
+            return;
+        };
+        if self.0.swap(WARNED, Ordering::Relaxed) != WARNED {
+            tracing::warn!(%topic, "a Kafka client sends the header {IDEMPOTENCY_KEY}, {problem}");
         }
     }
 }

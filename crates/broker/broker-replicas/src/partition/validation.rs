@@ -127,9 +127,7 @@ impl BatchCheck<'_> {
         let (records, settings) = (self.records.clone(), self.settings);
         let with_keys = settings.idempotency_window.is_some();
         let Partition { unchecked_keys, topic, id, .. } = self.partition;
-        let may_duplicate = !with_keys || settings.partitions > 1;
-        let is_sample =
-            may_duplicate && self.options.connection.is_some() && unchecked_keys.is_due(self.options.now);
+        let is_sample = self.options.connection.is_some() && unchecked_keys.is_due(self.options.now);
         let mut inspected = if settings.schemas.is_none() && !is_sample {
             inspect_produced(records, limits, settings.compressed, with_keys)?
         } else {

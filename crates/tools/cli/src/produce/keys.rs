@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use clap::{Args, builder::NonEmptyStringValueParser};
-use semel_client::IDEMPOTENCY_KEY_BYTES_MAX as KEY_BYTES_MAX;
+use semel_client::{IDEMPOTENCY_KEY, IDEMPOTENCY_KEY_BYTES_MAX as KEY_BYTES_MAX, NewRecord};
 use serde_json::value::RawValue;
 
 /// The flags that give records idempotency keys.
@@ -62,6 +62,17 @@ impl KeyArgs {
             key => Ok(key),
         }
     }
+}
+
+/// Removes a record's idempotency key from its headers. One that is repeated or invalid stays, for the broker to refuse.
+pub(super) fn take_header(record: &mut NewRecord) -> Option<Bytes> {
+    let mut keys = record.headers.iter().enumerate().filter(|(_, header)| header.key == IDEMPOTENCY_KEY);
+    let (at, header) = keys.next()?;
+    let is_valid = header.value.as_ref().is_some_and(|key| (1..=KEY_BYTES_MAX).contains(&key.len()));
+    if !is_valid || keys.next().is_some() {
+        return None;
+    }
+    record.headers.remove(at).value
 }
 
 /// A string's text, or a number as it was written: a long one would lose digits as a float.
