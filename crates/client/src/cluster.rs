@@ -212,7 +212,7 @@ impl Cluster {
         Box::pin(async move {
             let mut tried = Vec::new();
             for (at, address) in self.inner.bootstrap.iter().enumerate() {
-                match self.look_at(address).await {
+                match self.first_look_at(address).await {
                     Ok(_) => {
                         self.state().cursor = at;
                         return Ok(self);
@@ -225,6 +225,18 @@ impl Cluster {
             }
             Err(Error::Unreachable { tried })
         })
+    }
+
+    /// Asks once more if the server closes the connection, as a proxy does when it is reloaded and a broker when it is cut off.
+    async fn first_look_at(&self, address: &str) -> Result<bool, Failed> {
+        let silent_at = self.inner.clock.monotonic() + self.inner.keepalive_timeout;
+        match self.look_at(address).await {
+            // A later end may be this client's own, for an unanswered ping: it does not wait twice for a frozen host.
+            Err(failed) if failed.is_disconnect() && self.inner.clock.monotonic() < silent_at => {
+                self.look_at(address).await
+            }
+            looked => looked,
+        }
     }
 
     /// Checks the addresses, and asks nobody.

@@ -328,6 +328,11 @@ impl Failed {
         self.code() == ErrorCode::SaslAuthenticationFailed
     }
 
+    /// Whether the connection was made, and ended before the response.
+    pub(crate) fn is_disconnect(&self) -> bool {
+        self.fate == Fate::Unknown && self.code() == ErrorCode::NetworkException
+    }
+
     /// Whether the login was refused or lacks a right.
     pub(crate) fn is_denial(&self) -> bool {
         self.is_unauthenticated() || is_permission_denied(self.code())

@@ -158,6 +158,35 @@ async fn every_server_is_tried_and_named() {
     assert_eq!(error, "\"nonsense\" is not an address of the form HOST:PORT");
 }
 
+/// The address of a proxy that closes its first connections once a request has arrived.
+async fn closing_proxy(server: String, closed: usize) -> String {
+    use tokio::io::AsyncReadExt;
+
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    tokio::spawn(async move {
+        for _ in 0..closed {
+            let (mut client, _) = listener.accept().await.unwrap();
+            // More than HTTP/2's preface and settings.
+            client.read_exact(&mut [0; 100]).await.unwrap();
+        }
+        let (mut client, _) = listener.accept().await.unwrap();
+        let mut server = tokio::net::TcpStream::connect(server).await.unwrap();
+        let _ = tokio::io::copy_bidirectional(&mut client, &mut server).await;
+    });
+    address
+}
+
+#[tokio::test]
+async fn a_server_that_closes_the_first_connection_is_asked_once_more() {
+    let fake = FakeCluster::start(1).await;
+    let once = closing_proxy(fake.addresses().remove(0), 1).await;
+    assert_eq!(Cluster::connect(&[once], quick()).await.unwrap().brokers().len(), 1);
+    let twice = closing_proxy(fake.addresses().remove(0), 2).await;
+    let error = Cluster::connect(&[twice], quick()).await.unwrap_err();
+    assert!(matches!(&error, Error::Unreachable { tried } if tried.len() == 1), "{error}");
+}
+
 #[tokio::test]
 async fn the_watch_shows_changes_in_order() {
     let fake = FakeCluster::start(1).await;

@@ -100,10 +100,12 @@ impl Admin {
     ) -> Result<internal::DescribeQuorumResponse, Failure> {
         self.access.require_on_cluster(context, Operation::Describe)?;
         let _permit = self.forwarded.of(context).acquire(1).await;
+        // Every gRPC client waits for this when it connects, and the controllers have been silent for a whole session.
+        let within = Duration::from_secs(if self.membership.has_session() { 5 } else { 2 });
         let response = self
             .membership
             .controller
-            .ask(Duration::from_secs(5), |mut client| async move {
+            .ask(within, |mut client| async move {
                 let request = internal::DescribeQuorumRequest {};
                 client.describe_quorum(super::forwarded::request(request, &context.forwarded())).await
             })
