@@ -203,6 +203,12 @@ def has_previous_epoch(found: Difference, _: list[Step]) -> bool:
     return body.get("MemberEpoch") in previous and body.get("TopicPartitions") is not None
 
 
+def changes_transactional_id(found: Difference, sent: list[Step]) -> bool:
+    """The producer got its producer id for another transactional id than the one in this request."""
+    inits = [step for step in sent if step.api == "InitProducerId" and step.actor == found.step.actor and not step.failed]
+    return bool(inits) and bool(inits[-1].body["TransactionalId"] != found.step.body["TransactionalId"])
+
+
 def names_no_topic(found: Difference, _: list[Step]) -> bool:
     return any(topic.get("Name") is None and topic.get("TopicId", NO_ID) == NO_ID for topic in found.step.body.get("Topics") or [])
 

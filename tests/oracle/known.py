@@ -15,6 +15,7 @@ from .conditions import (
     after,
     at,
     both,
+    changes_transactional_id,
     copartitions_missing_topic,
     distinct,
     edits_with_spaces,
@@ -303,6 +304,9 @@ RULES: dict[str, list[Rule]] = {
     "Transaction adds a partition but does not write to it": [
         Rule("Produce|Fetch|ListOffsets", OFFSETS, ended_without_write, diverges=True),
         Rule("DescribeProducers", r".*\.LastTimestamp", ended_without_write, diverges=True),
+    ],
+    "Offsets under another transactional id": [
+        Rule("TxnOffsetCommit", "NONE/INVALID_PRODUCER_ID_MAPPING", changes_transactional_id, diverges=True),
     ],
     "ListTransactions with a duration filter": [
         Rule("ListTransactions", "TransactionStates",
