@@ -233,6 +233,8 @@ impl Cluster {
         match self.look_at(address).await {
             // A later end may be this client's own, for an unanswered ping: it does not wait twice for a frozen host.
             Err(failed) if failed.is_disconnect() && self.inner.clock.monotonic() < silent_at => {
+                // The channel may not have noticed yet, and would hand the request to the same connection.
+                self.state().channels.remove(address);
                 self.look_at(address).await
             }
             looked => looked,

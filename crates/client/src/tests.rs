@@ -177,11 +177,14 @@ async fn closing_proxy(server: String, closed: usize) -> String {
     address
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_server_that_closes_the_first_connection_is_asked_once_more() {
     let fake = FakeCluster::start(1).await;
-    let once = closing_proxy(fake.addresses().remove(0), 1).await;
-    assert_eq!(Cluster::connect(&[once], quick()).await.unwrap().brokers().len(), 1);
+    // The second request races with the end of the first connection.
+    for _ in 0..300 {
+        let once = closing_proxy(fake.addresses().remove(0), 1).await;
+        assert_eq!(Cluster::connect(&[once], quick()).await.unwrap().brokers().len(), 1);
+    }
     let twice = closing_proxy(fake.addresses().remove(0), 2).await;
     let error = Cluster::connect(&[twice], quick()).await.unwrap_err();
     assert!(matches!(&error, Error::Unreachable { tried } if tried.len() == 1), "{error}");
