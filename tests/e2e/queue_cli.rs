@@ -259,16 +259,16 @@ fn each_end_of_a_handler_reaches_the_queue_and_its_listing() -> Result<()> {
 fn a_worker_keeps_its_leases_and_gives_back_what_a_shutdown_interrupts() -> Result<()> {
     let shop = Shop::start()?;
     shop.order("slow\nendless\nunstarted\n")?;
-    shop.json("queue create billing --topic orders --lease 2s")?;
+    shop.json("queue create billing --topic orders --lease 6s")?;
     let (stopping, is_stopping) = watch::channel(false);
     let outlasted = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&outlasted);
     let worker = shop.work(
-        |worker| worker.concurrency(2).shutdown_timeout(Duration::from_secs(1)),
+        |worker| worker.concurrency(2).shutdown_timeout(Duration::from_secs(3)),
         move |job| {
             let (mut is_stopping, counter) = (is_stopping.clone(), Arc::clone(&counter));
             async move {
-                tokio::time::sleep(Duration::from_secs(3)).await;
+                tokio::time::sleep(Duration::from_secs(7)).await;
                 counter.fetch_add(1, SeqCst);
                 is_stopping.wait_for(|is| *is && job.value() == b"slow").await?;
                 Ok(vec![invoice(job.value())])

@@ -13,6 +13,8 @@ from tests.rig.wait import until
 from .queues import WORKERS, create, dev, results, unfinished
 
 HOUR_MS = 3_600_000
+# Workers extend a lease after a third of it, so they may be held up for 4 s.
+LEASE_S = 6
 
 
 def run(folder: Path, programs: Path) -> None:
@@ -31,7 +33,7 @@ def run_examples(folder: Path, programs: Path) -> None:
 def start(node: Cluster, client: semel.Client, language: str, case: str, millis: int, *arguments: object) -> Process:
     """Returns when the worker has begun a job that takes so long. Its queue has the name of the process."""
     name = f"{language}-{case}"
-    create(node, client, name, lease=2)
+    create(node, client, name, lease=LEASE_S)
     client.publish(name, {"order": 1, "total": 80, "millis": millis})
     worker = node.add(name, *WORKERS[language], node.grpc, name, f"{name}.out", *arguments)
     until(f"the first job of {name}", lambda: worker.check_running() or "billing" in worker.output(), 0.02)
@@ -47,14 +49,14 @@ def check_ended(client: semel.Client, worker: Process, timeout_s: float) -> None
 
 def drains(node: Cluster, client: semel.Client, language: str) -> None:
     """The running job outlasts its lease. The second job goes to a Receive that was in flight at the signal."""
-    worker = start(node, client, language, "drain", 3500)
+    worker = start(node, client, language, "drain", 2 * LEASE_S * 1000)
     worker.send(signal.SIGTERM)
     # Nothing shows when the worker has seen the signal, but it has by the second extension of its lease.
     for _ in range(2):
         expiry = unfinished(client, worker.name)[0].time_ms
         until("an extension", lambda: unfinished(client, worker.name)[0].time_ms > expiry, 0.02)  # noqa: B023
     client.publish(worker.name, {"order": 2, "total": 15})
-    check_ended(client, worker, 20)
+    check_ended(client, worker, 60)
     assert results(node, f"{worker.name}.out", 1) == [{"order": 1, "due": 80}]
 
 

@@ -5,8 +5,10 @@ import logging
 import sys
 import threading
 import time
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any
 
 import semel
 from semel._wire import jobs
@@ -27,7 +29,7 @@ DEAD = {
     "too many": (2, "ValueError: more than 10000 records at once\n"),
     "no topic": (2, ""),
 }
-FINISHED = ["retry", "postpone", "slow", "stuck"]
+FINISHED = ["retry", "postpone"]
 
 
 class Handler:
@@ -35,9 +37,8 @@ class Handler:
         self.queue, self.runs = queue, []
 
     def seconds(self, job: semel.Job) -> float:
-        """`slow` outlasts its lease, and the first attempt of `stuck` its time limit."""
         self.runs.append(job)
-        return {("slow", 1): 2.5, ("stuck", 1): 600}.get((job.text, job.attempt), 0)
+        return 600 if job.text == "stuck" and len(self.runs) == 1 else 0
 
     def result(self, job: semel.Job) -> object:
         runs = sum(one.id == job.id for one in self.runs)
@@ -67,8 +68,8 @@ class Handler:
 
 def run(folder: Path, programs: Path) -> None:
     logging.disable()
-    with dev(folder, programs) as (node, client), ThreadPoolExecutor() as pool:
-        checks = [pool.submit(check, node, client, form) for form in ("sync", "asyncio")]
+    with dev(folder, programs) as (node, client), ThreadPoolExecutor(6) as pool:
+        checks = [pool.submit(case, node, client, form) for case in (settle, exceed_the_time_limit) for form in ("sync", "asyncio")]
         checks += [pool.submit(hang, node, client, form) for form in ("threads", "tasks")]
         with raises(semel.Error, "cannot receive jobs of queue missing: UNKNOWN_TOPIC_OR_PARTITION"):
             client.work("missing", print)
@@ -87,32 +88,50 @@ def run(folder: Path, programs: Path) -> None:
     logging.disable(logging.NOTSET)
 
 
-def check(node: Cluster, client: semel.Client, form: str) -> None:
-    create(node, client, form, lease=2, max_attempts=2, min_backoff=0.05)
-    client.publish_many(semel.Record(form, value, key=b"k", headers=[("h", "1"), ("h", None)]) for value in [*FINISHED, "none", *DEAD])
-    handler, options = Handler(form), {"concurrency": 8, "timeout": 3}
+@contextlib.contextmanager
+def working(node: Cluster, form: str, queue: str, **options: Any) -> Iterator[Handler]:
+    handler = Handler(queue)
     worker = semel.Client(node.grpc) if form == "sync" else semel.AsyncClient(node.grpc)
     with ThreadPoolExecutor(1) as pool:
         if form == "sync":
-            working = pool.submit(worker.work, form, handler.in_a_thread, **options)
+            work = pool.submit(worker.work, queue, handler.in_a_thread, **options)
         else:
-            working = pool.submit(asyncio.run, worker.work(form, handler.in_a_task, **options))
+            work = pool.submit(asyncio.run, worker.work(queue, handler.in_a_task, **options))
         try:
-            results(node, f"{form}.out", len(FINISHED))
-            until("the dead jobs", lambda: all(job.state == jobs.JOB_STATE_DEAD for job in unfinished(client, form)))
+            yield handler
         finally:
             worker.stop()
-        working.result()
+        work.result()
+
+
+def settle(node: Cluster, client: semel.Client, form: str) -> None:
+    """No time limit, and a long lease: encoding `too many` holds up the other handlers, for seconds on a busy machine."""
+    create(node, client, form, lease=600, max_attempts=2, min_backoff=0.05)
+    client.publish_many(semel.Record(form, value, key=b"k", headers=[("h", "1"), ("h", None)]) for value in [*FINISHED, "none", *DEAD])
+    with working(node, form, form, concurrency=8) as handler:
+        results(node, f"{form}.out", len(FINISHED))
+        until("the dead jobs", lambda: [job.state for job in unfinished(client, form)] == [jobs.JOB_STATE_DEAD] * len(DEAD))
     found = sorted(results(node, f"{form}.out", 1))
-    assert found == [["postpone", 1, 3], ["retry", 2, 2], ["slow", 1, 1], ["stuck", 2, 2]], found
+    assert found == [["postpone", 1, 3], ["retry", 2, 2]], found
     dead = {job.record.value.decode(): job for job in unfinished(client, form)}
     assert dead.keys() == DEAD.keys(), dead
     for value, (failures, error) in DEAD.items():
         assert dead[value].failures == failures and dead[value].last_error.startswith(error), dead[value]
-    first, second = (job for job in handler.runs if job.text == "stuck")
-    assert first.cancelled.is_set() and not second.cancelled.is_set() and first.idempotency_key == second.idempotency_key != ""
-    assert (first.topic, first.key, first.headers) == (form, b"k", (("h", b"1"), ("h", None)))
-    assert abs(first.timestamp_ms / 1000 - time.time()) < 600
+    job = handler.runs[0]
+    assert (job.topic, job.key, job.headers) == (form, b"k", (("h", b"1"), ("h", None)))
+    assert abs(job.timestamp_ms / 1000 - time.time()) < 600
+
+
+def exceed_the_time_limit(node: Cluster, client: semel.Client, form: str) -> None:
+    """The first run is stuck. On a busy machine later ones may exceed the limit too."""
+    queue = f"{form}-limited"
+    create(node, client, queue, lease=600, max_attempts=100, min_backoff=0.05, max_backoff=0.05)
+    client.publish(queue, "stuck")
+    with working(node, form, queue, timeout=1) as handler:
+        [(_, attempt, _)] = results(node, f"{queue}.out", 1)
+    first, *_, last = handler.runs
+    assert first.attempt < last.attempt == attempt, (handler.runs, attempt)
+    assert first.cancelled.is_set() and not last.cancelled.is_set() and first.idempotency_key == last.idempotency_key != ""
 
 
 def hang(node: Cluster, client: semel.Client, form: str) -> None:
@@ -123,14 +142,15 @@ def hang(node: Cluster, client: semel.Client, form: str) -> None:
                 await asyncio.sleep(600)
 
     create(node, client, form, max_attempts=1)
-    client.publish_many([semel.Record(form, b"")] * 20)
+    # A task that is cancelled before it begins does end, so it may take more jobs than handlers.
+    client.publish_many([semel.Record(form, b"")] * 500)
     with raises(semel.Error, f"17 handlers of queue {form} still run"):
         if form == "threads":
             client.work(form, lambda _: threading.Event().wait(), timeout=0.05)
         else:
             asyncio.run(semel.AsyncClient(node.grpc).work(form, ignore_cancellation, timeout=0.05))
     status = call(client, "DescribeQueues", queues=[form]).queues[0].status
-    assert (status.dead, status.running, status.ready) == (17, 0, 3), status
+    assert (status.running, status.dead + status.ready) == (0, 500) and 17 <= status.dead <= (17 if form == "threads" else 499), status
 
 
 async def cancel_work(address: str) -> None:
