@@ -270,6 +270,25 @@ fn a_record_from_the_future_is_copied_before_retention_deletes_it() {
 }
 
 #[test]
+fn without_memory_a_queue_admits_nothing_and_finishes_what_it_has() {
+    let mut bench = Bench::new(QueuePolicy::default(), vec![0; 4]);
+    let running = bench.receive(2);
+    bench.queue.set_out_of_memory(true);
+    bench.settle(&running[0], Settlement::Release { delay_ms: 0 });
+    bench.run();
+    assert_eq!(bench.queue.status(Timestamp(bench.now)).full, Some(Full::Memory));
+    let [again] = &bench.receive(4)[..] else { panic!("a new record was admitted, or the old one is stuck") };
+    [again, &running[1]].into_iter().for_each(|lease| bench.ack(lease));
+    assert!(bench.receive(4).is_empty());
+
+    bench.queue.set_out_of_memory(false);
+    [bench.receive(1), bench.receive(1)].concat().iter().for_each(|lease| bench.ack(lease));
+    bench.run();
+    bench.outputs.sort_unstable();
+    assert_eq!(bench.outputs, [0, 1, 2, 3]);
+}
+
+#[test]
 fn due_retries_and_new_records_take_turns() {
     let mut bench = Bench::new(QueuePolicy::default(), vec![0; 6]);
     bench.receive(3).iter().for_each(|lease| bench.settle(lease, Settlement::Release { delay_ms: 0 }));
