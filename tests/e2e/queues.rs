@@ -28,6 +28,8 @@ const FEW_SHARDS: [&str; 2] = ["offsets.topic.num.partitions=2", "transaction.st
 struct Queue {
     stubs: Stubs,
     name: String,
+    /// Of the jobs that it receives; 0 for the policy's.
+    lease_ms: i64,
 }
 
 /// A node with the topics `in` and `out`.
@@ -67,12 +69,12 @@ fn check_outputs(stubs: &Stubs, topic: &str, numbers: std::ops::Range<usize>) ->
 
 impl Queue {
     fn create(stubs: &Stubs, name: &str, policy: Policy) -> Result<Self, Status> {
-        let queue = Self { stubs: stubs.clone(), name: name.to_owned() };
+        let queue = Self { stubs: stubs.clone(), name: name.to_owned(), lease_ms: 0 };
         queue.put(policy).map(|()| queue)
     }
 
     fn at(&self, address: SocketAddr) -> Result<Self> {
-        Ok(Self { stubs: Stubs::new(address, None)?, name: self.name.clone() })
+        Ok(Self { stubs: Stubs::new(address, None)?, name: self.name.clone(), ..*self })
     }
 
     fn client(&self) -> JobServiceClient<Channel> {
@@ -89,8 +91,8 @@ impl Queue {
     }
 
     fn receive(&self, max_jobs: i32, wait_ms: i32) -> Result<Vec<Job>, Status> {
-        let request =
-            jobs::ReceiveRequest { queue: self.name.clone(), max_jobs, wait_ms: Some(wait_ms), lease_ms: 0 };
+        let (queue, lease_ms) = (self.name.clone(), self.lease_ms);
+        let request = jobs::ReceiveRequest { queue, max_jobs, wait_ms: Some(wait_ms), lease_ms };
         Ok(RUNTIME.block_on(self.client().receive(self.request(request)))?.into_inner().jobs)
     }
 

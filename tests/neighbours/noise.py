@@ -49,7 +49,7 @@ def run(cluster: SharedCluster, options: Namespace) -> None:
             print(label, end=": ", flush=True)
             before, begin = cluster.memory(), time.monotonic()
             with ExitStack() as held:
-                kind(Noise(cluster, quiet, user, names if user else quiet.names(), apis, held))
+                kind(Noise(cluster, quiet, user, names if user else quiet.names(), apis, held, options.full))
                 quiet.await_rounds(10 if options.full else 1)
             peaks = cluster.memory()
             print(f"{time.monotonic() - begin:.1f} s,", ", ".join(f"{node} {peak // MIB} MiB" for node, peak in peaks.items()))
@@ -70,6 +70,7 @@ class Noise:
     names: Names
     apis: list[Api]
     held: ExitStack
+    is_full: bool
 
     def __post_init__(self) -> None:
         # Before the noise, which may use up its own principal's share.

@@ -24,14 +24,12 @@ fn leases_outlive_their_broker_and_an_offline_output_holds_up_only_its_job() -> 
     let queue =
         Queue::create(&stubs, "q", Policy { max_attempts: Some(1), lease_ms: Some(8000), ..reading("in") })?;
     let owner = cluster.leader_of("__queue.q", 0)?;
-    let queue = queue.at(cluster.grpc_of((owner + 1) % 3))?;
+    let queue = Queue { lease_ms: 600_000, ..queue.at(cluster.grpc_of((owner + 1) % 3))? };
     cluster.semel(30, &["topic", "create", "fragile", "--assign", &format!("0={}", owner + 1)])?.ok()?;
     publish(&queue.stubs, "in", 0..40)?;
     let jobs = queue.take(30)?;
     queue.finish(&jobs[..10])?;
-    for job in &jobs[10..29] {
-        ensure!(queue.extend(job, 600_000)? == Outcome::Applied);
-    }
+    ensure!(queue.extend(&jobs[29], 8000)? == Outcome::Applied);
     cluster.kill_broker(owner)?;
 
     let outputs = |job: &_| {

@@ -66,13 +66,13 @@ fn outputs_are_written_with_the_workers_rights_and_a_lease_outlives_its_login() 
     ["in", "out", "ledger"].iter().try_for_each(|topic| admin.create(topic, (1, 1), &[]))?;
     Queue::create(&admin, "q", reading("in"))?;
     publish(&admin, "in", 0..2)?;
-    let jobs = Queue { stubs: log_in("worker")?, name: "q".into() }.take(2)?;
-    let again = Queue { stubs: log_in("worker")?, name: "q".into() };
+    let jobs = Queue { stubs: log_in("worker")?, name: "q".into(), lease_ms: 0 }.take(2)?;
+    let again = Queue { stubs: log_in("worker")?, name: "q".into(), lease_ms: 0 };
     let outcomes =
         again.ack_with(&jobs, |job| vec![record(if *job == jobs[0] { "out" } else { "ledger" }, "x")])?;
     ensure!(outcomes == [Outcome::Applied, Outcome::OutputRefused], "{outcomes:?}");
-    Queue { stubs: admin, name: "q".into() }.put(reading("out"))?;
-    let reader = Queue { stubs: log_in("reader")?, name: "q".into() };
+    Queue { stubs: admin, name: "q".into(), lease_ms: 0 }.put(reading("out"))?;
+    let reader = Queue { stubs: log_in("reader")?, name: "q".into(), lease_ms: 0 };
     refused(reader.receive(1, 0), Code::PermissionDenied, "topic")?;
     let ask = |method, request| secured.broker()?.ask(&secured.identity("worker")?, method, &request);
     let producers = ask("AdminService/DescribeProducers", serde_json::json!({"topic": "__queue.q"}));
