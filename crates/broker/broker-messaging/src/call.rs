@@ -11,7 +11,12 @@ use semel_budget::Share;
 use semel_env::{Entropy as _, RealEntropy};
 use semel_metadata::{ClusterImage, CoordinatorKind};
 use semel_model::{Backoff, TopicPartition};
-use semel_proto::v1::{self, Error, ErrorCode, log_service_client::LogServiceClient};
+use semel_proto::v1::{
+    self, Error, ErrorCode, Isolation,
+    list_offsets_request::{Position, Query, query::At},
+    list_offsets_response::Answer,
+    log_service_client::LogServiceClient,
+};
 use semel_telemetry::trace_context;
 use semel_transport::grpc::{Channel, Delegation, ResponseShare, StreamBuffers};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -130,6 +135,36 @@ impl Call {
             // The records may be stored.
             Err(error) => Err(Error::new(ErrorCode::UnknownServerError, error.to_string())),
         }
+    }
+
+    /// One attempt to look up a named position at the partition's leader.
+    pub(crate) async fn list_offset(
+        &self,
+        topic: String,
+        partition: TopicPartition,
+        position: Position,
+        isolation: Isolation,
+    ) -> Result<Answer, Error> {
+        let query =
+            Query { topic, partition: partition.partition.get(), at: Some(At::Position(position.into())) };
+        let list = |address| self.list_offsets(address, vec![query], isolation);
+        match self.at_leader(partition, list).await?.pop() {
+            Some(Answer { error: Some(error), .. }) => Err(error),
+            Some(found) => Ok(found),
+            None => Err(Error::new(ErrorCode::UnknownServerError, "the leader returned no offset")),
+        }
+    }
+
+    /// One ListOffsets request to a leader.
+    pub(crate) async fn list_offsets(
+        &self,
+        address: Arc<str>,
+        queries: Vec<Query>,
+        isolation: Isolation,
+    ) -> Result<Vec<Answer>, Error> {
+        let mut leader = LogServiceClient::new(self.node.channel(&self.context, address, Traffic::Other)?);
+        let request = self.request(v1::ListOffsetsRequest { queries, isolation: isolation.into() });
+        Ok(response(leader.list_offsets(request).await)?.answers)
     }
 
     /// One attempt at the coordinator of a group or a transactional id.

@@ -12,19 +12,15 @@ use semel_metadata::{
     version,
 };
 use semel_model::{PartitionIndex, TopicId, TopicPartition};
-use semel_proto::v1::{
-    self, Error, ErrorCode,
-    list_offsets_request::{Position, Query, query::At},
-    log_service_client::LogServiceClient,
-};
+use semel_proto::v1::{self, Error, ErrorCode, list_offsets_request::Position};
 use semel_transport::grpc::ResponseShare;
 use tokio::time::Instant;
 
 use crate::{
-    call::{Call, response, retry},
+    call::{Call, retry},
     error::{classify, not_found},
     jobs::{Jobs, Owners},
-    node::{Node, Traffic},
+    node::Node,
     placement::unknown_topic,
     publish::{Conditions, PublishError, publish_if},
     shares::principal,
@@ -210,18 +206,8 @@ impl PartitionReader {
 
     /// The offset of a named position.
     pub async fn offset_of(&self, position: Position) -> Result<i64, Error> {
-        let (call, at) = (&self.call, Some(At::Position(position.into())));
-        let query = Query { topic: self.topic.clone(), partition: self.partition.partition.get(), at };
-        let request = &v1::ListOffsetsRequest { queries: vec![query], isolation: self.isolation.into() };
-        let list = |address| async {
-            let mut leader =
-                LogServiceClient::new(call.node.channel(&call.context, address, Traffic::Other)?);
-            let found = response(leader.list_offsets(call.request(request.clone())).await)?.answers.pop();
-            let found = found
-                .ok_or_else(|| Error::new(ErrorCode::UnknownServerError, "the leader returned no offset"))?;
-            found.error.map_or(Ok(found.offset), Err)
-        };
-        retry(Instant::now() + READ_TIMEOUT, || call.at_leader(self.partition, list)).await
+        let list = || self.call.list_offset(self.topic.clone(), self.partition, position, self.isolation);
+        Ok(retry(Instant::now() + READ_TIMEOUT, list).await?.offset)
     }
 
     /// The records from `offset` on. At the end of the partition it waits `until` then.

@@ -1,6 +1,6 @@
 //! The owners' reads of sources and state topics, with the node's rights. A caller's rights are checked when it asks for jobs.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use futures::future::join_all;
@@ -12,16 +12,14 @@ use semel_model::{LeaderEpoch, Offset, OffsetRange, ProducerId, TopicPartition};
 use semel_proto::v1::{
     self, Error, ErrorCode, Isolation,
     list_offsets_request::{self, Query, query::At},
-    log_service_client::LogServiceClient,
 };
 use semel_record::{BatchHeader, BatchHeaders, DecodeLimits, RecordHeader};
 use tokio::time::{Instant, timeout};
 use twox_hash::XxHash3_64;
 
 use crate::{
-    call::{Call, leader_address, response, retry, timed_out},
+    call::{Call, leader_address, retry, timed_out},
     error::not_found,
-    node::Traffic,
     subscribe::fetcher::Fetcher,
 };
 
@@ -151,7 +149,8 @@ impl Reader {
         let ask = |(address, queries): (_, Vec<(T, Query)>)| async move {
             let (tags, queries): (Vec<_>, _) = queries.into_iter().unzip();
             let answers =
-                timeout(ENDS_TIMEOUT, self.list_offsets(address, queries, Isolation::ReadCommitted)).await;
+                timeout(ENDS_TIMEOUT, self.call.list_offsets(address, queries, Isolation::ReadCommitted))
+                    .await;
             let answers = tags.into_iter().zip(answers.into_iter().flatten().flatten());
             answers.filter(|(_, found)| found.error.is_none()).map(|(tag, found)| (tag, Offset(found.offset)))
         };
@@ -238,29 +237,11 @@ impl Reader {
         position: list_offsets_request::Position,
         isolation: Isolation,
     ) -> Result<Position, Error> {
-        let list = |address| async move {
-            let found =
-                self.list_offsets(address, vec![self.query(partition, position)?], isolation).await?.pop();
-            let found = found.ok_or_else(timed_out)?;
-            let position =
-                Position { offset: Offset(found.offset), leader_epoch: LeaderEpoch(found.leader_epoch) };
-            found.error.map_or(Ok(position), Err)
+        let list = || async {
+            self.call.list_offset(self.name_of(partition)?, partition, position, isolation).await
         };
-        retry(Instant::now() + TIMEOUT, || self.call.at_leader(partition, list)).await
-    }
-
-    async fn list_offsets(
-        &self,
-        address: Arc<str>,
-        queries: Vec<Query>,
-        isolation: Isolation,
-    ) -> Result<Vec<v1::list_offsets_response::Answer>, Error> {
-        let mut leader =
-            LogServiceClient::new(self.call.node.channel(&self.call.context, address, Traffic::Other)?);
-        Ok(response(
-            leader.list_offsets(v1::ListOffsetsRequest { queries, isolation: isolation.into() }).await,
-        )?
-        .answers)
+        let found = retry(Instant::now() + TIMEOUT, list).await?;
+        Ok(Position { offset: Offset(found.offset), leader_epoch: LeaderEpoch(found.leader_epoch) })
     }
 
     fn query(

@@ -9,11 +9,7 @@ use prost::Message as _;
 use semel_budget::Permit;
 use semel_messaging::start::{ResetError, StartAt, reset};
 use semel_model::{Offset, TopicPartition};
-use semel_proto::v1::{
-    self, Error, ErrorCode,
-    list_offsets_request::{Position, Query, query::At},
-    log_service_client::LogServiceClient,
-};
+use semel_proto::v1::{self, Error, ErrorCode, list_offsets_request::Position};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::{Instant, timeout},
@@ -23,12 +19,7 @@ use super::{
     fetcher::Fetcher,
     member::{Member, REQUEST_TIMEOUT},
 };
-use crate::{
-    call::{response, retry},
-    error::is_transient,
-    node::Traffic,
-    shares::principal,
-};
+use crate::{call::retry, error::is_transient, shares::principal};
 
 /// The most that a leader decodes for one response, unless a single record has more.
 const PAGE_BYTES: u32 = 2 << 20;
@@ -244,26 +235,9 @@ impl Reader {
 
     async fn list_offset(&self, position: Position) -> Result<Offset, Error> {
         let Member { call, subscription, .. } = &*self.source.member;
-        let query = Query {
-            topic: subscription.topic_of(self.partition),
-            partition: self.partition.partition.get(),
-            at: Some(At::Position(position.into())),
-        };
-        let request =
-            &v1::ListOffsetsRequest { queries: vec![query], isolation: v1::Isolation::ReadCommitted.into() };
-        let list = |address| async {
-            let mut leader =
-                LogServiceClient::new(call.node.channel(&call.context, address, Traffic::Other)?);
-            match response(leader.list_offsets(call.request(request.clone())).await)?.answers.pop() {
-                Some(v1::list_offsets_response::Answer { error: Some(error), .. }) => Err(error),
-                Some(found) => Ok(Offset(found.offset)),
-                None => Err(Error::new(
-                    ErrorCode::UnknownServerError,
-                    "a partition is missing from the leader's response",
-                )),
-            }
-        };
-        retry(Instant::now() + REQUEST_TIMEOUT, || call.at_leader(self.partition, list)).await
+        let topic = subscription.topic_of(self.partition);
+        let list = || call.list_offset(topic.clone(), self.partition, position, v1::Isolation::ReadCommitted);
+        Ok(Offset(retry(Instant::now() + REQUEST_TIMEOUT, list).await?.offset))
     }
 }
 
