@@ -36,6 +36,11 @@ def copy_manual(documents: Path) -> None:
             linked = (ROOT / page.parent.relative_to(documents) / link).resolve()
             if linked.is_file():
                 shutil.copyfile(linked, place(documents / linked.relative_to(ROOT)))
+    # The map of the code links to sources, which are not packaged.
+    code_map = documents / "crates/ARCHITECTURE.md"
+    text = re.sub(r"\[([^\]]+)\]\(([^\s)#:]+)[^)]*\)", lambda link: link[0] if (code_map.parent / link[2]).exists() else link[1],
+                  code_map.read_text())
+    code_map.write_text(text)
 
 
 def stage(programs: Path, prefix: Path) -> None:

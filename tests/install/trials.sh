@@ -66,7 +66,7 @@ documents() {
   [[ -z $(find "$1/docs" -name node_modules -o -name dist -o -name __pycache__ -o -name '*.pb.go' | tee /dev/stderr) ]]
   while IFS=: read -r page link; do
     [[ -e ${page%/*}/$link ]] || die "$page links to $link, which is not in the package"
-  done < <(grep -roP --include='*.md' '\]\(\K[^\s)#:]+(?=[#)])' "$1"/*.md "$1/docs")
+  done < <(grep -roP --include='*.md' '\]\(\K[^\s)#:]+(?=[#)])' "$1"/*.md "$1/docs" "$1/crates")
 }
 
 # overlay TRIAL: goes on with that trial in a writable copy of this system.
