@@ -30,10 +30,6 @@ def prepare(noise: "Noise", topic: str, jobs: int, size: int = 1, queues: Iterab
 
 def queue_long_polls(noise: "Noise") -> None:
     """Only a full run uses up their budget: on a busy machine, a debug build cannot take 20,000 calls before the first ones end."""
-    def metric(series: str) -> float:
-        found = re.search(rf"^{series} (\S+)", noise.cluster.brokers[0].metrics(), re.M)
-        return float(found[1]) if found else 0
-
     def is_done() -> bool:
         nonlocal sent
         waiting = metric('semel_budget_used{budget="queue_calls",holder="largest_user"}')
@@ -42,7 +38,7 @@ def queue_long_polls(noise: "Noise") -> None:
             sent += 1000
         return metric('semel_budget_exhausted_total{budget="queue_calls"}') > 0 if noise.is_full else waiting >= 2000
 
-    sent = 0
+    metric, sent = noise.cluster.brokers[0].metric, 0
     prepare(noise, "noisy-empty", 0)
     until("the calls to wait for jobs", is_done)
 
