@@ -196,7 +196,7 @@ fn a_leader_that_missed_the_deletion_joins_no_two_transactions() -> Result<()> {
             ("transaction.state.log.num.partitions", "1"),
             ("transaction.state.log.replication.factor", "1"),
             ("transaction.state.log.min.isr", "1"),
-            ("broker.session.timeout.ms", if is_fenced { "6000" } else { "60000" }),
+            ("broker.session.timeout.ms", "60000"),
         ];
         let mut cluster = Cluster::on(&net, 1, 1, &settings)?;
         cluster.add(Kind::Transaction)?;
@@ -226,7 +226,9 @@ fn a_leader_that_missed_the_deletion_joins_no_two_transactions() -> Result<()> {
             Ok(stale.produce_in(9, "x", producer, "t", 0, 0)?.0.is_none().then_some(()))
         })?;
 
-        net.between(&[cluster.name(Node::Broker(1))], &[cluster.name(Node::Controller(0))], Fault::Cut);
+        // A broker whose connection breaks is fenced within a second. A silent one keeps its session.
+        let fault = if is_fenced { Fault::Cut } else { Fault::Silence };
+        net.between(&[cluster.name(Node::Broker(1))], &[cluster.name(Node::Controller(0))], fault);
         let mut admin = Conn::open(cluster.kafka())?;
         if is_fenced {
             wait::until("no leader", LIMIT, || {
