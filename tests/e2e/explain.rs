@@ -418,14 +418,15 @@ fn denials_are_named_to_who_may_see_them() -> Result<()> {
     std::fs::write(&secret, NODE_SECRET)?;
     let admin = Cli(server, format!("--node-secret-file {secret}"));
     let as_user = |user: &str| Cli(server, format!("--user {user} --password-file {secret}"));
-    secured.add_users(&["alice", "bob"])?;
+    for user in ["alice", "bob"] {
+        admin.run(&format!("user set {user} --password-file {secret}"))?;
+    }
+    // Replaces only SCRAM-SHA-256, and before alice connects: a change of her password would close the connection.
+    secured.add_users(&["alice"])?;
     admin.run("topic create orders -p 1")?;
     secured.grant("alice", &["DESCRIBE topic:orders"])?;
     secured.grant("bob", &["DESCRIBE topic:orders"])?;
     let mut alice = secured.client("alice")?;
-    for user in ["alice", "bob"] {
-        admin.run(&format!("user set {user} --password-file {secret}"))?;
-    }
     ensure!(write(&mut alice, "orders", &[b"x"])? == E::TopicAuthorizationFailed);
     ensure!(members::commit(&mut alice, "billing", "orders", "")? == E::GroupAuthorizationFailed);
     ensure!(alice.init_transactions("till").is_err());

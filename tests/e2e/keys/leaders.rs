@@ -9,7 +9,8 @@ use super::writer::{Grpc, Writer};
 
 #[test]
 fn semel_answers_only_by_committed_records_and_alike_on_the_next_leader() -> Result<()> {
-    let mut cluster = Cluster::of(1, 2, &[])?;
+    // The frozen follower must stay in the ISR.
+    let mut cluster = Cluster::of(1, 2, &[("broker.session.timeout.ms", "60000")])?;
     let create =
         "topic create t --assign 0=1,2 --set min.insync.replicas=1 --set semel.idempotency.keys=true";
     cluster.semel(30, &create.split(' ').collect::<Vec<_>>())?.ok()?;
