@@ -317,7 +317,11 @@ fn members_of_each_kind_that_stall_idle_rebalance_and_leave() -> Result<()> {
     cli.follow(&idle, 0)?;
     // One member takes both partitions now, and never says that it has given one up.
     let mut greedy = Member::joined(&node, Protocol::Consumer, "greedy", "greedy")?;
-    cli.names_after("group greedy", "member_stalled", &[], || beat(&mut [&mut greedy]))?;
+    wait::until("the second partition's member", LIMIT, || {
+        beat(&mut [&mut greedy])?;
+        let group: Value = serde_json::from_str(&cli.run("group describe greedy --output json")?)?;
+        Ok((group["partitions"][1]["member_id"] == "greedy").then_some(()))
+    })?;
     let mut waiting = Member::joined(&node, Protocol::Consumer, "greedy", "waiting")?;
     let words = ["waits for member greedy", "to revoke partitions."];
     cli.names_after("group greedy", "rebalancing", &words, || beat(&mut [&mut greedy, &mut waiting]))?;

@@ -236,6 +236,10 @@ fn a_leader_that_missed_the_deletion_joins_no_two_transactions() -> Result<()> {
             })?;
         }
         admin.delete_topic("t")?;
+        wait::until("the deletion at the coordinator", LIMIT, || {
+            let (code, _) = stale.produce_in(9, "nobody", Producer { id: 1 << 40, epoch: 0 }, "t", 0, 0)?;
+            Ok((code == ErrorCode::NotLeaderOrFollower).then_some(()))
+        })?;
         assert_eq!(client.end(3, "x", producer, true)?.0, ErrorCode::None);
         let assignments = vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![1] }];
         let topic = CreatableTopic {

@@ -7,6 +7,7 @@ use semel_kafka_wire::ErrorCode;
 use semel_kafka_wire::messages::ShareGroupHeartbeatRequest;
 use semel_tests::programs::Programs;
 use semel_tests::tools::{self, Output};
+use semel_tests::wait;
 use semel_tests::wire::LIMIT;
 use serde_json::{Value, json};
 use tempfile::{NamedTempFile, TempDir};
@@ -111,7 +112,7 @@ fn semel_replays_each_letter_once_under_either_pair_of_names() -> Result<()> {
     // Earlier releases know only the shared group, and the id that a tenant has no ACL for.
     assert_eq!(tenants.replay("a", "--letter 0/7")?, (0, 1));
     ensure!(!tenants.run(OPERATOR, "txn list")?.ok()?.contains(":semel-dlq"));
-    semel_tests::wait::until("the marker", LIMIT, || {
+    wait::until("the marker", LIMIT, || {
         Ok(tenants.run(OPERATOR, "group delete a-dead:semel-dlq")?.ok().ok())
     })?;
     assert_eq!(tenants.replay("old", "--letter 0/7")?, (0, 0));
@@ -122,7 +123,7 @@ fn semel_replays_each_letter_once_under_either_pair_of_names() -> Result<()> {
         scope.spawn(|| tenants.run("a", "dlq replay a-dead --at-once 1"));
     });
     tenants.replay("a", "")?;
-    semel_tests::wait::until("the last marker", LIMIT, || Ok((tenants.count("a-in")? >= 60).then_some(())))?;
+    wait::until("the last marker", LIMIT, || Ok((tenants.count("a-in")? >= 60).then_some(())))?;
     assert_eq!(tenants.count("a-in")?, 60);
     Ok(())
 }
@@ -148,7 +149,9 @@ fn no_tenant_can_block_or_see_the_replays_of_another() -> Result<()> {
         let request = json!({"group_id": group, "partitions": partitions});
         coordinator.ask(&user, "GroupService/FetchOffsets", &request).is_ok()
     };
-    ensure!(is_shown("semel-dlq", &["b-in"]));
+    wait::until("c's rights at the coordinator", LIMIT, || {
+        Ok(is_shown("semel-dlq", &["b-in"]).then_some(()))
+    })?;
     ensure!(!is_shown("semel-dlq", &[]) && !is_shown("semel-dlq", &["b-in", "a-dead"]));
     ensure!(!is_shown("a-dead:semel-dlq", &["b-in"]) && !is_shown("semel-dlq-b-in", &["b-in"]));
 
@@ -158,7 +161,7 @@ fn no_tenant_can_block_or_see_the_replays_of_another() -> Result<()> {
         let request = json!({"transactional_id": format!("semel-dlq-{topic}")});
         coordinator.ask(&user, "TransactionService/Init", &request)
     };
-    semel_tests::wait::until("the new ACL", LIMIT, || Ok(fence("b-in").ok()))?;
+    wait::until("the new ACL", LIMIT, || Ok(fence("b-in").ok()))?;
     ensure!(fence("a-in").is_err());
     tenants.run(OPERATOR, "acl add a all --group se --prefixed")?.ok()?;
     tenants.run(OPERATOR, "acl add a all --transactional-id se --prefixed")?.ok()?;
@@ -167,7 +170,7 @@ fn no_tenant_can_block_or_see_the_replays_of_another() -> Result<()> {
     }
 
     tenants.run(OPERATOR, "acl add a write --transactional-id semel-dlq-a-dead --deny")?.ok()?;
-    ensure!(tenants.run("a", "dlq replay a-dead")?.stderr.contains("semel-dlq-a-dead"));
+    wait::for_text("semel-dlq-a-dead", LIMIT, || Ok(tenants.run("a", "dlq replay a-dead")?.stderr))?;
 
     // `acl explain` must agree with what was enforced above.
     for (request, code, words) in [
