@@ -521,7 +521,10 @@ fn an_unclean_election_is_shown_first_and_what_it_cuts_off_is_produced_again() -
         "{remedy}"
     );
 
-    let planned = &cli.json("topic elect-leaders t --unclean --dry-run")?["partitions"][0];
+    let planned = wait::until("the reports of both running replicas", LIMIT, || {
+        let planned = cli.json("topic elect-leaders t --unclean --dry-run")?["partitions"][0].take();
+        Ok((1..3).all(|at| planned["replicas"][at]["state"] == "complete").then_some(planned))
+    })?;
     let ends: Value = (0..3).map(|at| planned["replicas"][at]["log_end_offset"].clone()).collect();
     ensure!(planned["candidate"] == 2 && ends == json!([null, 10, 100]), "{planned}");
     ensure!(
