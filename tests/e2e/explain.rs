@@ -322,6 +322,7 @@ fn members_of_each_kind_that_stall_idle_rebalance_and_leave() -> Result<()> {
         let group: Value = serde_json::from_str(&cli.run("group describe greedy --output json")?)?;
         Ok((group["partitions"][1]["member_id"] == "greedy").then_some(()))
     })?;
+    cli.names_after("group greedy", "member_stalled", &[], || beat(&mut [&mut greedy]))?;
     let mut waiting = Member::joined(&node, Protocol::Consumer, "greedy", "waiting")?;
     let words = ["waits for member greedy", "to revoke partitions."];
     cli.names_after("group greedy", "rebalancing", &words, || beat(&mut [&mut greedy, &mut waiting]))?;
