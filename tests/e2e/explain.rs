@@ -50,11 +50,15 @@ impl Cli {
         self.shell(&format!("semel {words}"))?.ok().context(words.to_owned())
     }
 
+    fn json(&self, words: &str) -> Result<Value> {
+        Ok(serde_json::from_str(&self.run(&format!("--output json {words}"))?)?)
+    }
+
     /// Whatever stands counts as stuck, unless `subject` has a threshold of its own.
     fn explain(&self, subject: &str) -> Result<Value> {
         let threshold = if subject.contains("--stuck-after") { "" } else { "--stuck-after 0" };
         let (kind, name) = subject.split_once(' ').context("a kind and a name")?;
-        Ok(serde_json::from_str(&self.run(&format!("explain {kind} --output json {threshold} {name}"))?)?)
+        self.json(&format!("explain {kind} {threshold} {name}"))
     }
 
     /// Waits for a finding of that cause which has all these `words`; `poke` is called before each look.
@@ -319,7 +323,7 @@ fn members_of_each_kind_that_stall_idle_rebalance_and_leave() -> Result<()> {
     let mut greedy = Member::joined(&node, Protocol::Consumer, "greedy", "greedy")?;
     wait::until("the second partition's member", LIMIT, || {
         beat(&mut [&mut greedy])?;
-        let group: Value = serde_json::from_str(&cli.run("group describe greedy --output json")?)?;
+        let group = cli.json("group describe greedy")?;
         Ok((group["partitions"][1]["member_id"] == "greedy").then_some(()))
     })?;
     cli.names_after("group greedy", "member_stalled", &[], || beat(&mut [&mut greedy]))?;
