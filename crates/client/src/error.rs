@@ -291,8 +291,8 @@ impl Failed {
             let error = v1::Error::new(ErrorCode::NetworkException, innermost(status));
             return Self { address: address.to_owned(), error: Box::new(error), fate: Fate::NotSent };
         }
-        // A status that a server sent has no source; with one it was made here, out of a broken connection.
-        let lost = matches!(status.code(), Code::Unavailable | Code::Cancelled) || chain.len() > 1;
+        let nearest = v1::Error::from_status(status);
+        let lost = nearest.error_code() == ErrorCode::NetworkException;
         let error = if lost {
             v1::Error::new(ErrorCode::NetworkException, innermost(status))
         } else {
@@ -304,7 +304,7 @@ impl Failed {
                 Code::PermissionDenied => {
                     v1::Error::new(ErrorCode::ClusterAuthorizationFailed, status.message())
                 }
-                _ => v1::Error::from_status(status),
+                _ => nearest,
             }
         };
         let unknown = lost || status.code() == Code::DeadlineExceeded;
@@ -355,11 +355,12 @@ impl Failed {
         match self.fate {
             Fate::NotSent => false,
             Fate::Unknown => true,
-            // A broker that timed out waiting for the controller doesn't know, nor does a coordinator that lost its shard while
+            // A broker that got no answer from the controller doesn't know, nor does a coordinator that lost its shard while
             // it wrote.
             Fate::Answered => matches!(
                 self.code(),
                 ErrorCode::RequestTimedOut
+                    | ErrorCode::NetworkException
                     | ErrorCode::NotEnoughReplicasAfterAppend
                     | ErrorCode::CoordinatorNotAvailable
                     | ErrorCode::UnknownServerError
@@ -433,6 +434,14 @@ mod tests {
     fn a_lost_answer_is_repeated_only_if_that_is_safe() {
         let lost = Failed::status("a:1", &Status::unavailable("broken"));
         assert_eq!((lost.fate, lost.code()), (Fate::Unknown, ErrorCode::NetworkException));
+        assert!(lost.may_retry(Safety::Repeatable));
+        assert!(!lost.may_retry(Safety::Once));
+        assert!(lost.uncertain());
+    }
+
+    #[test]
+    fn an_answer_that_the_broker_lost_is_as_uncertain() {
+        let lost = Failed::status("a:1", &v1::Error::new(ErrorCode::NetworkException, "reset").into_status());
         assert!(lost.may_retry(Safety::Repeatable));
         assert!(!lost.may_retry(Safety::Once));
         assert!(lost.uncertain());

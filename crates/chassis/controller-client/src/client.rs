@@ -421,6 +421,43 @@ mod tests {
         client.lead().borrow().address.clone()
     }
 
+    /// Calls a controller that dies on each request before it has read all of it, so that the connection is reset.
+    async fn call_dying_controller(repeat: Repeat) -> (ErrorCode, usize) {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = ControllerClient::new(vec![listener.local_addr().unwrap().to_string()]);
+        let attempts = AtomicUsize::new(0);
+        let call = client.call(Duration::from_secs(60), repeat, |mut client| {
+            let attempt = attempts.fetch_add(1, Ordering::Relaxed);
+            async move {
+                if attempt == 3 {
+                    return Err(Error::new(ErrorCode::PolicyViolation, "an answer").into_status());
+                }
+                client.describe_quorum(semel_proto::internal::v1::DescribeQuorumRequest {}).await
+            }
+        });
+        let die = async {
+            loop {
+                let (connection, _) = listener.accept().await.unwrap();
+                let mut unread = [0; 4096];
+                // The preface and the settings are shorter.
+                while connection.peek(&mut unread).await.unwrap() < 128 {
+                    tokio::task::yield_now().await;
+                }
+            }
+        };
+        let error = tokio::select! {
+            answer = call => answer.unwrap_err(),
+            () = die => unreachable!(),
+        };
+        (error.error_code(), attempts.into_inner())
+    }
+
+    #[tokio::test]
+    async fn a_call_whose_connection_breaks_is_repeated_only_if_that_is_safe() {
+        assert_eq!(call_dying_controller(Repeat::Safe).await, (ErrorCode::PolicyViolation, 4));
+        assert_eq!(call_dying_controller(Repeat::OnlyIfNotSent).await, (ErrorCode::NetworkException, 1));
+    }
+
     #[test]
     fn a_deposed_controller_is_not_obeyed() {
         let client = client();

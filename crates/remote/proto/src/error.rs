@@ -88,6 +88,8 @@ impl v1::Error {
             return error;
         }
         let code = match status.code() {
+            // A status that a server sent has no source. tonic made this one of a broken connection, with any code.
+            _ if std::error::Error::source(status).is_some() => ErrorCode::NetworkException,
             Code::DeadlineExceeded => ErrorCode::RequestTimedOut,
             Code::Unavailable | Code::Cancelled => ErrorCode::NetworkException,
             Code::InvalidArgument | Code::OutOfRange => ErrorCode::InvalidRequest,
@@ -225,5 +227,13 @@ mod tests {
     fn a_foreign_status_gets_the_nearest_name() {
         let error = v1::Error::from_status(&Status::unavailable("connection refused"));
         assert_eq!((error.error_code(), error.retriable), (ErrorCode::NetworkException, true));
+    }
+
+    #[test]
+    fn a_reset_connection_is_not_the_servers_error() {
+        let reset = Status::from_error(Box::new(std::io::Error::from(std::io::ErrorKind::ConnectionReset)));
+        let sent = Status::new(reset.code(), reset.message());
+        assert_eq!(v1::Error::from_status(&reset).error_code(), ErrorCode::NetworkException);
+        assert_eq!(v1::Error::from_status(&sent).error_code(), ErrorCode::UnknownServerError);
     }
 }
