@@ -23,6 +23,10 @@ use crate::{
     summary,
 };
 
+/// After so many kills the next one waits until money has moved. A slow machine would otherwise only restart processes, and
+/// the books of an idle bank prove nothing.
+const KILLS_IN_A_ROW: u64 = 3;
+
 /// Runs the whole bank. The last line on standard output says the counts; exit code 0 only if the books are exact.
 pub(crate) async fn run(
     arguments: &Arguments,
@@ -75,7 +79,7 @@ pub(crate) async fn run(
 
     let _console = if arguments.console { Some(console(arguments, &server, tls).await?) } else { None };
     let began = cluster.now().get();
-    let kills = havoc(arguments, &mut all).await?;
+    let kills = havoc(arguments, &cluster, &names, &mut all).await?;
     let ended = cluster.now().get();
     let mut closed = Vec::new();
     let auditing = async {
@@ -152,15 +156,25 @@ pub(super) fn folder(given: Option<&Path>) -> anyhow::Result<(PathBuf, bool)> {
 
 /// Kills one process after another, each started again at once; how many. Ends early when it is told to: the books are
 /// audited all the same.
-async fn havoc(arguments: &Arguments, all: &mut [Process]) -> anyhow::Result<u64> {
+async fn havoc(
+    arguments: &Arguments,
+    cluster: &Cluster,
+    names: &Names,
+    all: &mut [Process],
+) -> anyhow::Result<u64> {
     let end = Instant::now() + Duration::from_secs(arguments.seconds);
     let mut stop = std::pin::pin!(stop_requested(None));
-    let (mut kills, mut spared) = (0, Vec::new());
+    let (mut kills, mut spared, mut booked) = (0_u64, Vec::new(), 0);
     while Instant::now() < end {
         // Sometimes two in quick succession, sometimes time enough for everything to run.
         let pause = Duration::from_millis(200 + RealEntropy.next_u64() % 1_800);
-        tokio::select! {
-            () = tokio::time::sleep(pause.min(end.saturating_duration_since(Instant::now()))) => {}
+        let turn = tokio::time::timeout_at(end, async {
+            tokio::time::sleep(pause).await;
+            let must_wait = kills > 0 && kills.is_multiple_of(KILLS_IN_A_ROW);
+            !arguments.no_kills && (!must_wait || has_booked_more(cluster, names, &mut booked).await)
+        });
+        let may_kill = tokio::select! {
+            may_kill = turn => may_kill.unwrap_or(false),
             signal = &mut stop => {
                 anyhow::ensure!(signal != StopSignal::Hangup, "interrupted by SIGHUP");
                 if signal == StopSignal::Terminate {
@@ -174,12 +188,12 @@ async fn havoc(arguments: &Arguments, all: &mut [Process]) -> anyhow::Result<u64
                 }
                 break;
             }
-        }
+        };
         for process in all.iter_mut() {
             // A service that can't go on ends; its next life does.
             process.revive()?;
         }
-        if arguments.no_kills {
+        if !may_kill {
             continue;
         }
         // In any order, but each has its turn: also a short run kills them all.
@@ -195,6 +209,16 @@ async fn havoc(arguments: &Arguments, all: &mut [Process]) -> anyhow::Result<u64
         }
     }
     Ok(kills)
+}
+
+/// Whether the ledger's positions add up to more than `booked`, which then becomes their sum.
+async fn has_booked_more(cluster: &Cluster, names: &Names, booked: &mut i64) -> bool {
+    let postings =
+        v1::GroupPartitions { topic: names.postings.clone(), partitions: (0..PARTITIONS).collect() };
+    let positions = cluster.group(&names.ledger).positions(vec![postings]).await.unwrap_or_default();
+    let before = *booked;
+    *booked = before.max(positions.iter().map(|position| position.offset.get()).sum());
+    *booked > before
 }
 
 /// No more transfers from here on; how many were taken. The teller is put to `closed`.
