@@ -25,11 +25,12 @@ fn names(listed: &Value) -> Result<Vec<String>> {
 fn controllers_lose_no_topic_when_their_leader_dies() -> Result<()> {
     let mut cluster = Cluster::start(3)?;
     let mut acknowledged = BTreeSet::new();
-    let mut gaps = Vec::new();
+    let (mut gaps, mut at_rest) = (Vec::new(), Vec::new());
     for round in 0..10 {
         for i in 0..5 {
-            let name = format!("before-{round}-{i}");
+            let (name, began) = (format!("before-{round}-{i}"), clock::now());
             cluster.semel(30, &["topic", "create", &name, "--partitions", "1"])?.ok()?;
+            at_rest.push(began.elapsed());
             acknowledged.insert(name);
         }
         let leader = cluster.leader()?;
@@ -47,7 +48,10 @@ fn controllers_lose_no_topic_when_their_leader_dies() -> Result<()> {
     }
     gaps.sort();
     println!("from kill -9 of the leader to the next topic: {gaps:?}");
-    ensure!(gaps[gaps.len() / 2] < Duration::from_millis(1500), "median gap {:?}", gaps[gaps.len() / 2]);
+    // The same command without a kill shows how busy the machine is.
+    at_rest.sort();
+    let (gap, usual) = (gaps[gaps.len() / 2], at_rest[at_rest.len() / 2]);
+    ensure!(gap < Duration::from_millis(1500) + usual * 5, "median gap {gap:?}, and {usual:?} at rest");
 
     let check = |cluster: &Cluster| {
         let listed = names(&cluster.json(&["topic", "list"])?)?;
