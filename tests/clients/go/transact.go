@@ -78,8 +78,8 @@ func move(ctx context.Context, bootstrap, name, source, target string, moved *at
 			return nil
 		}
 		for _, failure := range fetches.Errors() {
-			// The client reports a lost coordinator or an expired session, and joins again by itself.
-			if !errors.Is(failure.Err, kerr.NotCoordinator) && !errors.Is(failure.Err, kerr.UnknownMemberID) {
+			// The client reports a coordinator that loads or moves, or an expired session, and joins again by itself.
+			if !kerr.IsRetriable(failure.Err) && !errors.Is(failure.Err, kerr.UnknownMemberID) {
 				return fmt.Errorf("%s: poll: %w", name, failure.Err)
 			}
 		}

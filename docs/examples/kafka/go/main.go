@@ -7,6 +7,7 @@ import (
 	"context"
 	"log"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -20,7 +21,9 @@ func main() {
 	check(err)
 	for {
 		payments := session.PollFetches(ctx)
-		check(payments.Err())
+		if err := payments.Err(); !kerr.IsRetriable(err) { // while a coordinator loads or moves, the client joins again by itself
+			check(err)
+		}
 		check(session.Begin())
 		var receipts []*kgo.Record
 		for _, payment := range payments.Records() {
