@@ -11,7 +11,7 @@ import sys
 import threading
 import time
 
-from client import LIMIT, admin, check, create, producer
+from client import LIMIT, admin, check, consumer, create, ends, producer
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaError, KafkaException, Producer, TopicPartition
 
 
@@ -184,6 +184,25 @@ def committed_in_any_case(reader):
             time.sleep(0.1)
 
 
+def committed_values(bootstrap, topic, partitions):
+    """A commit is answered before its markers are written, and until then a read_committed consumer ends short of its records."""
+    onlooker = consumer(bootstrap, **{"isolation.level": "read_uncommitted"})
+    unread = {partition: ends(onlooker, topic, partition)[1] for partition in range(partitions)}
+    onlooker.close()
+    audit = consumer(bootstrap, **{"isolation.level": "read_committed", "enable.partition.eof": True})
+    audit.assign([TopicPartition(topic, partition, 0) for partition in unread])
+    seen = collections.Counter()
+    while unread:
+        message = audit.poll(LIMIT)
+        check(message is not None, f"silence after {len(seen)}, short of the offsets {unread}")
+        if not message.error():
+            seen[message.value()] += 1
+        elif message.error().code() == KafkaError._PARTITION_EOF and message.offset() >= unread.get(message.partition(), 0):
+            unread.pop(message.partition(), None)
+    audit.close()
+    return seen
+
+
 def transact(bootstrap, count):
     source, target, group = (f"{name}-{os.getpid()}" for name in ("txn-source", "txn-target", "txn-group"))
     create(bootstrap, source, 2)
@@ -218,18 +237,7 @@ def transact(bootstrap, count):
             done += len(messages)
     reader.close()
     check(done == count, f"{done} of {count}")
-    audit = Consumer({"bootstrap.servers": bootstrap, "group.id": "audit", "enable.partition.eof": True,
-                      "isolation.level": "read_committed", "auto.offset.reset": "earliest"})
-    audit.assign([TopicPartition(target, partition, 0) for partition in range(2)])
-    seen, ended = collections.Counter(), 0
-    while ended < 2:
-        message = audit.poll(LIMIT)
-        check(message is not None, f"silence after {len(seen)}")
-        if message.error():
-            ended += 1
-        else:
-            seen[message.value()] += 1
-    audit.close()
+    seen = committed_values(bootstrap, target, 2)
     check(len(seen) == count and max(seen.values()) == 1, f"{len(seen)} values, at most {max(seen.values())} times")
     print(f"records={count} transactions={rounds}")
 
