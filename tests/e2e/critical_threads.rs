@@ -32,7 +32,7 @@ fn a_panic_in_a_background_thread_ends_the_process_with_an_error() -> Result<()>
     let (source, library) = (folder.path().join("clock.c"), folder.path().join("clock.so"));
     fs::write(&source, BROKEN_CLOCK)?;
     let mut cc = Command::new("cc");
-    cc.args(["-shared", "-fPIC", "-o"]).arg(&library).arg(source);
+    cc.args(["-std=gnu23", "-shared", "-fPIC", "-o"]).arg(&library).arg(source);
     tools::run(cc, None, LIMIT)?.ok()?;
     let programs =
         Programs::default().with_variable("LD_PRELOAD", library).with_variable("TRIGGERS", folder.path());

@@ -15,7 +15,6 @@ use crate::{Admin, Error, channel::Channel, error::Safety};
 #[doc(hidden)]
 impl Admin {
     /// Creates a queue, or changes its policy.
-    #[must_use]
     pub fn put_queue(
         &self,
         request: pb::PutQueueRequest,
@@ -28,7 +27,6 @@ impl Admin {
     }
 
     /// The policies and job counts of queues.
-    #[must_use]
     pub fn describe_queues(
         &self,
         request: pb::DescribeQueuesRequest,
@@ -43,7 +41,6 @@ impl Admin {
     }
 
     /// Deletes a queue with its unfinished jobs.
-    #[must_use]
     pub fn delete_queue(
         &self,
         request: pb::DeleteQueueRequest,
@@ -55,7 +52,6 @@ impl Admin {
     }
 
     /// One page of a queue's unfinished jobs.
-    #[must_use]
     pub fn list_jobs(
         &self,
         request: pb::ListJobsRequest,
@@ -67,7 +63,6 @@ impl Admin {
     }
 
     /// Makes dead jobs ready again. It is not repeated after a lost response, because a job may have died again.
-    #[must_use]
     pub fn redrive_jobs(
         &self,
         request: pb::RedriveRequest,
@@ -79,7 +74,6 @@ impl Admin {
     }
 
     /// Removes dead jobs. It is not repeated after a lost response, because more jobs may have died.
-    #[must_use]
     pub fn discard_jobs(
         &self,
         request: pb::DiscardRequest,

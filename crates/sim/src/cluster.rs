@@ -192,7 +192,7 @@ impl Cluster {
             Durability::Os => "os",
         };
         let minimum = ("min.insync.replicas".to_owned(), settings.min_insync_replicas.to_string());
-        let minimum = Some(minimum).filter(|_| !settings.has_min_isr_in_files);
+        let minimum = (!settings.has_min_isr_in_files).then_some(minimum);
         let topic = |name: &str, partitions| NewTopic {
             name: name.to_owned(),
             partitions: Some(partitions),

@@ -107,5 +107,5 @@ pub(crate) fn sample(codec: Codec) -> Batch {
 
 fn unhex(text: &str) -> Bytes {
     let digit = |letter: u8| (letter as char).to_digit(16).map_or(0, |digit| digit as u8);
-    text.as_bytes().chunks_exact(2).map(|pair| digit(pair[0]) << 4 | digit(pair[1])).collect()
+    text.as_bytes().as_chunks::<2>().0.iter().map(|pair| digit(pair[0]) << 4 | digit(pair[1])).collect()
 }

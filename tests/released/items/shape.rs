@@ -219,7 +219,7 @@ impl<'a> ShapeReader<'a> {
         self.self_type = Some(self_type.clone());
         self.access = Access::of(&block.attrs)?;
         self.access.features.extend(self.workspace.modules[self.module].features.clone());
-        let implemented = block.trait_.as_ref().map(|(_, path, _)| self.type_text(&syn::parse_quote!(#path)));
+        let implemented = block.trait_.as_ref().map(|(path, _)| self.type_text(&syn::parse_quote!(#path)));
         let mut mentioned = self_type.split(' ').chain(implemented.iter().flat_map(|text| text.split(' ')));
         let owner = mentioned.find(|word| self.workspace.definitions.contains_key(*word))?.to_owned();
 
@@ -259,9 +259,9 @@ impl<'a> ShapeReader<'a> {
     }
 
     fn function(&mut self, name: &str, signature: &Signature, outer_bounds: &str, closed_by: Option<&str>) {
-        let Signature { constness, asyncness, unsafety, generics, inputs, output, .. } = signature;
+        let Signature { constness, asyncness, safety, generics, inputs, output, .. } = signature;
         let inputs = inputs.iter().map(|input| match input {
-            FnArg::Receiver(one) => format!("self : {}", self.type_text(&one.ty)),
+            FnArg::Receiver(one) => format!("self : {}", self.type_text(&receiver_type(one))),
             FnArg::Typed(one) => self.type_text(&one.ty),
         });
         let inputs = inputs.collect::<Vec<_>>().join(" , ");
@@ -269,7 +269,7 @@ impl<'a> ShapeReader<'a> {
             syn::ReturnType::Default => String::new(),
             syn::ReturnType::Type(_, output) => format!("-> {}", self.type_text(output)),
         };
-        let (keywords, generics) = (quote!(#asyncness #unsafety fn), self.generics(generics));
+        let (keywords, generics) = (quote!(#asyncness #safety fn), self.generics(generics));
         self.add(name, &format!("{keywords} ( {inputs} ) {output} {generics} {outer_bounds}"), closed_by);
         if constness.is_some() {
             self.add(&format!("{name} as const"), "", None);
@@ -277,9 +277,9 @@ impl<'a> ShapeReader<'a> {
     }
 
     fn generics(&self, generics: &Generics) -> String {
-        let defaults = generics
-            .type_params()
-            .filter_map(|one| Some(format!(" , {} = {}", one.ident, self.type_text(one.default.as_ref()?))));
+        let defaults = generics.type_params().filter_map(|one| {
+            Some(format!(" , {} = {}", one.ident, self.type_text(&one.default.as_ref()?.1)))
+        });
         let defaults: String = defaults.collect();
         format!("{} {}{defaults}", words(&generics.split_for_impl().1), self.predicates(generics))
     }
@@ -353,4 +353,16 @@ fn is_dyn_compatible(item: &TraitItem) -> bool {
     let is_generic = method.sig.generics.type_params().next().is_some()
         || text.split(' ').any(|word| ["async", "impl"].contains(&word));
     text.contains("Self : Sized") || (method.sig.receiver().is_some() && !is_generic)
+}
+
+/// `&mut Self` for `&mut self`, so that both ways to write a receiver have one shape.
+fn receiver_type(receiver: &syn::Receiver) -> syn::Type {
+    match &receiver.kind {
+        syn::ReceiverKind::Value => syn::parse_quote!(Self),
+        syn::ReceiverKind::Reference(_, lifetime, mutability) => {
+            syn::parse_quote!(&#lifetime #mutability Self)
+        }
+        syn::ReceiverKind::Typed(_, written) => (**written).clone(),
+        _ => panic!("a new kind of receiver: {}", quote!(#receiver)),
+    }
 }

@@ -95,7 +95,7 @@ impl Digests {
         let waiting = &self.waiting[..std::mem::take(&mut self.waiting_count)];
         let mut states = [INITIAL; KEYS_AT_ONCE];
         for (state, one) in states.iter_mut().zip(waiting) {
-            sha2::compress256(state, std::slice::from_ref((&one.block).into()));
+            sha2::block_api::compress256(state, std::slice::from_ref(&one.block));
         }
         for (state, one) in states.iter().zip(waiting) {
             let record = &mut self.records[one.position];

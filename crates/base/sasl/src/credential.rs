@@ -3,7 +3,7 @@
 use std::{fmt, ops::RangeInclusive};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
-use hmac::{Hmac, Mac, digest::KeyInit};
+use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest as _, Sha256, Sha512};
 use subtle::ConstantTimeEq as _;
 
@@ -65,7 +65,7 @@ impl Mechanism {
 
     pub(crate) fn sign(self, key: &[u8], text: &str) -> Vec<u8> {
         fn with<M: Mac + KeyInit>(key: &[u8], text: &str) -> Vec<u8> {
-            let mac = <M as Mac>::new_from_slice(key).expect("HMAC takes a key of any length");
+            let mac = M::new_from_slice(key).expect("HMAC takes a key of any length");
             mac.chain_update(text).finalize().into_bytes().to_vec()
         }
         match self {

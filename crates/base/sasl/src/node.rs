@@ -8,7 +8,7 @@
 
 use std::fmt;
 
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use semel_model::Timestamp;
 use sha2::Sha256;
 use subtle::ConstantTimeEq as _;
@@ -141,7 +141,7 @@ fn undecoded_utf16(secret: &[u8]) -> Vec<Vec<u8>> {
 
 fn sign(key: &Hmac<Sha256>, seconds: i64) -> String {
     let tag = key.clone().chain_update(format!("{HEADER} {seconds}")).finalize().into_bytes();
-    format!("{seconds}.{tag:x}")
+    format!("{seconds}.{}", hex::encode(tag))
 }
 
 #[cfg(test)]

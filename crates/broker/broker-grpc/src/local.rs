@@ -19,7 +19,6 @@ pub struct LocalLog {
 
 impl LocalLog {
     /// Produce, for a request of `length` bytes. Polling it may wait for the disk. If it is dropped, the outcome is unknown.
-    #[must_use]
     pub fn produce(
         &self,
         context: RequestContext,
@@ -35,7 +34,6 @@ impl LocalLog {
     }
 
     /// FetchMany. Dropping the responses ends it.
-    #[must_use]
     pub fn fetch_many(
         &self,
         context: RequestContext,

@@ -28,7 +28,7 @@ impl Budget {
         let cost = u64::from(bytes.max(BYTES_MIN)) / BYTES_PER_MICROSECOND;
         let spend =
             |until: u64| (until.saturating_sub(now) < BURST_MICROSECONDS).then(|| until.max(now) + cost);
-        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok()
+        self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok()
     }
 }
 

@@ -82,7 +82,6 @@ impl RestListener {
     }
 
     /// Serves until `stop` is cancelled.
-    #[must_use]
     pub fn serve(self, backend: Backend, stop: CancellationToken) -> BoxFuture<'static, ()> {
         let address = self.listener.address();
         if !address.ip().is_loopback() && !login::is_required(&backend.authenticator) {

@@ -35,7 +35,7 @@ pub(crate) async fn send_clients_away(
     grpc_disconnects: Arc<Notify>,
 ) {
     let (mut fenced_at, mut refusals) = (None, 0_u64);
-    for round in 0.. {
+    for round in 0..usize::MAX {
         sleep(ROUND).await;
         if membership.has_session() {
             (fenced_at, refusals) = (None, 0);

@@ -39,7 +39,6 @@ pub fn command() -> clap::Command {
 }
 
 /// Runs a broker until it is told to stop; all of `semel-broker`'s `main`.
-#[must_use]
 pub fn main() -> ExitCode {
     let arguments = Arguments::parse();
     match run(&arguments) {

@@ -201,7 +201,7 @@ impl Kind {
                 for entry in raw.entries() {
                     let (id, at) =
                         entry.split_once(['=', '@']).ok_or_else(|| found(&"expected ID=HOST:PORT,…"))?;
-                    if table.insert(id.trim().to_owned(), remote(at, port)?.into()).is_some() {
+                    if table.insert(id.trim(), remote(at, port)?).is_some() {
                         return Err(found(&format!("id {id} is given twice")));
                     }
                 }

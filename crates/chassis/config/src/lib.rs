@@ -25,7 +25,7 @@ use std::{
 use figment::{
     Figment, Metadata, Profile, Provider,
     error::Kind as ErrorKind,
-    providers::{Format as _, Toml},
+    providers::{Format as _, Named, Toml},
     value::{Dict, Map, Value},
 };
 pub use semel_runtime::variables;
@@ -121,7 +121,7 @@ pub fn load_with<T: DeserializeOwned>(
     if let Some(path) = path {
         let text = file::text(path, &file::bytes(path)?)?;
         // Parsed from text, not by figment from the file, so that a file that can't be read is told from a bad one.
-        figment = figment.merge(Named { name: path.display().to_string(), inner: Toml::string(&text) });
+        figment = figment.merge(Named::new(path.display().to_string(), Toml::string(&text)));
     }
     for (name, key, value) in selected(prefix, variables) {
         let value = key::parse_value(&value);
@@ -135,7 +135,7 @@ fn extract<T: DeserializeOwned>(figment: &Figment) -> Result<T, ConfigError> {
 }
 
 fn problem(error: &figment::Error) -> Problem {
-    let source = error.metadata.as_ref().map(|metadata| metadata.name.to_string());
+    let source = error.origins().first().map(|origin| origin.metadata.name.to_string());
     // A missing field's path is that of the table; the field's own name is in the kind.
     let mut key = error.path.join(".");
     let message = match &error.kind {
@@ -187,25 +187,6 @@ fn selected(
             (name.clone(), key, value.clone())
         })
         .collect()
-}
-
-/// A provider under a name of our choice, for error messages.
-struct Named<P> {
-    name: String,
-    inner: P,
-}
-
-impl<P: Provider> Provider for Named<P> {
-    fn metadata(&self) -> Metadata {
-        Metadata::named(self.name.clone())
-    }
-
-    fn data(&self) -> Result<Map<Profile, Dict>, figment::Error> {
-        self.inner.data().map_err(|mut error| {
-            error.metadata = Some(self.metadata());
-            error
-        })
-    }
 }
 
 /// A provider of one key.

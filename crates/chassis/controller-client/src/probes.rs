@@ -28,7 +28,6 @@ use super::{ControllerClient, Repeat};
 pub type Prober = Box<dyn Fn() -> (ClusterImage, Peer, u64) + Send>;
 
 /// Probes until it is dropped. `silent` has the peers that are unreachable.
-#[must_use]
 pub fn probe_peers(
     controllers: ControllerClient,
     prober: Prober,

@@ -100,12 +100,15 @@ impl Index {
 
     fn parse(entry: &Entry, bytes: &[u8]) -> Option<Self> {
         let (batches, trailer) = bytes.split_at_checked(entry.bytes.try_into().ok()?)?;
-        let aborted = trailer.strip_prefix(MAGIC)?.chunks_exact(32).map(|mut row| Aborted {
-            producer_id: ProducerId(row.get_i64()),
-            first_offset: Offset(row.get_i64()),
-            last_offset: Offset(row.get_i64()),
-            last_stable_offset: Offset(row.get_i64()),
-        });
+        let aborted =
+            trailer.strip_prefix(MAGIC)?.as_chunks::<32>().0.iter().map(|row| &row[..]).map(|mut row| {
+                Aborted {
+                    producer_id: ProducerId(row.get_i64()),
+                    first_offset: Offset(row.get_i64()),
+                    last_offset: Offset(row.get_i64()),
+                    last_stable_offset: Offset(row.get_i64()),
+                }
+            });
         let (base, mut ends, mut position) = (BatchHeader::parse(batches).ok()?.base_offset, Vec::new(), 0);
         while position != batches.len() {
             let header = BatchHeader::parse(batches.get(position..)?).ok()?;

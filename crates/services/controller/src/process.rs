@@ -25,7 +25,6 @@ pub fn command() -> clap::Command {
 }
 
 /// Runs a controller until it is told to stop; all of `semel-controller`'s `main`.
-#[must_use]
 pub fn main() -> ExitCode {
     match run() {
         Ok(code) => code,

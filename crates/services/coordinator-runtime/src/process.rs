@@ -71,7 +71,6 @@ pub fn command<C: Coordinator>() -> clap::Command {
 }
 
 /// Runs a coordinator until it is told to stop; all of a role's `main`.
-#[must_use]
 pub fn main<C: Coordinator>() -> ExitCode {
     let arguments =
         Arguments::from_arg_matches(&command::<C>().get_matches()).unwrap_or_else(|error| error.exit());

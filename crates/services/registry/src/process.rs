@@ -40,7 +40,6 @@ pub fn command() -> clap::Command {
 }
 
 /// Runs a registry until it is told to stop.
-#[must_use]
 pub fn main() -> ExitCode {
     match run(&Arguments::parse()) {
         Ok(()) => ExitCode::SUCCESS,

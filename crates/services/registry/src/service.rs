@@ -82,7 +82,7 @@ impl Service {
     ) -> Result<Response, Response> {
         let share = self.changes.of(call.caller.principal());
         // Behind a full queue it would only hold memory and become outdated.
-        let mut first = Some(decision).filter(|_| !share.is_exhausted());
+        let mut first = (!share.is_exhausted()).then_some(decision);
         let _queued = share.acquire(1).await;
         let _writing = self.writer.acquire().await;
         let mut contention = Contention::default();

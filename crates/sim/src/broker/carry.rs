@@ -226,7 +226,7 @@ impl Running {
 /// Notes where an older client's request stands among those of its connection.
 fn count_in(question: &mut Question, sent: Sent) {
     if let Ask::CommitInTransaction(_, false, commit) = &mut question.ask {
-        commit.sent = Some(sent).filter(|_| !Regression::LateOffsetsTaken.is_planted());
+        commit.sent = (!Regression::LateOffsetsTaken.is_planted()).then_some(sent);
     }
     let Ask::Transaction(request) = &mut question.ask else { return };
     match request {

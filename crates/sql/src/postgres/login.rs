@@ -100,11 +100,12 @@ impl LoginOptions {
         match code {
             SASL => self.scram(connection, &data, password).await?,
             MD5 => {
-                let stored = format!(
-                    "{:x}",
-                    Md5::new_with_prefix(password).chain_update(startup.get("user")).finalize()
+                let stored =
+                    hex::encode(Md5::new_with_prefix(password).chain_update(startup.get("user")).finalize());
+                let salted = format!(
+                    "md5{}\0",
+                    hex::encode(Md5::new_with_prefix(stored).chain_update(data).finalize())
                 );
-                let salted = format!("md5{:x}\0", Md5::new_with_prefix(stored).chain_update(data).finalize());
                 respond(connection, &[salted.as_bytes()]).await?;
             }
             _ => respond(connection, &[&password, b"\0"]).await?,

@@ -15,7 +15,7 @@ const SETTINGS: [(&str, &str); 3] = [("TimeZone", "PGTZ"), ("DateStyle", "PGDATE
 
 /// The parameters that sqlx can express. The password is not among them, because their `Debug` output would show it.
 pub(super) fn sqlx_options(parameters: &Parameters, host: &Host) -> sqlx::Result<PgConnectOptions> {
-    let user = parameters.get("user").map_or_else(whoami::fallible::username, |user| Ok(user.to_owned()));
+    let user = parameters.get("user").map_or_else(whoami::username, |user| Ok(user.to_owned()));
     let user = user.map_err(|error| {
         invalid(format!("user is not set, and the operating system user has no name: {error}"))
     })?;

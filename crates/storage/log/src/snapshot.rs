@@ -64,10 +64,10 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<ProducerSnapshotEntry>, &'static str> 
     if usize::try_from(count).ok().and_then(|count| count.checked_mul(ENTRY)) != Some(rows.len()) {
         return Err("wrong count of entries");
     }
-    Ok(rows.chunks_exact(ENTRY).map(entry).collect())
+    Ok(rows.as_chunks().0.iter().map(entry).collect())
 }
 
-fn entry(row: &[u8]) -> ProducerSnapshotEntry {
+fn entry(row: &[u8; ENTRY]) -> ProducerSnapshotEntry {
     let long = |at: usize| {
         let mut bytes = [0; 8];
         bytes.copy_from_slice(&row[at..at + 8]);

@@ -163,7 +163,7 @@ impl<D: Disk> SyncedEnds<D> {
 pub(crate) fn complete<D: Disk>(disk: &D, dir: &Path, manifest: &mut Manifest) {
     let (bytes, written) = (disk.read(&dir.join(FILE), BYTES_MAX).unwrap_or_default(), manifest.sequence);
     let mut ends = BTreeMap::new();
-    for entry in bytes.chunks_exact(ENTRY) {
+    for entry in bytes.as_chunks::<ENTRY>().0 {
         let (mut content, crc) = entry.split_at(ENTRY - 4);
         if crc != crc32c::crc32c(content).to_be_bytes() {
             continue;

@@ -231,7 +231,7 @@ pub(crate) async fn fall_back_to_legacy_password(global: &mut Global, io: &mut I
 
 pub(crate) async fn who_am_i(global: &Global, io: &mut Io) -> Result<(), Failure> {
     let caller = global.connect().await?.admin().who_am_i().await?;
-    let principal = Some(caller.principal).filter(|_| !caller.node);
+    let principal = (!caller.node).then_some(caller.principal);
     if io.is_json {
         return io.json(&json!({"principal": principal, "node": caller.node}));
     }

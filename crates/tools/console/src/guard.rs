@@ -11,7 +11,7 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use semel_http_client::Endpoint;
 use semel_transport::http::{Client, OriginError, OriginPolicy, charged};
 use sha2::Sha256;

@@ -36,7 +36,6 @@ impl Disks {
 
 impl AutoReassign {
     /// Runs until it is dropped.
-    #[must_use]
     pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let mut applied = self.membership.metadata.follow();

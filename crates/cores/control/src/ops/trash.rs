@@ -86,7 +86,7 @@ pub(crate) fn forget_replicas(
                     continue;
                 }
                 // Tells a restore whom to hold back.
-                next.leader = Some(broker).filter(|_| next != *current).or(current.leader);
+                next.leader = if next == *current { current.leader } else { Some(broker) };
             }
             if next != *current {
                 changes.push(Record::PartitionState(next.to_state(id)));

@@ -28,7 +28,7 @@ impl Cluster {
         let mut cluster = Self { image, watch, now, sizes, moves: Vec::new(), last: Plan::default() };
         cluster.apply(Record::FeatureLevel { name: AUTO_REASSIGN.into(), level: 1 });
         for (id, rack) in (1..).zip(racks) {
-            let rack = Some((*rack).into()).filter(|_| !rack.is_empty());
+            let rack = (!rack.is_empty()).then(|| (*rack).into());
             cluster.apply(Record::RegisterBroker(RegisterBroker {
                 rack,
                 ..registration(BrokerId(id), "h", 1, "h:2")

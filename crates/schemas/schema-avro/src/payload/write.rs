@@ -226,7 +226,7 @@ impl<'a> Writer<'a> {
                 return Ok(());
             }
             // An invalid value for the named branch must not become a map with that name as its key.
-            only = Some(index).filter(|_| name != "null");
+            only = (name != "null").then_some(index);
         }
         let (mut chosen, mut errors) = (None, Vec::new());
         for index in self.candidates(branches, json)? {

@@ -70,8 +70,9 @@ impl Tail {
         if entries.len() == first {
             return;
         }
-        let expected = Some(std::mem::take(expected)).filter(|_| !memory.budget().is_under_pressure());
-        latest.reserve((entries.len() - first).max(expected.unwrap_or(0)));
+        let expected = std::mem::take(expected);
+        let expected = if memory.budget().is_under_pressure() { 0 } else { expected };
+        latest.reserve((entries.len() - first).max(expected));
         let hash_at = |position: usize| hash(entries[position].key, *hash_seed);
         // A piece at a time, as the table can't be read ahead while it is written.
         for start in (first..entries.len()).step_by(ADDED_AT_ONCE) {

@@ -45,7 +45,7 @@ pub(crate) async fn session(
         Ok(Caller(session)) => {
             // While the cluster is silent the pages are shown, with their errors.
             let asked = tokio::time::timeout(PROBE_TIMEOUT, session.cluster.admin().who_am_i()).await;
-            Some(session).filter(|_| !matches!(asked, Ok(Err(error)) if error.is_unauthenticated()))
+            (!matches!(asked, Ok(Err(error)) if error.is_unauthenticated())).then_some(session)
         }
         Err(_) => None,
     };

@@ -28,7 +28,10 @@ fn escape_sequence(bytes: &[u8]) -> Option<(char, usize)> {
     };
     let character = match *bytes.get(1)? {
         b'u' => {
-            let character = char::decode_utf16(bytes.chunks_exact(6).map_while(code_unit)).next()?.ok()?;
+            let character =
+                char::decode_utf16(bytes.as_chunks::<6>().0.iter().map_while(|escape| code_unit(escape)))
+                    .next()?
+                    .ok()?;
             return Some((character, 6 * character.len_utf16()));
         }
         b'b' => '\x08',

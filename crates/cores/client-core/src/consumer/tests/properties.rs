@@ -1,6 +1,6 @@
 //! Whatever happens, in whatever order: the invariants of [`World`] hold after every step, and in the end all is read.
 
-use proptest::{prelude::*, strategy::Strategy as Strategy_};
+use proptest::prelude::{Strategy, *};
 
 use super::*;
 
@@ -23,7 +23,7 @@ enum Act {
     Rewind(usize),
 }
 
-fn acts() -> impl Strategy_<Value = Vec<Act>> {
+fn acts() -> impl Strategy<Value = Vec<Act>> {
     let who = || 0_usize..4;
     let act = prop_oneof![
         10 => prop_oneof![1_i64..20, 1_i64..8000].prop_map(Act::Run),
