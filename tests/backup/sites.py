@@ -36,7 +36,7 @@ class Site(Cluster):
         return self.query("backup", verb, f"--from={url}", f"--cluster-id={self.id}",
                           *(f"--set={name}={value}" for name, value in settings.items()), *options)
 
-    def restore(self, lost: "Site") -> dict[str, Any]:
+    def restore(self, lost: Site) -> dict[str, Any]:
         brokers = ",".join(str(node.number) for node in self.brokers)
         return lost.backup("restore", f"--to={self.data}", f"--brokers={brokers}", "--controllers=1")
 

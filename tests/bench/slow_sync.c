@@ -18,7 +18,7 @@ static long long delay_ns;
 
 __attribute__((constructor)) static void read_delay(void) {
   const char *text = getenv("SLOW_SYNC_MS");
-  char *end = NULL;
+  char *end = nullptr;
   long ms = text ? strtol(text, &end, 10) : 0;
   if (ms < 1 || ms > 60000 || *end) {
     fputs("slow-sync: SLOW_SYNC_MS must be a number of milliseconds from 1 to 60000\n", stderr);
@@ -35,7 +35,7 @@ static int slow_call(long number, long first, long second, long third) {
   until.tv_nsec = ns % NS_PER_S;
   int result = syscall(number, first, second, third);
   /* clock_nanosleep returns its error, so errno stays that of the sync. */
-  while (clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, NULL) == EINTR) {
+  while (clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, nullptr) == EINTR) {
   }
   return result;
 }

@@ -22,7 +22,7 @@ class Team:
 
     mirror: Mirror
     home: Cluster
-    supplier: "Team" = field(init=False, repr=False)
+    supplier: Team = field(init=False, repr=False)
     # Whether both clusters have its topic, and whether a mirror keeps them alike.
     is_copied: bool = False
     is_linked: bool = False

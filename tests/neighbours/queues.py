@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 JOB_BYTES = 500_000
 
 
-def prepare(noise: "Noise", topic: str, jobs: int, size: int = 1, queues: Iterable[str] = ()) -> Grpc:
+def prepare(noise: Noise, topic: str, jobs: int, size: int = 1, queues: Iterable[str] = ()) -> Grpc:
     """Creates a topic with so many jobs, and queues over it: by default, one with its name."""
     noise.cluster.operator(f"topic create {topic} --partitions 1")
     client = noise.hold(Grpc(noise.cluster, noise.user))
@@ -28,7 +28,7 @@ def prepare(noise: "Noise", topic: str, jobs: int, size: int = 1, queues: Iterab
     return client
 
 
-def queue_long_polls(noise: "Noise") -> None:
+def queue_long_polls(noise: Noise) -> None:
     """Only a full run uses up their budget: on a busy machine, a debug build cannot take 20,000 calls before the first ones end."""
     def is_done() -> bool:
         nonlocal sent
@@ -43,7 +43,7 @@ def queue_long_polls(noise: "Noise") -> None:
     until("the calls to wait for jobs", is_done)
 
 
-def queue_huge_settles(noise: "Noise") -> None:
+def queue_huge_settles(noise: Noise) -> None:
     """Several requests at a time, with the most receipts and outputs that one may have."""
     client = prepare(noise, "noisy-huge", 400)
     receipts, outputs = lease(client, "noisy-huge", 400), [{"topic": "noisy-dead", "value": bytes(700)}] * 100
@@ -55,7 +55,7 @@ def queue_huge_settles(noise: "Noise") -> None:
     assert [result.outcome for result in results] == [APPLIED] * len(receipts), results[0]
 
 
-def queue_crowd_of_failures(noise: "Noise") -> None:
+def queue_crowd_of_failures(noise: Noise) -> None:
     """Many queues over one topic, in which every attempt fails with a long error."""
     def fail(queue: str) -> None:
         nacks = [{"receipt": receipt, "error": "e" * 5000} for receipt in lease(client, queue, 20)]
@@ -68,7 +68,7 @@ def queue_crowd_of_failures(noise: "Noise") -> None:
     until("the queues' memory to be charged to their creator", lambda: re.search(charged, noise.cluster.brokers[0].metrics()))
 
 
-def queue_over_quota(noise: "Noise") -> None:
+def queue_over_quota(noise: Noise) -> None:
     """One job, and one output, use up the quotas for minutes. The next calls must wait, and go on when the quotas are removed."""
     def throttled() -> set[str]:
         return {throttle.quota for throttle in client.call(Api("BrokerInspectionService/ListThrottles"), {}).throttles}

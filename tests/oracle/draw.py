@@ -54,7 +54,7 @@ class Draw:
     def some(self, choices: Sequence[T], least: int = 1, most: int = 2) -> list[T]:
         return self.random.sample(choices, self.random.randint(least, min(most, len(choices))))
 
-    def mix(self, count: int, weights: dict[Callable[["Draw"], Step], int]) -> list[Step]:
+    def mix(self, count: int, weights: dict[Callable[[Draw], Step], int]) -> list[Step]:
         return [make(self) for make in self.random.choices(list(weights), list(weights.values()), k=count)]
 
     def topic(self) -> str:

@@ -47,7 +47,7 @@ class Node(Process):
         config.write_text("".join(f"{key} = {json.dumps(value, default=str)}\n" for key, value in keys.items()))
         return [self.programs / f"semel-{self.role}", "--config", config, *self.arguments]
 
-    def set_quorum(self, voters: Sequence["Node"] = (), join: Sequence["Node"] = ()) -> None:
+    def set_quorum(self, voters: Sequence[Node] = (), join: Sequence[Node] = ()) -> None:
         """Sets a controller's initial voters, or the controllers that it joins. With neither, it is the only voter."""
         self.keys = {key: value for key, value in self.keys.items() if not key.startswith(("voters.", "join"))}
         self.keys |= {"join": [one.grpc for one in join]} if join else {f"voters.{one.number}": one.grpc for one in voters}

@@ -27,7 +27,7 @@ class Proxy(ThreadingHTTPServer):
     request_queue_size = 256
 
     def __init__(self, upstream: str, faults: dict[str, float] | None = None, seed: int = 1,
-                 handler: type["Handler"] | None = None) -> None:
+                 handler: type[Handler] | None = None) -> None:
         super().__init__(("127.0.0.1", 0), handler or Handler)
         self.upstream, self.address = upstream, f"127.0.0.1:{self.server_port}"
         self.faults, self.random = faults or {}, random.Random(seed)

@@ -33,7 +33,7 @@ class Call(NamedTuple):
 
 def build_launcher(folder: Path) -> Path:
     launcher = folder / "report-calls"
-    subprocess.run(["cc", "-O1", "-Wall", "-o", launcher, Path(__file__).with_name("report_calls.c")], check=True)
+    subprocess.run(["cc", "-std=gnu23", "-O1", "-Wall", "-o", launcher, Path(__file__).with_name("report_calls.c")], check=True)
     return launcher
 
 

@@ -1,13 +1,11 @@
 """Polling with a deadline."""
 import time
 from collections.abc import Callable, Iterator
-from typing import TypeVar
 
 from . import CheckError
 
 # Only a failure waits that long.
 TIMEOUT_S = 120
-T = TypeVar("T")
 # What is awaited, for the error message. A function is called after the last attempt.
 Goal = str | Callable[[], str]
 
@@ -33,6 +31,6 @@ def attempts(goal: Goal, pause_s: float = 0.02, timeout_s: float = TIMEOUT_S) ->
     raise CheckError(f"waited {timeout_s} s for {goal if isinstance(goal, str) else goal()}")
 
 
-def until(goal: Goal, condition: Callable[[], T | None], pause_s: float = 0.2, timeout_s: float = TIMEOUT_S) -> T:
+def until[T](goal: Goal, condition: Callable[[], T | None], pause_s: float = 0.2, timeout_s: float = TIMEOUT_S) -> T:
     """The condition's first true value. Fails if that takes too long."""
     return next(result for _ in attempts(goal, pause_s, timeout_s) if (result := condition()))

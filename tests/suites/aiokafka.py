@@ -18,4 +18,4 @@ class Aiokafka(Ecosystem):
                          {"PYTHONPATH": str(trial.home / "packages")})
 
 
-SUITE = Aiokafka(about="aiokafka", version="0.14.0")
+SUITE = Aiokafka(about="aiokafka", version="0.15.0")

@@ -41,7 +41,7 @@ class Case:
         return self.moment == CUT or (self.fault == ENOSPC and not self.kind.pattern)
 
     @property
-    def scene(self) -> "Scene":
+    def scene(self) -> Scene:
         """For a controller or coordinator any scene of that moment will do."""
         if self.moment == RUNNING:
             return Scene(RUNNING, STOPPED_LAST, is_alone=False)
@@ -55,7 +55,7 @@ class Case:
         """Whether it is about a whole log directory. One I/O error can fail that, or mark it as full."""
         return self.kind.role == BROKER and (self.kind.topic is None or self.fault in (EIO, ENOSPC))
 
-    def goes_with(self, other: "Case") -> bool:
+    def goes_with(self, other: Case) -> bool:
         """Whether one log directory can have both."""
         are_lists = self.kind.is_offset_list and other.kind.is_offset_list and self.fault not in (EIO, ENOSPC)
         return self.fault == other.fault and (self.kind is other.kind or are_lists)

@@ -46,7 +46,7 @@ static int refusal(int rules, const struct seccomp_notif *call) {
   path[length] = 0;
   int is_read = 0;
   for (size_t i = 0; i < COUNT(READS); i++) is_read |= call->data.nr == READS[i];
-  for (char *line = strtok(text, "\n"); line; line = strtok(NULL, "\n")) {
+  for (char *line = strtok(text, "\n"); line; line = strtok(nullptr, "\n")) {
     char *pattern;
     int error = strtol(line, &pattern, 10);
     if (*pattern != ' ' || (error == ENOSPC && is_read) || fnmatch(pattern + 1, path, 0)) continue;

@@ -152,7 +152,7 @@ class Job:
 def run(plan: Plan) -> bool:
     """Whether every case has passed."""
     begin = time.monotonic()
-    disks.run("cc", "-O2", "-Wall", "-o", plan.launcher, Path(__file__).with_name("failing_io.c"))
+    disks.run("cc", "-std=gnu23", "-O2", "-Wall", "-o", plan.launcher, Path(__file__).with_name("failing_io.c"))
     waiting = collections.deque(enumerate(plan.runs))
     jobs: list[Job] = []
     outcomes: list[Outcome] = []

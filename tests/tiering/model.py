@@ -29,7 +29,7 @@ class Record(NamedTuple):
     value: str
 
     @classmethod
-    def of(cls, message: Any) -> "Record":
+    def of(cls, message: Any) -> Record:
         assert not message.error(), message.error()
         return cls(message.partition(), message.offset(), message.timestamp()[1], message.value().decode())
 

@@ -14,7 +14,7 @@ static const volatile int64_t *lead;
 __attribute__((constructor)) static void start(void) {
   real_clock_gettime = dlsym(RTLD_NEXT, "clock_gettime");
   int file = open(getenv("YEAR_CLOCK_FILE"), O_RDONLY | O_CLOEXEC);
-  lead = mmap(NULL, sizeof *lead, PROT_READ, MAP_SHARED, file, 0);
+  lead = mmap(nullptr, sizeof *lead, PROT_READ, MAP_SHARED, file, 0);
   if (lead == MAP_FAILED) abort();
   close(file);
 }

@@ -6,7 +6,6 @@ import logging
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
 
 from . import _signals, _wire
 from ._connection import Connection, Tls
@@ -18,9 +17,8 @@ from ._logins import Password, Token
 from ._records import Headers, Published, Record, encode_all
 from ._worker import WAKE_INTERVAL_S, Worker
 
-T = TypeVar("T")
 # A blocking call with its retries, which end early when the event is set.
-Call = Callable[[threading.Event], T]
+type Call[T] = Callable[[threading.Event], T]
 _CONCURRENCY_MAX = 10_000
 _ASYNC_CALLS_MAX = 64
 _log = logging.getLogger("semel")
@@ -113,7 +111,7 @@ class _BaseClient:
 class Client(_BaseClient):
     """A client whose calls block. Threads can share it."""
 
-    def __enter__(self) -> "Client":
+    def __enter__(self) -> Client:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -160,7 +158,7 @@ class AsyncClient(_BaseClient):
     def _calls(self) -> ThreadPoolExecutor:
         return ThreadPoolExecutor(_ASYNC_CALLS_MAX, "semel-call")
 
-    async def __aenter__(self) -> "AsyncClient":
+    async def __aenter__(self) -> AsyncClient:
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -202,7 +200,7 @@ class AsyncClient(_BaseClient):
                 await runner.clean_up(by_force=running.exception() is not None)
                 running.result()
 
-    async def _in_thread(self, call: Call[T]) -> T:
+    async def _in_thread[T](self, call: Call[T]) -> T:
         abandoned = threading.Event()
         try:
             return await asyncio.get_running_loop().run_in_executor(self._calls, call, abandoned)

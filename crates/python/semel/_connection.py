@@ -8,7 +8,6 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 import grpc
 from google.protobuf.message import Message
@@ -18,7 +17,6 @@ from ._durations import backoff
 from ._errors import Error, UnknownOutcomeError, from_status
 from ._logins import Password, Session, Token
 
-Response = TypeVar("Response", bound=Message)
 _OPTIONS: list[tuple[str, int | str]] = [
     # Without keepalive, a call waits until its deadline for a broker that has stopped responding.
     ("grpc.keepalive_time_ms", 10_000),
@@ -75,7 +73,7 @@ class Connection:
         for channel in self._channels:
             channel.close()
 
-    def call(self, method: str, request: Message, response: type[Response], timeout: float) -> Response:
+    def call[R: Message](self, method: str, request: Message, response: type[R], timeout: float) -> R:
         """One try, at one broker."""
         broker = self._current
         try:
@@ -85,8 +83,8 @@ class Connection:
                 self._current = (broker + 1) % len(self._channels)
             raise
 
-    def call_with_retries(self, method: str, request: Message, response: type[Response], timeout: float, *, is_idempotent: bool,
-                          abandoned: threading.Event) -> Response:
+    def call_with_retries[R: Message](self, method: str, request: Message, response: type[R], timeout: float, *, is_idempotent: bool,
+                                      abandoned: threading.Event) -> R:
         """Unless the request is idempotent, it is repeated only after a failure that is known to have had no effect."""
         deadline, has_unknown_try = time.monotonic() + timeout, False
         for failures in itertools.count(1):
@@ -105,8 +103,8 @@ class Connection:
                                           error.retriable) from None
         raise AssertionError
 
-    def _call_logged_in(self, broker: int, method: str, request: Message, response: type[Response], timeout: float) -> Response:
-        def challenge(first: "_wire.security.ChallengeRequest") -> "_wire.security.ChallengeResponse":
+    def _call_logged_in[R: Message](self, broker: int, method: str, request: Message, response: type[R], timeout: float) -> R:
+        def challenge(first: _wire.security.ChallengeRequest) -> _wire.security.ChallengeResponse:
             return self._send(broker, "v1.AuthenticationService/Challenge", first, _wire.security.ChallengeResponse, deadline, None)
 
         deadline = time.monotonic() + timeout
@@ -123,7 +121,7 @@ class Connection:
                 if is_new:
                     raise
 
-    def _send(self, broker: int, method: str, request: Message, response: type[Response], deadline: float, login: str | None) -> Response:
+    def _send[R: Message](self, broker: int, method: str, request: Message, response: type[R], deadline: float, login: str | None) -> R:
         metadata = (("client-id", self._client_id), *([("authorization", login)] if login else []))
         try:
             call: grpc.UnaryUnaryMultiCallable[bytes, bytes] = self._channels[broker].unary_unary(f"/semel.{method}")

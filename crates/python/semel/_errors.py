@@ -47,7 +47,7 @@ def from_status(failure: grpc.RpcError, address: str) -> Error:
     return (UnknownOutcomeError if is_unknown else Error)(f"{code} at {address}: {text}", code, retriable=code in _INTERRUPTED)
 
 
-def _detail(failure: grpc.RpcError) -> "_wire.error.Error | None":
+def _detail(failure: grpc.RpcError) -> _wire.error.Error | None:
     trailers = dict(cast("Iterable[tuple[str, bytes]]", failure.trailing_metadata() or ()))
     with suppress(DecodeError):
         for detail in _wire.Status.FromString(trailers.get("grpc-status-details-bin", b"")).details:

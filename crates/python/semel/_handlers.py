@@ -54,7 +54,7 @@ class TaskRunner:
             task = self.tasks[id(job)] = self._loop.create_task(self._run(job), name=f"semel job {job.id}")
             task.add_done_callback(end)
 
-        def end(task: "asyncio.Task[Settlement]") -> None:
+        def end(task: asyncio.Task[Settlement]) -> None:
             del self.tasks[id(job)]
             error = asyncio.CancelledError() if task.cancelled() else task.exception()
             done(task.result() if error is None else raised(error))

@@ -5,14 +5,14 @@ import threading
 import traceback
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, TypeAlias
+from typing import Any
 
 from . import _wire
 from ._durations import millis, seconds
 from ._records import Record, encode_all
 
 Result = Iterable[Record] | Record | None
-Settlement: TypeAlias = "_wire.jobs.Ack | _wire.jobs.Nack | _wire.jobs.Release"
+type Settlement = _wire.jobs.Ack | _wire.jobs.Nack | _wire.jobs.Release
 # The server keeps this much of an error.
 _ERROR_BYTES, _SUMMARY_BYTES = 4096, 1024
 
@@ -71,7 +71,7 @@ class Postpone(Exception):
         self.delay = seconds("the delay", delay)
 
 
-def decode(job: "_wire.jobs.Job") -> Job:
+def decode(job: _wire.jobs.Job) -> Job:
     record = job.record
     return Job(id=job.id, attempt=job.attempt, idempotency_key=job.idempotency_key, topic=record.position.topic,
                timestamp_ms=record.timestamp_ms, key=record.key if record.HasField("key") else None,

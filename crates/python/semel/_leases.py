@@ -39,7 +39,7 @@ class Lease:
     slow_at: float = math.inf
     interrupt: Callable[[], object] = lambda: None
     # None while the handler runs.
-    settlement: "Settlement | None" = None
+    settlement: Settlement | None = None
     settle_at: float = 0.0
     retries: int = 0
     # It was in a request that was refused as a whole, and may be the cause.
@@ -115,7 +115,7 @@ class Leases:
         self._is_receiving |= count > 0
         return count
 
-    def received(self, response: "_wire.jobs.ReceiveResponse | Error", now: float) -> list[Lease]:
+    def received(self, response: _wire.jobs.ReceiveResponse | Error, now: float) -> list[Lease]:
         """Returns the leases whose handlers must be started."""
         self._is_receiving = False
         if isinstance(response, Error):
@@ -143,7 +143,7 @@ class Leases:
             self.handlers -= 1
             self._decide(lease, settlement)
 
-    def begin_settle(self, batch: Batch, now: float) -> "_wire.jobs.SettleRequest | None":
+    def begin_settle(self, batch: Batch, now: float) -> _wire.jobs.SettleRequest | None:
         due = [] if batch in self._in_flight else [lease for lease in self.held.values() if lease.due(batch) <= now]
         if not due:
             return None
@@ -173,7 +173,7 @@ class Leases:
         shortest = min(lease.duration for lease in self.held.values())
         return 60.0 if batch is Batch.OUTPUTS else min(max(shortest / 4, 2.0), 10.0)
 
-    def settled(self, batch: Batch, response: "_wire.jobs.SettleResponse | Error", now: float) -> None:
+    def settled(self, batch: Batch, response: _wire.jobs.SettleResponse | Error, now: float) -> None:
         request = self._in_flight.pop(batch)
         # In the order of the results: each receipt, and whether it was extended.
         sent = [(ack.receipt, False) for ack in request.acks] + [(nack.receipt, False) for nack in request.nacks]
@@ -221,7 +221,7 @@ class Leases:
         if isinstance(settlement, _wire.jobs.Nack):
             _log.warning("job %s of queue %s failed in attempt %d: %s", lease.job.id, self.queue, lease.job.attempt, settlement.error)
 
-    def _apply(self, lease: Lease, is_extension: bool, result: "_wire.jobs.SettleResult", now: float) -> None:
+    def _apply(self, lease: Lease, is_extension: bool, result: _wire.jobs.SettleResult, now: float) -> None:
         name, jobs = f"job {lease.job.id} of queue {self.queue}", _wire.jobs
         if result.outcome == jobs.OUTCOME_RETRY:
             self._warn(f"{name} cannot be settled yet: {result.error.name}: {result.error.message}", now)

@@ -12,12 +12,12 @@ import threading
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from . import _wire
 from ._errors import Error
 
-Challenge: TypeAlias = "Callable[[_wire.security.ChallengeRequest], _wire.security.ChallengeResponse]"
+type Challenge = Callable[[_wire.security.ChallengeRequest], _wire.security.ChallengeResponse]
 _HASHES = {"SCRAM-SHA-512": "sha512", "SCRAM-SHA-256": "sha256"}
 # Fewer would make the password cheap to guess from the proof. Brokers store no more.
 _ITERATIONS = range(4096, 16384 + 1)

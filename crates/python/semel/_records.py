@@ -31,7 +31,7 @@ class Published:
     duplicate: bool
 
 
-def encode_all(records: Iterable[Record]) -> "list[_wire.messaging.PublishRecord]":
+def encode_all(records: Iterable[Record]) -> list[_wire.messaging.PublishRecord]:
     if isinstance(records, str | bytes | Mapping) or not isinstance(records, Iterable):
         raise TypeError(f"expected a list of semel.Record, not {type(records).__name__}")
     encoded: list[_wire.messaging.PublishRecord] = []
@@ -42,7 +42,7 @@ def encode_all(records: Iterable[Record]) -> "list[_wire.messaging.PublishRecord
     return encoded
 
 
-def _encode(record: Record) -> "_wire.messaging.PublishRecord":
+def _encode(record: Record) -> _wire.messaging.PublishRecord:
     if not isinstance(record, Record):
         raise TypeError(f"expected a semel.Record, not {type(record).__name__}")
     if not isinstance(record.topic, str) or not record.topic:
@@ -58,7 +58,7 @@ def _encode(record: Record) -> "_wire.messaging.PublishRecord":
         headers=[_header(pair) for pair in pairs], idempotency_key=record.idempotency_key)
 
 
-def _header(pair: object) -> "_wire.log.Header":
+def _header(pair: object) -> _wire.log.Header:
     if not isinstance(pair, tuple | list) or len(pair) != 2 or not isinstance(pair[0], str):
         raise TypeError("headers must be a dict or a list of (name, value) pairs, and their names must be str")
     return _wire.log.Header(key=pair[0], value=_bytes(f"the header {pair[0]!r}", pair[1]))

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from google.protobuf.message import Message
 
 from . import _wire
-from ._connection import Connection, Response
+from ._connection import Connection
 from ._errors import Error
 from ._handlers import Runner
 from ._jobs import Settlement
@@ -67,17 +67,17 @@ class Worker:
             receive = _wire.jobs.ReceiveRequest(queue=leases.queue, max_jobs=count, wait_ms=_RECEIVE_WAIT_MS)
             self._call("Receive", receive, _wire.jobs.ReceiveResponse, _RECEIVE_TIMEOUT_S, self._received)
 
-    def _received(self, response: "_wire.jobs.ReceiveResponse | Error", now: float) -> None:
+    def _received(self, response: _wire.jobs.ReceiveResponse | Error, now: float) -> None:
         for lease in self._leases.received(response, now):
             lease.interrupt = self._runner.start(lease.job, functools.partial(self._handled, lease))
 
     def _handled(self, lease: Lease, settlement: Settlement) -> None:
         self._events.put(lambda: self._leases.handled(lease, settlement))
 
-    def _call(self, method: str, request: Message, response: type[Response], timeout: float,
-              then: Callable[[Response | Error, float], None]) -> None:
+    def _call[R: Message](self, method: str, request: Message, response: type[R], timeout: float,
+                          then: Callable[[R | Error, float], None]) -> None:
         def call() -> Callable[[], None]:
-            result: Response | Error
+            result: R | Error
             try:
                 result = self._connection.call(f"jobs.v1.JobService/{method}", request, response, timeout)
             except Error as error:

@@ -47,7 +47,7 @@ class Measure:
         """The disk may not hold two rounds."""
         return self.sustained or self.is_limit
 
-    def variant(self, suffix: str, about: str) -> "Measure":
+    def variant(self, suffix: str, about: str) -> Measure:
         return replace(self, name=f"{self.name}-{suffix}", about=f"{self.about}; {about}", quick=False)
 
 

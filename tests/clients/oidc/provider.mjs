@@ -12,7 +12,6 @@ import { pathToFileURL } from 'node:url';
 const [tools, httpPort, httpsPort, tlsDir, alg] = process.argv.slice(2);
 const { default: Provider } = await import(pathToFileURL(`${tools}/oidc/node_modules/oidc-provider/lib/index.js`));
 
-// In one call: a separate export is suspected of hanging Node.js 20 at times.
 const privateKeyEncoding = { format: 'jwk' };
 const { privateKey } = alg === 'ES256'
   ? generateKeyPairSync('ec', { namedCurve: 'P-256', privateKeyEncoding })

@@ -34,7 +34,7 @@ class Field:
     tag: int
     never_compact: bool
     default: Any
-    fields: tuple["Field", ...]
+    fields: tuple[Field, ...]
 
 
 @dataclass(frozen=True)
@@ -49,7 +49,7 @@ class Schema:
     def encode(self, message: Message, version: int) -> bytes:
         return Writer(version, version in self.flexible).structure(self.fields, message)
 
-    def decode(self, reader: "Reader", version: int) -> Message:
+    def decode(self, reader: Reader, version: int) -> Message:
         reader.version, reader.flexible = version, version in self.flexible
         return reader.structure(self.fields)
 

@@ -123,7 +123,7 @@ class Go(Suite):
             return
         home.mkdir(parents=True, exist_ok=True)
         if not source.exists():
-            (home / "go.mod").write_text("module fetch\ngo 1.24\n")
+            (home / "go.mod").write_text("module fetch\ngo 1.27\n")
             said = run.must(["go", "mod", "download", "-json", f"{self.module}@v{self.version}"], self.log(home), cwd=home)
             copied(json.loads("\n".join(said))["Dir"], source)
         for file, racy, corrected in self.corrections:

@@ -25,7 +25,7 @@ await names_the_subject
 run docs/how-to/security/renew-certificates.sh
 await semel cluster health
 
-cp -r admin/tls old
+cp -R admin/tls old
 run docs/how-to/security/rotate-the-ca.sh
 serves admin/tls
 # This client trusts both CAs, and has not been renewed yet.

@@ -6,7 +6,7 @@ printed $'User:billing\n' 'broker 0 at localhost:9092' 'broker 0 at localhost:90
 # The files that the examples of settings name.
 mkdir etc
 capture sh issue.sh kafka.example public
-cp -r kafka.example/tls etc/public
+cp -R kafka.example/tls etc/public
 cp ca.crt etc/login-ca.crt
 openssl rand -hex 32 >etc/node.secret
 check() { SEMEL_NODE_ID=1 SEMEL_LOG_DIRS=logs SEMEL_CONTROLLERS=127.0.0.1:9191 capture semel-broker --config broker.toml --check-config; }

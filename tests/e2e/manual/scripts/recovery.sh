@@ -29,7 +29,7 @@ await holds orders alice:10
 run docs/reference/backups/back-up-the-metadata.sh
 stop c1
 rm -r c1
-cp -r backup c1
+cp -R backup c1
 run docs/how-to/recovery/a-majority-of-the-controllers-is-lost.sh
 printed epoch --accept-loss
 capture "${controller[@]}" --recover --accept-loss

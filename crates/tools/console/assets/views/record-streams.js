@@ -143,7 +143,7 @@ export function follow(shown, { from: _, ...query }, isFiltered) {
         state.cursor = page.end;
       }
       // The server ends each stream after a while, and the next goes on at its cursor.
-      for (let hasEnded = true; hasEnded; ) {
+      for (let hasEnded = true; hasEnded;) {
         hasEnded = false;
         draw();
         for await (const events of stream("/api/records/follow", { ...query, cursor: state.cursor }, shown)) {
