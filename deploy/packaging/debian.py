@@ -19,7 +19,9 @@ def libraries(prefix: Path, scratch: Path) -> str:
     """The packages of the shared libraries that the programs need, with their least versions."""
     # dpkg-shlibdeps runs only in a source package.
     place(scratch / "debian/control").write_text("Source: semel\n")
-    found = run("dpkg-shlibdeps", "-O", *(prefix / "bin" / program for program in PROGRAMS), cwd=scratch)
+    # The package runs with the distribution's libraries, even if this machine prefers those of a newer compiler.
+    system = Path("/lib", run("dpkg-architecture", "-qDEB_HOST_MULTIARCH").strip())
+    found = run("dpkg-shlibdeps", "-O", f"-l{system}", *(prefix / "bin" / program for program in PROGRAMS), cwd=scratch)
     return found.strip().removeprefix("shlibs:Depends=")
 
 

@@ -25,11 +25,14 @@ def linked(program: Path) -> set[Path]:
 def stage(program: Path, tree: Path) -> None:
     """Copies a program's libraries into an image's file system, with what glibc needs to resolve names."""
     needed = linked(program)
-    modules = [libc.with_name(name) for libc in needed if libc.name == "libc.so.6" for name in NAME_SERVICES]
+    libc = next((library for library in needed if library.name == "libc.so.6"), None)
+    modules = [libc.with_name(name) for name in NAME_SERVICES] if libc else []
     for module in filter(Path.exists, modules):
         needed |= {module, *linked(module)}
     for library in needed:
-        target = tree / library.relative_to("/")
+        # An image has no ld.so.cache and no LD_LIBRARY_PATH, so the loader finds only what is in its own folders, as glibc is.
+        place = libc.with_name(library.name) if libc and not library.name.startswith("ld-") else library
+        target = tree / place.relative_to("/")
         target.parent.mkdir(parents=True, exist_ok=True)
         shutil.copyfile(library, target)
         target.chmod(0o555)

@@ -52,11 +52,14 @@ def check() -> None:
     loader = folder / "ld-linux-x86-64.so.2"
     with tempfile.TemporaryDirectory() as scratch, tempfile.TemporaryDirectory() as name:
         tree = pathlib.Path(name)
+        # Only this machine's loader knows its folder, like that of a second compiler's libgcc.
+        run("cc", "-xc", "-", "-shared", "-nostdlib", "-o", f"{scratch}/libelsewhere.so", input="int elsewhere;")
         run("cc", "-xc", "-", "-o", tree / "resolve", f"--sysroot={SYSROOT}", f"-B{SYSROOT}/usr/lib64", f"-L{SYSROOT}/usr/lib64",
+            f"-L{scratch}", "-Wl,--no-as-needed", "-lelsewhere",
             f"-Wl,--dynamic-linker={loader},--disable-new-dtags,-rpath={folder}", input=PROGRAM)
         # As on a machine that has this glibc, ldd asks its loader.
         ldd = pathlib.Path(scratch) / "ldd"
-        ldd.write_text(f'#!/bin/sh\nexec "{loader}" --library-path "{folder}" --list "$1"\n')
+        ldd.write_text(f'#!/bin/sh\nexec "{loader}" --library-path "{folder}:{scratch}" --list "$1"\n')
         ldd.chmod(0o755)
         with unittest.mock.patch.dict(os.environ, PATH=f"{scratch}:{os.environ['PATH']}"):
             libraries.stage(tree / "resolve", tree)
