@@ -104,9 +104,10 @@ pub fn semel(server: SocketAddr, words: &str) -> Result<tools::Output> {
     tools::run(command, None, COMMAND_LIMIT)
 }
 
-/// Cargo puts programs into the profile's folder, and tests into `deps` below it.
+/// Cargo puts programs into the profile's folder, and tests into `build/PACKAGE/HASH/out` below it.
 fn own_build() -> Result<PathBuf> {
     let executable = std::env::current_exe()?;
-    let dir = executable.ancestors().skip(1).find(|dir| !dir.ends_with("deps"));
+    let dir =
+        executable.parent().and_then(|dir| dir.ancestors().nth(if dir.ends_with("out") { 4 } else { 0 }));
     Ok(dir.context("the folder of the running program")?.to_owned())
 }

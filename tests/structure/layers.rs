@@ -107,7 +107,8 @@ fn dependencies_point_to_lower_layers() -> Result<()> {
 
 #[test]
 fn cores_link_nothing_that_is_banned() -> Result<()> {
-    let metadata: Value = serde_json::from_str(&cargo(&["metadata", "--format-version=1"])?)?;
+    let metadata = cargo(&["metadata", "--format-version=1", "--filter-platform=host-tuple"])?;
+    let metadata: Value = serde_json::from_str(&metadata)?;
     let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let names: BTreeMap<_, _> =
