@@ -10,7 +10,8 @@ DAY_S = 86_400
 class Clock:
     def __init__(self, folder: Path) -> None:
         library, self.file, self.day = folder / "clock.so", folder / "clock", 0
-        subprocess.run(["cc", "-std=gnu23", "-O2", "-Wall", "-shared", "-fPIC", "-o", library, Path(__file__).with_name("clock.c"), "-ldl"], check=True)
+        subprocess.run(["cc", "-std=gnu23", "-O2", "-Wall", "-shared", "-fPIC", "-o", library, Path(__file__).with_name("clock.c"), "-ldl"],
+                       check=True)
         self.file.write_bytes(bytes(8))
         self.previous_day = 0
         self.environment = {"LD_PRELOAD": str(library), "YEAR_CLOCK_FILE": str(self.file)}

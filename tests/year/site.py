@@ -51,7 +51,7 @@ class Site(Cluster):
             node.settings |= NODES | (ACCESS | {"default.replication.factor": 3} if node.role == CONTROLLER else {})
         self.environment |= clock.environment
         self.login, self.ca = ["--tls-dir", folder / "admin"], folder / "ca.crt"
-        self.openssl("-days", 3650, "-subj", "/CN=semel-ca", "-keyout", "ca.key", "-out", self.ca)
+        self.openssl("-days", 3650, "-subj", "/CN=semel-ca", "-addext", "keyUsage=keyCertSign", "-keyout", "ca.key", "-out", self.ca)
         self.issue_certificates()
 
     def openssl(self, *words: object) -> None:
