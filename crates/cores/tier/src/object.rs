@@ -100,15 +100,13 @@ impl Index {
 
     fn parse(entry: &Entry, bytes: &[u8]) -> Option<Self> {
         let (batches, trailer) = bytes.split_at_checked(entry.bytes.try_into().ok()?)?;
-        let aborted =
-            trailer.strip_prefix(MAGIC)?.as_chunks::<32>().0.iter().map(|row| &row[..]).map(|mut row| {
-                Aborted {
-                    producer_id: ProducerId(row.get_i64()),
-                    first_offset: Offset(row.get_i64()),
-                    last_offset: Offset(row.get_i64()),
-                    last_stable_offset: Offset(row.get_i64()),
-                }
-            });
+        let (rows, _) = trailer.strip_prefix(MAGIC)?.as_chunks::<32>();
+        let aborted = rows.iter().map(|row| row.as_slice()).map(|mut row| Aborted {
+            producer_id: ProducerId(row.get_i64()),
+            first_offset: Offset(row.get_i64()),
+            last_offset: Offset(row.get_i64()),
+            last_stable_offset: Offset(row.get_i64()),
+        });
         let (base, mut ends, mut position) = (BatchHeader::parse(batches).ok()?.base_offset, Vec::new(), 0);
         while position != batches.len() {
             let header = BatchHeader::parse(batches.get(position..)?).ok()?;

@@ -20,7 +20,7 @@ pub(super) fn unescape(mut bytes: &[u8]) -> Cow<'_, [u8]> {
 
 /// The character of the escape sequence at the start of `bytes`, and the length of the sequence.
 fn escape_sequence(bytes: &[u8]) -> Option<(char, usize)> {
-    let code_unit = |sequence: &[u8]| {
+    let code_unit = |sequence: &[u8; 6]| {
         let digits = sequence.strip_prefix(b"\\u")?;
         digits.iter().try_fold(0, |unit, digit| {
             Some(unit * 16 + u16::try_from(char::from(*digit).to_digit(16)?).ok()?)
@@ -29,9 +29,7 @@ fn escape_sequence(bytes: &[u8]) -> Option<(char, usize)> {
     let character = match *bytes.get(1)? {
         b'u' => {
             let character =
-                char::decode_utf16(bytes.as_chunks::<6>().0.iter().map_while(|escape| code_unit(escape)))
-                    .next()?
-                    .ok()?;
+                char::decode_utf16(bytes.as_chunks().0.iter().map_while(code_unit)).next()?.ok()?;
             return Some((character, 6 * character.len_utf16()));
         }
         b'b' => '\x08',
