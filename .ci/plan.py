@@ -123,7 +123,9 @@ def plan(paths: Iterable[str]) -> list[list[str]]:
             selection.filters |= modules(names.split())
     checks = [[name] for name in sorted(selection.checks | ({"simulator"} if SIMULATOR in tested else set()))]
     if units := sorted(tested - {SIMULATOR, END_TO_END}):
-        checks += [["unit", *(word for name in units for word in ("-p", name))], ["doc", *units]]
+        checks.append(["unit", *(word for name in units for word in ("-p", name))])
+    if documented := sorted(tested - {SIMULATOR}):
+        checks.append(["doc", *documented])
     return [*checks, ["e2e", "-E", " | ".join(sorted(selection.filters))]]
 
 

@@ -42,5 +42,5 @@ verdict() { (($# == 0)) || { printf 'FAILED: %s\n' "$@"; exit 1; }; }
 # What a release build makes: every program of Semel's, as arguments for cargo.
 PROGRAMS=(-p semel)
 
-# The commits whose interfaces and stored data every later one keeps, the oldest first. docs/how-to/upgrade.md has their names.
-RELEASES=(c12d60a 831b725 58d75ff2)
+# The commits of the releases, the oldest first. docs/how-to/upgrade.md has their names.
+RELEASES=(c12d60a 831b725 58d75ff2 80d608e6)

@@ -48,6 +48,19 @@ fn grpc_from_python() -> Result<()> {
 }
 
 #[test]
+fn grpc_from_python_with_the_stubs_of_the_last_release() -> Result<()> {
+    let (python, stubs) = (tools::root().join(".tools/grpc/bin/python"), tempfile::tempdir()?);
+    let mut generate = Command::new("sh");
+    generate.args(["-c", r#""$0" -m grpc_tools.protoc -I proto --python_out="$1" --grpc_python_out="$1" proto/semel/v1/*.proto"#]);
+    generate.arg(&python).arg(stubs.path()).current_dir(tools::last_release()?);
+    tools::run(generate, None, Duration::from_secs(120))?.ok()?;
+    let mut example = Command::new(python);
+    example.arg("-u").arg(tools::last_release()?.join("docs/examples/grpc/python/example.py"));
+    example.env("PYTHONPATH", stubs.path());
+    check(example)
+}
+
+#[test]
 fn grpc_from_go() -> Result<()> {
     check(Command::new(tools::root().join(".tools/bin/semel-example-go")))
 }

@@ -1,5 +1,6 @@
 //! The manual: its examples run as they are written, its references match the code, and its links lead somewhere.
 
+mod last_release;
 pub(crate) mod pages;
 mod reference;
 mod rust;

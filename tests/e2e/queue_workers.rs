@@ -12,6 +12,11 @@ fn the_manuals_workers_run_from_the_wheel_and_from_a_git_url() -> Result<()> {
 }
 
 #[test]
+fn the_package_of_the_last_release_works_on_todays_servers() -> Result<()> {
+    run(&["released"])
+}
+
+#[test]
 fn the_package_publishes_and_logs_in() -> Result<()> {
     run(&["publishing", "logins"])
 }

@@ -108,8 +108,8 @@ def helm(*words, **options):
     return run(cluster.helm_program(), *words, **options)
 
 
-def render(values):
-    return helm("template", "semel", CHART, KUBERNETES, "--namespace=log", f"--values={values}")
+def render(values, folder=CHART):
+    return helm("template", "semel", folder, KUBERNETES, "--namespace=log", f"--values={values}")
 
 
 def write_golden():

@@ -3,28 +3,30 @@ import itertools
 import json
 import pathlib
 import shutil
+import subprocess
 import tempfile
 import tomllib
 
-from . import access, chart, manifests, released
+from . import access, chart, manifests
 from .cluster import Cluster
-from .tools import fail
+from .tools import ROOT, fail
 
 ENABLED = "--set=schemaRegistry.enabled=true"
 SCHEMA = json.dumps({"type": "record", "name": "Payment", "fields": [{"name": "cents", "type": "long"}]})
 RECORD = '{"cents":5}'
 FORWARD = "--registry-forward-login"
+RELEASES_WITHOUT_REGISTRY = "c12d60a", "831b725"
 
 
 def check_reused_values() -> None:
-    """With --reuse-values, the released chart's values take the place of values.yaml."""
+    """With --reuse-values, the values of the chart that was installed first take the place of values.yaml."""
     own = "--show-only=templates/registry.yaml", ENABLED
     with tempfile.TemporaryDirectory() as folder:
         reused = shutil.copytree(chart.CHART, pathlib.Path(folder) / "semel")
-        for release, autoscaler in zip(released.RELEASES, itertools.cycle(["enabled", "keda.enabled"])):
-            shutil.copyfile(release / "values/values.yaml", reused / "values.yaml")
+        for release, autoscaler in zip(RELEASES_WITHOUT_REGISTRY, itertools.cycle(["enabled", "keda.enabled"])):
+            (reused / "values.yaml").write_bytes(subprocess.check_output(["git", "show", f"{release}:helm/semel/values.yaml"], cwd=ROOT))
             if "registry" in chart.helm("template", "semel", reused, chart.KUBERNETES):
-                fail(f"an upgrade from {release.parent.name} must not add a registry")
+                fail(f"an upgrade from {release} must not add a registry")
             for words in own, (*own, f"--set=schemaRegistry.autoscaling.{autoscaler}=true"):
                 if len({chart.helm("template", "semel", one, chart.KUBERNETES, *words) for one in (reused, chart.CHART)}) != 1:
                     fail(f"the defaults in _registry.tpl differ from values.yaml, with {words}")

@@ -1,14 +1,15 @@
-"""The released chart's values still work: each is still known, and each released file still renders the same objects."""
+"""The values of the last release's chart still work: each is still known, and each released file still renders the same objects."""
 import json
 import pathlib
 import re
+import subprocess
 from collections.abc import Iterator
 from typing import Any
 
 from . import chart
 from .tools import ROOT, fail
 
-RELEASES: list[pathlib.Path] = [ROOT / "tests/released" / commit / "helm" for commit in ("c12d60a", "831b725", "58d75ff2")]
+RELEASED_CHART: pathlib.Path = ROOT / ".tools/last-release/helm/semel"
 
 
 def values_of(schema: dict[str, Any], root: dict[str, Any], path: str = "") -> Iterator[str]:
@@ -36,19 +37,19 @@ def objects_in(rendered: str) -> Iterator[str]:
             yield f"{kind[1]} {name[1]}"
 
 
-def offered(release: pathlib.Path) -> set[str]:
-    """What today's chart offers, in the lines of offered.txt."""
-    schema = json.loads((chart.CHART / "values.schema.json").read_text())
+def offered(folder: pathlib.Path) -> set[str]:
+    """The values that a chart knows, and the objects that it renders for each released file."""
+    schema = json.loads((folder / "values.schema.json").read_text())
     lines = set(values_of(schema, schema))
-    for values in sorted((release / "values").glob("*.yaml")):
-        lines.update(f"{values.name} renders {one}" for one in objects_in(chart.render(values)))
+    for values in RELEASED_CHART / "values.yaml", *sorted(RELEASED_CHART.glob("tests/values/*.yaml")):
+        lines.update(f"{values.name} renders {one}" for one in objects_in(chart.render(values, folder)))
     return lines
 
 
 def check() -> None:
     """Ends the run if something that was released is gone."""
-    for release in RELEASES:
-        promised = (release / "offered.txt").read_text().splitlines()
-        if missing := sorted(set(promised) - offered(release)):
-            fail("released in the chart, and gone:\n" + "\n".join(missing))
-        print(f"kube: chart: {len(promised)} values and objects of {release.parent.name} are still there")
+    subprocess.run([ROOT / "scripts/tools", "lastrelease"], check=True)
+    promised = offered(RELEASED_CHART)
+    if missing := sorted(promised - offered(chart.CHART)):
+        fail("released in the chart, and gone:\n" + "\n".join(missing))
+    print(f"kube: chart: {len(promised)} values and objects of the last release are still there")

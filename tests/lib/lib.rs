@@ -32,3 +32,8 @@ pub mod tools;
 pub mod typed;
 pub mod wait;
 pub mod wire;
+
+/// The last release's documented Rust programs, which `scripts/test doc` runs on today's crates.
+#[cfg(doctest)]
+#[doc = include_str!("../../.tools/last-release/rust-examples.md")]
+struct LastRelease;

@@ -20,6 +20,17 @@ pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests/ lies in the work tree").to_owned()
 }
 
+/// The sources of the last release, with the changes that `tests/released/breaks.patch` admits.
+///
+/// # Errors
+/// They are not unpacked.
+pub fn last_release() -> Result<PathBuf> {
+    root()
+        .join(".tools/last-release")
+        .canonicalize()
+        .context("scripts/tools lastrelease unpacks the last release")
+}
+
 /// Runs a Python module of `tests/`, such as `e2e.signals`, with the interpreter of an environment in `.tools`, or the system's.
 #[must_use]
 pub fn python_module(environment: Option<&str>, module: &str) -> Command {

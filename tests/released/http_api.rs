@@ -24,6 +24,14 @@ const REQUESTS: &[&str] = &[
     "GET /v1/topics/t/records?offset=9",
     "GET /v1/topics/t/records?unknown=1",
     "GET /v1/topics/none",
+    r#"PUT /v1/queues/q {"policy": {"topics": ["t"], "skip_existing": false}, "mode": "create"}"#,
+    r#"POST /v1/queues/q/receive {"max_jobs": 1, "wait_ms": 30000, "lease_ms": 60000}"#,
+    "GET /v1/queues",
+    "GET /v1/queues/q",
+    "GET /v1/queues/q/jobs?state=running&limit=1&with_records=true",
+    r#"POST /v1/queues/q/redrive {"all": true}"#,
+    r#"POST /v1/queues/q/discard {"ids": ["t/0/0"]}"#,
+    "DELETE /v1/queues/q",
 ];
 
 #[test]

@@ -11,9 +11,8 @@ use semel_tests::{http, tools, wait};
 use serde_json::Value;
 
 use crate::tables::Tables;
-use crate::{LIMIT, Lines, RELEASES, contents, missing, released, still_offered};
+use crate::{LAST_RELEASE, LIMIT, Lines, contents, missing, released, still_offered};
 
-/// A deprecated command or flag stays in the help, which says what to use instead.
 #[test]
 fn commands_and_flags_are_still_there() -> Result<()> {
     let mut lines = Lines::new();
@@ -134,6 +133,16 @@ const TOUR: &[(&str, &str)] = &[
     ("quota list", ""),
     ("quota unset --user billing", ""),
     ("group delete no-members", ""),
+    ("queue create billing --topic keyed", ""),
+    ("queue alter billing --max-attempts 3", ""),
+    ("queue list", ""),
+    ("queue describe billing", ""),
+    ("queue jobs billing", ""),
+    ("queue redrive billing --all", ""),
+    ("queue discard billing --all --yes", ""),
+    ("queue delete billing --yes", ""),
+    ("auto-reassign pause", ""),
+    ("auto-reassign status", ""),
     ("whoami", ""),
     ("cluster upgrade --dry-run", ""),
 ];
@@ -239,11 +248,9 @@ fn the_consoles_routes_are_still_there() -> Result<()> {
         anyhow::Ok(is_routed && (answer.0 != 405 || !methods.contains("GET")))
     };
     ensure!(!exists("GET", "/api/none")? && !exists("GET", "/none")?);
-    for commit in &RELEASES[1..] {
-        for line in std::fs::read_to_string(released(commit).join("routes.txt"))?.lines() {
-            let (methods, path) = line.rsplit_once(' ').context("a route")?;
-            ensure!(exists(methods, path)?, "released, and gone: {line}");
-        }
+    for line in std::fs::read_to_string(released(LAST_RELEASE).join("routes.txt"))?.lines() {
+        let (methods, path) = line.rsplit_once(' ').context("a route")?;
+        ensure!(exists(methods, path)?, "released, and gone: {line}");
     }
     Ok(())
 }

@@ -28,6 +28,11 @@ fn a_mirror_in_each_phase_of_the_third_release() -> Result<()> {
 }
 
 #[test]
+fn a_mirror_in_each_phase_of_the_fourth_release() -> Result<()> {
+    open(&released("80d608e6"))
+}
+
+#[test]
 fn long_archives_of_todays_mirrors_open_too() -> Result<()> {
     archive::record(|folder| write(folder).and_then(|()| open(folder)))
 }

@@ -23,6 +23,11 @@ fn tiered_records_and_backups_of_the_third_release() -> Result<()> {
 }
 
 #[test]
+fn tiered_records_and_backups_of_the_fourth_release() -> Result<()> {
+    open(&released("80d608e6"))
+}
+
+#[test]
 fn long_archives_of_todays_object_storage_open_too() -> Result<()> {
     archive::record(|folder| write(folder).and_then(|()| open(folder)))
 }

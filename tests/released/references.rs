@@ -1,4 +1,4 @@
-//! The tables of the released manuals still hold. Other tests keep today's tables true to the code.
+//! The tables of the last release's manual still hold. Other tests keep today's tables true to the code.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -7,17 +7,15 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use semel_tests::tools;
 
-use crate::{LIMIT, RELEASES};
+use crate::{LAST_RELEASE, LIMIT, RELEASES};
 
 #[test]
 fn defaults_client_metrics_and_health_causes_are_as_released() -> Result<()> {
-    for commit in &RELEASES[1..] {
-        for (page, columns) in [("settings", 3), ("metrics", 2), ("health", 1)] {
-            let (then, today) = versions(commit, page)?;
-            let (then, today) = (rows(&then, columns), rows(&today, columns));
-            let gone: Vec<_> = then.difference(&today).collect();
-            ensure!(gone.is_empty(), "released in {page}.md of {commit}, and gone or changed: {gone:?}");
-        }
+    for (page, columns) in [("settings", 3), ("metrics", 2), ("health", 1)] {
+        let (then, today) = versions(page)?;
+        let (then, today) = (rows(&then, columns), rows(&today, columns));
+        let gone: Vec<_> = then.difference(&today).collect();
+        ensure!(gone.is_empty(), "released in {page}.md, and gone or changed: {gone:?}");
     }
     Ok(())
 }
@@ -25,22 +23,19 @@ fn defaults_client_metrics_and_health_causes_are_as_released() -> Result<()> {
 /// These pages are not generated, so their wording may change.
 #[test]
 fn keys_findings_and_requests_are_still_documented() -> Result<()> {
-    for commit in &RELEASES[2..] {
-        for page in [
-            "budgets",
-            "configuration",
-            "connection-strings",
-            "explain",
-            "mirror",
-            "mirror-credentials",
-            "registry-api",
-        ] {
-            let (then, today) = versions(commit, page)?;
-            let names =
-                rows(&then, 1).into_iter().flatten().flat_map(|cell| cell.split('`').skip(1).step_by(2));
-            let gone: Vec<_> = names.filter(|name| !today.contains(&format!("`{name}`"))).collect();
-            ensure!(gone.is_empty(), "released in {page}.md of {commit}, and gone: {gone:?}");
-        }
+    for page in [
+        "budgets",
+        "configuration",
+        "connection-strings",
+        "explain",
+        "mirror",
+        "mirror-credentials",
+        "registry-api",
+    ] {
+        let (then, today) = versions(page)?;
+        let names = rows(&then, 1).into_iter().flatten().flat_map(|cell| cell.split('`').skip(1).step_by(2));
+        let gone: Vec<_> = names.filter(|name| !today.contains(&format!("`{name}`"))).collect();
+        ensure!(gone.is_empty(), "released in {page}.md, and gone: {gone:?}");
     }
     Ok(())
 }
@@ -63,7 +58,7 @@ fn the_manual_has_the_commit_of_each_release_and_format_version() -> Result<()> 
 #[test]
 fn pages_that_programs_and_the_chart_name_exist() -> Result<()> {
     // `None` is the work tree.
-    for commit in RELEASES[1..].iter().map(Some).chain([None]) {
+    for commit in [Some(LAST_RELEASE), None] {
         let mut grep = Command::new("git");
         grep.args(["grep", "-ohE", r"docs/[a-z/-]+\.md(#[a-z0-9-]+)?"]).args(commit);
         grep.args(["--", "crates", "deploy", "helm", "proto"]).current_dir(tools::root());
@@ -81,13 +76,9 @@ fn pages_that_programs_and_the_chart_name_exist() -> Result<()> {
 }
 
 /// A reference page as it was released, and as it is today.
-fn versions(commit: &str, page: &str) -> Result<(String, String)> {
+fn versions(page: &str) -> Result<(String, String)> {
     let path = format!("docs/reference/{page}.md");
-    let released_path = if (commit, page) == (RELEASES[1], "health") { "docs/health.md" } else { &path };
-    let mut show = Command::new("git");
-    show.args(["show", &format!("{commit}:{released_path}")]).current_dir(tools::root());
-    let then =
-        tools::run(show, None, LIMIT)?.ok().context("this needs the history: git fetch --unshallow")?;
+    let then = fs::read_to_string(tools::last_release()?.join(&path))?;
     ensure!(!rows(&then, 1).is_empty(), "the released {path} has no table");
     Ok((then, fs::read_to_string(tools::root().join(path))?))
 }

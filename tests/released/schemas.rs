@@ -136,6 +136,11 @@ fn schemas_of_the_third_release() -> Result<()> {
 }
 
 #[test]
+fn schemas_of_the_fourth_release() -> Result<()> {
+    open(&released("80d608e6"))
+}
+
+#[test]
 fn long_archives_of_todays_schemas_open_too() -> Result<()> {
     archive::record(|folder| write(folder).and_then(|()| open(folder)))
 }

@@ -13,7 +13,7 @@ use semel_tests::tools;
 use semel_tests::typed::Client;
 use semel_tests::wire::Conn;
 
-use crate::{LIMIT, RELEASES, released, still_offered};
+use crate::{LAST_RELEASE, LIMIT, released, still_offered};
 
 const ROLES: [&str; 5] = ["controller", "broker", "transaction-coordinator", "group-coordinator", "registry"];
 
@@ -40,19 +40,9 @@ fn every_setting_is_still_described() -> Result<()> {
     node.stop()
 }
 
+/// Each role's file has every key that the release knew. The cluster forms, over TLS.
 #[test]
 fn configuration_files_still_start_a_cluster() -> Result<()> {
-    start_cluster(&[RELEASES[0]; 4])
-}
-
-/// Only the broker and the registry had new keys.
-#[test]
-fn configuration_files_of_the_third_release_still_start_a_cluster() -> Result<()> {
-    start_cluster(&[0, 2, 0, 0, 2].map(|index| RELEASES[index]))
-}
-
-/// `commits` has the release of each role's file, which has every key that the release knew. The cluster forms, over TLS.
-fn start_cluster(commits: &[&str]) -> Result<()> {
     let dir = tempfile::tempdir()?;
     write_certificates(dir.path())?;
     let mut places = vec![("@DIR@".to_owned(), dir.path().display().to_string())];
@@ -62,9 +52,12 @@ fn start_cluster(commits: &[&str]) -> Result<()> {
     let placed =
         |text: &str| places.iter().fold(text.to_owned(), |text, (mark, place)| text.replace(mark, place));
     let mut processes = Vec::new();
-    for (role, commit) in ROLES.iter().zip(commits) {
+    for role in ROLES {
         let (program, file) = (format!("semel-{role}"), dir.path().join(format!("{role}.toml")));
-        fs::write(&file, placed(&fs::read_to_string(released(&format!("{commit}/config/{role}.toml")))?))?;
+        fs::write(
+            &file,
+            placed(&fs::read_to_string(released(&format!("{LAST_RELEASE}/config/{role}.toml")))?),
+        )?;
         let mut command = Programs::default().command(&program)?;
         // A variable wins over the file, which has no address that can be bound.
         command.arg("--config").arg(&file).env("SEMEL_HTTP__LISTEN", "127.0.0.1:0");
@@ -99,14 +92,9 @@ fn start_cluster(commits: &[&str]) -> Result<()> {
 /// `in-force.txt` has the values that the release took from the file.
 #[test]
 fn server_properties_still_mean_the_same() -> Result<()> {
-    check_properties(RELEASES[1], &ROLES[..4])?;
-    check_properties(RELEASES[2], &ROLES)
-}
-
-fn check_properties(commit: &str, roles: &[&str]) -> Result<()> {
-    let config = released(commit).join("config");
+    let config = released(LAST_RELEASE).join("config");
     let mut today = BTreeSet::new();
-    for role in roles {
+    for role in ROLES {
         let mut command = Programs::default().command(&format!("semel-{role}"))?;
         command.args(["--check-config", "--config"]).arg(config.join("server.properties"));
         let printed = tools::run(command, None, LIMIT)?.ok()?;

@@ -82,6 +82,21 @@ fn a_killed_cluster_of_the_third_release_and_postgresql_tables() -> Result<()> {
 }
 
 #[test]
+fn a_killed_node_of_the_fourth_release() -> Result<()> {
+    open(&released("80d608e6"), ARCHIVES[1])
+}
+
+#[test]
+fn a_stopped_cluster_of_the_fourth_release_and_postgresql_tables() -> Result<()> {
+    open(&released("80d608e6"), ARCHIVES[2])
+}
+
+#[test]
+fn long_other_archives_of_the_fourth_release_and_postgresql_tables() -> Result<()> {
+    [0, 3].into_iter().try_for_each(|at| open(&released("80d608e6"), ARCHIVES[at]).context(ARCHIVES[at].0))
+}
+
+#[test]
 fn a_killed_node_of_format_version_2() -> Result<()> {
     open(&released("format-2"), ARCHIVES[1])
 }

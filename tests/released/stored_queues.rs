@@ -22,6 +22,11 @@ fn a_killed_node_of_format_version_9() -> Result<()> {
 }
 
 #[test]
+fn a_queue_of_the_fourth_release() -> Result<()> {
+    open(&released("80d608e6"))
+}
+
+#[test]
 fn long_archives_of_todays_queues_open_too() -> Result<()> {
     archive::record(|folder| write(folder).and_then(|()| open(folder)))
 }

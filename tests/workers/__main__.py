@@ -12,7 +12,7 @@ from . import decisions, drains, handlers, installation, kills, logins, publishi
 SCENARIOS = {
     "decisions": decisions.run, "publishing": publishing.run, "handlers": handlers.run, "logins": logins.run, "drains": drains.run,
     "examples": drains.run_examples, "wheel": installation.from_the_wheel, "git": installation.from_a_git_url,
-    "kills": kills.run_briefly, "restore": kills.run_with_a_restore,
+    "released": installation.from_the_last_release, "kills": kills.run_briefly, "restore": kills.run_with_a_restore,
 }
 
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)

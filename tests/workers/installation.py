@@ -13,13 +13,17 @@ from tests.rig.process import ENVIRONMENT
 from .queues import dev, results
 
 OFFLINE = ENVIRONMENT | {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(ROOT / ".tools/wheels")}
-VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+LAST_RELEASE = ROOT / ".tools/last-release"
+
+
+def version(root: Path) -> str:
+    return tomllib.loads((root / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 
 
 def from_the_wheel(folder: Path, programs: Path) -> None:
     """`scripts/tools wheel` has built it with scripts/package."""
-    python = install(folder, ROOT / f".tools/wheel/dist/semel-{VERSION}-py3-none-any.whl")
-    check_worker(folder, programs, python, "README.md", "An exactly-once program")
+    python = install(folder, ROOT / f".tools/wheel/dist/semel-{version(ROOT)}-py3-none-any.whl")
+    check_worker(folder, programs, python, ROOT / "README.md", "An exactly-once program")
     # An application's own stubs stay importable.
     (folder / "semel/v1").mkdir(parents=True)
     (folder / "semel/v1/log_pb2.py").touch()
@@ -36,7 +40,15 @@ def from_a_git_url(folder: Path, programs: Path) -> None:
             shutil.copy(ROOT / name, repository / name)
     for words in "init", "add .", "-c user.name=test -c user.email=test@localhost -c commit.gpgsign=false commit -m test":
         run(repository, "git", *words.split())
-    check_worker(folder, programs, install(folder, f"git+{repository.as_uri()}"), "docs/reference/python.md", "asyncio")
+    check_worker(folder, programs, install(folder, f"git+{repository.as_uri()}"), ROOT / "docs/reference/python.md", "asyncio")
+
+
+def from_the_last_release(folder: Path, programs: Path) -> None:
+    """`scripts/tools lastrelease` has unpacked its sources."""
+    python = install(folder, LAST_RELEASE, LAST_RELEASE)
+    for page, heading in ("README.md", "An exactly-once program"), ("docs/reference/python.md", "asyncio"):
+        (folder / heading).mkdir()
+        check_worker(folder / heading, programs, python, LAST_RELEASE / page, heading)
 
 
 def run(folder: Path, *command: object) -> str:
@@ -46,18 +58,18 @@ def run(folder: Path, *command: object) -> str:
     return done.stdout
 
 
-def install(folder: Path, source: object) -> Path:
+def install(folder: Path, source: object, root: Path = ROOT) -> Path:
     venv.create(folder / "venv", symlinks=True)
     python = folder / "venv/bin/python"
     run(folder, sys.executable, "-m", "pip", "--python", python, "install", "--no-compile", source)
     [package] = folder.glob("venv/lib/*/site-packages/semel")
-    assert (package / "py.typed").exists() and package.with_name(f"semel-{VERSION}.dist-info").exists()
+    assert (package / "py.typed").exists() and package.with_name(f"semel-{version(root)}.dist-info").exists()
     return python
 
 
-def check_worker(folder: Path, programs: Path, python: Path, page: str, heading: str) -> None:
+def check_worker(folder: Path, programs: Path, python: Path, page: Path, heading: str) -> None:
     """Only the address differs from the page."""
-    code = re.search(rf"\n## {heading}\n.*?```python\n(.*?)```", (ROOT / page).read_text(), re.S)[1]
+    code = re.search(rf"\n## {heading}\n.*?```python\n(.*?)```", page.read_text(), re.S)[1]
     with dev(folder, programs) as (node, client):
         node.semel("topic", "create", "orders", "invoices")
         client.create_queue("billing", "orders")

@@ -1,6 +1,7 @@
 //! The manual's Markdown files, and the code in them.
 
 use std::fs;
+use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use semel_tests::tools;
@@ -20,6 +21,10 @@ pub(super) struct Block {
 
 /// Every page that is written for users.
 pub(super) fn all() -> Result<Vec<Page>> {
+    all_in(&tools::root())
+}
+
+fn all_in(root: &Path) -> Result<Vec<Page>> {
     let elsewhere = ["crates/client/GUIDE.md", "deploy/README.md", "helm/semel/README.md"];
     let at_the_top = ["README.md", "CHANGELOG.md", "SECURITY.md"];
     let mut paths: Vec<_> = at_the_top.into_iter().chain(elsewhere).map(String::from).collect();
@@ -32,22 +37,26 @@ pub(super) fn all() -> Result<Vec<Page>> {
         "docs/reference",
         "docs/contributing",
     ] {
-        for entry in fs::read_dir(tools::root().join(dir))? {
+        for entry in fs::read_dir(root.join(dir))? {
             paths.push(format!("{dir}/{}", entry?.file_name().display()));
         }
     }
     paths.sort();
-    paths.iter().filter(|path| path.ends_with(".md")).map(|path| Page::read(path)).collect()
+    paths.iter().filter(|path| path.ends_with(".md")).map(|path| Page::read_in(root, path)).collect()
 }
 
-/// The code blocks of every page that is not generated.
-pub(super) fn blocks() -> Result<Vec<Block>> {
-    Ok(all()?.iter().filter(|page| !page.is_generated()).flat_map(Page::blocks).collect())
+/// The code blocks of every page that is not generated, in the sources at `root`.
+pub(super) fn blocks(root: &Path) -> Result<Vec<Block>> {
+    Ok(all_in(root)?.iter().filter(|page| !page.is_generated()).flat_map(Page::blocks).collect())
 }
 
 /// The code of the block with this id.
 pub(crate) fn code(id: &str) -> Result<String> {
-    let block = blocks()?.into_iter().find(|block| block.id == id);
+    code_in(&tools::root(), id)
+}
+
+pub(super) fn code_in(root: &Path, id: &str) -> Result<String> {
+    let block = blocks(root)?.into_iter().find(|block| block.id == id);
     Ok(block.with_context(|| format!("the manual has no block {id}"))?.code)
 }
 
@@ -60,7 +69,11 @@ pub(super) fn anchor(heading: &str) -> String {
 
 impl Page {
     pub(super) fn read(path: &str) -> Result<Self> {
-        let text = fs::read_to_string(tools::root().join(path)).with_context(|| path.to_owned())?;
+        Self::read_in(&tools::root(), path)
+    }
+
+    fn read_in(root: &Path, path: &str) -> Result<Self> {
+        let text = fs::read_to_string(root.join(path)).with_context(|| path.to_owned())?;
         Ok(Self { path: path.to_owned(), text })
     }
 

@@ -1,4 +1,4 @@
-//! The Rust examples of `docs/getting-started/clients.md`, compiled and run.
+//! The Rust examples of `docs/getting-started/clients.md`, today's and the last release's, compiled and run.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use semel_client::{Cluster, Config, ProcessConfig, ProducerRecord, Record, Trans
 use semel_sql::{ExactlyOnceSink, SinkConfig, sqlx};
 use semel_tests::programs::Programs;
 use semel_tests::site::{Shape, Site};
-use semel_tests::wait;
+use semel_tests::{tools, wait};
 
 use super::pages;
 
@@ -53,12 +53,11 @@ fn the_examples_are_those_above_and_do_their_work() -> Result<()> {
         "docs/getting-started/clients/rust.rust",
         "docs/getting-started/clients/into-a-database-and-out-of-one.rust",
     ] {
-        let example = dense(&pages::code(id)?.replace("\"127.0.0.1:9190\"", "server"));
-        ensure!(
-            dense(include_str!("rust.rs")).contains(&example),
-            "{id} differs from its copy in {}",
-            file!()
-        );
+        for root in [tools::root(), tools::last_release()?] {
+            let example = dense(&pages::code_in(&root, id)?.replace("\"127.0.0.1:9190\"", "server"));
+            let has_copy = dense(include_str!("rust.rs")).contains(&example);
+            ensure!(has_copy, "{id} of {} has no copy in {}", root.display(), file!());
+        }
     }
     let mut site = Site::planned(Shape::Node, Programs::default(), &[])?;
     site.start()?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::PathBuf;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ macro_rules! scripts {
         $(
             #[test]
             fn $test() -> Result<()> {
-                run($script)
+                run(&tools::root(), $script)
             }
         )*
     };
@@ -73,9 +73,8 @@ const NOT_RUN: &[(&str, &str)] = &[
     ("docs/how-to/kubernetes/", "needs Kubernetes; kubernetes.sh renders each helm install and upgrade"),
 ];
 
-fn scripts_dir() -> PathBuf {
-    tools::root().join("tests/e2e/manual/scripts")
-}
+/// The folder of the scripts, from the top of the sources.
+pub(super) const FOLDER: &str = "tests/e2e/manual/scripts";
 
 /// The namespaces leave the default ports free, and end every process with the shell.
 fn unshare() -> Command {
@@ -84,7 +83,8 @@ fn unshare() -> Command {
     command
 }
 
-fn run(script: &str) -> Result<()> {
+/// Runs a script of the sources at `root`, with their manual and today's programs.
+pub(super) fn run(root: &Path, script: &str) -> Result<()> {
     let limit = Duration::from_secs(560);
     let mut probe = unshare();
     probe.args(["ip", "link", "set", "lo", "up"]);
@@ -94,15 +94,15 @@ fn run(script: &str) -> Result<()> {
         return Ok(());
     }
     let scratch = tempfile::tempdir()?;
-    for block in pages::blocks()? {
+    for block in pages::blocks(root)? {
         let file = scratch.path().join("blocks").join(block.id);
         fs::create_dir_all(file.parent().context("the page's folder")?)?;
         fs::write(file, block.code)?;
     }
     let semel = Programs::default().path("semel")?.canonicalize()?;
     let mut shell = unshare();
-    shell.args(["bash", "-c", r#". "$0/prelude.sh"; . "$0/$1""#]).arg(scripts_dir()).arg(script);
-    shell.env("SCRATCH", scratch.path()).env("SOURCE", tools::root());
+    shell.args(["bash", "-c", r#". "$0/prelude.sh"; . "$0/$1""#]).arg(root.join(FOLDER)).arg(script);
+    shell.env("SCRATCH", scratch.path()).env("SOURCE", root);
     shell.env("PROGRAMS", semel.parent().context("the programs' folder")?);
     tools::run(shell, None, limit)?.ok().map(drop)
 }
@@ -111,7 +111,7 @@ fn run(script: &str) -> Result<()> {
 fn every_shell_block_is_run_or_has_a_reason() -> Result<()> {
     let mut run = BTreeSet::new();
     for script in SCRIPTS {
-        let text = fs::read_to_string(scripts_dir().join(script))?;
+        let text = fs::read_to_string(tools::root().join(FOLDER).join(script))?;
         let calls = text.lines().map(str::trim).filter_map(|line| line.split_once(' '));
         run.extend(
             calls
@@ -121,14 +121,10 @@ fn every_shell_block_is_run_or_has_a_reason() -> Result<()> {
     }
     let is_shell =
         |id: &String| [".sh", ".bash", ".shell", ".console", "."].iter().any(|end| id.ends_with(end));
-    let blocks = pages::blocks()?.into_iter().map(|block| block.id).filter(is_shell);
+    let blocks = pages::blocks(&tools::root())?.into_iter().map(|block| block.id).filter(is_shell);
     let left: Vec<_> = blocks
         .filter(|id| !run.contains(id) && !NOT_RUN.iter().any(|(start, _)| id.starts_with(start)))
         .collect();
-    ensure!(
-        left.is_empty(),
-        "run these in a script of {}, or give the reason in NOT_RUN: {left:#?}",
-        scripts_dir().display()
-    );
+    ensure!(left.is_empty(), "run these in a script of {FOLDER}, or give the reason in NOT_RUN: {left:#?}");
     Ok(())
 }
