@@ -14,12 +14,12 @@ x-common: &common
 
 x-controller: &controller
   <<: *common
-  image: localhost/semel-controller:${SEMEL_TAG:-0.1.3}
+  image: localhost/semel-controller:${SEMEL_TAG:-0.2.0}
   command: [--voters, "1=controller-1:9191,2=controller-2:9191,3=controller-3:9191", --data, /var/lib/semel/controller]
 
 x-broker: &broker
   <<: *common
-  image: localhost/semel-broker:${SEMEL_TAG:-0.1.3}
+  image: localhost/semel-broker:${SEMEL_TAG:-0.2.0}
   command: [--config, /etc/semel/broker.toml]
   # A stop hands over what the broker leads, and closes its logs.
   stop_grace_period: 60s
@@ -54,21 +54,21 @@ services:
 
   transaction-coordinator:
     <<: *common
-    image: localhost/semel-transaction-coordinator:${SEMEL_TAG:-0.1.3}
+    image: localhost/semel-transaction-coordinator:${SEMEL_TAG:-0.2.0}
     command: [--config, /etc/semel/coordinator.toml]
     environment: {SEMEL_CONTROLLERS: *controllers, SEMEL_GRPC__ADVERTISED: "transaction-coordinator:9192"}
     volumes: ["./transaction-coordinator.toml:/etc/semel/coordinator.toml:ro", "transactions:/var/lib/semel"]
     depends_on: [broker-1, broker-2, broker-3]
   group-coordinator:
     <<: *common
-    image: localhost/semel-group-coordinator:${SEMEL_TAG:-0.1.3}
+    image: localhost/semel-group-coordinator:${SEMEL_TAG:-0.2.0}
     command: [--config, /etc/semel/coordinator.toml]
     environment: {SEMEL_CONTROLLERS: *controllers, SEMEL_GRPC__ADVERTISED: "group-coordinator:9193"}
     volumes: ["./group-coordinator.toml:/etc/semel/coordinator.toml:ro", "groups:/var/lib/semel"]
     depends_on: [broker-1, broker-2, broker-3]
   registry:
     <<: *common
-    image: localhost/semel-registry:${SEMEL_TAG:-0.1.3}
+    image: localhost/semel-registry:${SEMEL_TAG:-0.2.0}
     command: [--config, /etc/semel/registry.toml]
     environment: {SEMEL_CONTROLLERS: *controllers}
     ports: ["127.0.0.1:18081:8081"]
@@ -79,7 +79,7 @@ services:
     <<: *common
     profiles: [tools]
     restart: "no"
-    image: localhost/semel:${SEMEL_TAG:-0.1.3}
+    image: localhost/semel:${SEMEL_TAG:-0.2.0}
     environment: {SEMEL_SERVER: "broker-1:9190,broker-2:9190,broker-3:9190", SEMEL_REGISTRY_URL: *registry}
     tmpfs: [/tmp]
 

@@ -8,9 +8,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -36,9 +36,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -65,9 +65,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -93,9 +93,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -121,9 +121,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -143,9 +143,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -165,9 +165,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -187,9 +187,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -209,9 +209,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 data:
   broker.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
@@ -242,9 +242,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     semel/founders: "3"
 data:
@@ -274,9 +274,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 data:
   coordinator.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
@@ -296,9 +296,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 data:
   coordinator.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
@@ -421,9 +421,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   clusterIP: None
   # A broker that catches up may lead other partitions already.
@@ -447,9 +447,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: client
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   selector:
     app.kubernetes.io/name: "semel"
@@ -468,9 +468,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   clusterIP: None
   # They find each other before they are ready.
@@ -492,9 +492,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   clusterIP: None
   selector:
@@ -514,9 +514,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   clusterIP: None
   selector:
@@ -536,9 +536,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     semel/replicas: "2"
 spec:
@@ -591,7 +591,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: coordinator
-          image: localhost/semel-transaction-coordinator:0.1.3
+          image: localhost/semel-transaction-coordinator:0.2.0
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/coordinator.toml]
           env:
@@ -650,9 +650,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     semel/replicas: "2"
 spec:
@@ -705,7 +705,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: coordinator
-          image: localhost/semel-group-coordinator:0.1.3
+          image: localhost/semel-group-coordinator:0.2.0
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/coordinator.toml]
           env:
@@ -765,9 +765,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   replicas: 1
   selector:
@@ -798,7 +798,7 @@ spec:
         - name: semel
           args: [cluster, watch, --wait]
           
-          image: localhost/semel:0.1.3
+          image: localhost/semel:0.2.0
           imagePullPolicy: IfNotPresent
           resources:
             requests: {cpu: 50m, memory: 64Mi}
@@ -827,9 +827,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   serviceName: semel-broker
   replicas: 3
@@ -882,7 +882,7 @@ spec:
       terminationGracePeriodSeconds: 180
       containers:
         - name: broker
-          image: localhost/semel-broker:0.1.3
+          image: localhost/semel-broker:0.2.0
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/broker.toml]
           env:
@@ -953,9 +953,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   serviceName: semel-controller
   replicas: 3
@@ -1009,7 +1009,7 @@ spec:
       terminationGracePeriodSeconds: 60
       containers:
         - name: controller
-          image: localhost/semel-controller:0.1.3
+          image: localhost/semel-controller:0.2.0
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/controller.toml]
           env:
@@ -1076,9 +1076,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation
@@ -1099,7 +1099,7 @@ spec:
     - name: bank
       args: [demo, bank, --cluster, "semel:9190", --seconds, "10"]
       
-      image: localhost/semel:0.1.3
+      image: localhost/semel:0.2.0
       imagePullPolicy: IfNotPresent
       resources:
         requests: {cpu: 50m, memory: 64Mi}
@@ -1128,9 +1128,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     helm.sh/hook: pre-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -1144,9 +1144,9 @@ spec:
         app.kubernetes.io/name: "semel"
         app.kubernetes.io/instance: "semel"
         app.kubernetes.io/component: tool
-        app.kubernetes.io/version: "0.1.3"
+        app.kubernetes.io/version: "0.2.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: semel-0.1.3
+        helm.sh/chart: semel-0.2.0
     spec:
       
       restartPolicy: Never
@@ -1168,7 +1168,7 @@ spec:
             - --brokers=3
             - --controllers=3
           
-          image: localhost/semel:0.1.3
+          image: localhost/semel:0.2.0
           imagePullPolicy: IfNotPresent
           resources:
             requests: {cpu: 50m, memory: 64Mi}
@@ -1197,9 +1197,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     helm.sh/hook: post-install,post-upgrade,post-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -1212,9 +1212,9 @@ spec:
         app.kubernetes.io/name: "semel"
         app.kubernetes.io/instance: "semel"
         app.kubernetes.io/component: tool
-        app.kubernetes.io/version: "0.1.3"
+        app.kubernetes.io/version: "0.2.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: semel-0.1.3
+        helm.sh/chart: semel-0.2.0
     spec:
       
       restartPolicy: Never
@@ -1238,7 +1238,7 @@ spec:
             - --controller-address=semel-controller-{id}.semel-controller.log.svc.cluster.local:9191
             - --upgrade
           
-          image: localhost/semel:0.1.3
+          image: localhost/semel:0.2.0
           imagePullPolicy: IfNotPresent
           resources:
             requests: {cpu: 50m, memory: 64Mi}

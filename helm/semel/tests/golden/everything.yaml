@@ -8,9 +8,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -30,9 +30,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -52,9 +52,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -74,9 +74,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -96,9 +96,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: registry
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -118,9 +118,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     eks.amazonaws.com/role-arn: arn:aws:iam::111122223333:role/semel
 automountServiceAccountToken: false
@@ -134,9 +134,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 ---
 # Source: semel/templates/broker.yaml
 apiVersion: v1
@@ -147,9 +147,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 data:
   has-tls: "yes"
   has-logins: "yes"
@@ -199,9 +199,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     semel/founders: "0"
 data:
@@ -227,9 +227,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 data:
   has-tls: "yes"
   coordinator.toml: |
@@ -251,9 +251,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 data:
   has-tls: "yes"
   coordinator.toml: |
@@ -276,9 +276,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: lock
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false
     kustomize.toolkit.fluxcd.io/prune: disabled
@@ -296,9 +296,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: lock
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     argocd.argoproj.io/sync-options: Prune=false
     kustomize.toolkit.fluxcd.io/prune: disabled
@@ -316,9 +316,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: lock
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 ---
 # Source: semel/templates/monitoring.yaml
 apiVersion: v1
@@ -330,9 +330,9 @@ metadata:
     app.kubernetes.io/instance: semel
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: semel
-    app.kubernetes.io/version: 0.1.3
+    app.kubernetes.io/version: 0.2.0
     grafana_dashboard: "1"
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 data:
   cluster.json: "{\"links\":[{\"asDropdown\":true,\"keepTime\":true,\"tags\":[\"semel\"],\"title\":\"Semel\",\"type\":\"dashboards\"}],\"panels\":[{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"Partitions with fewer replicas in sync than min.insync.replicas: acks=all is refused.\",\"fieldConfig\":{\"defaults\":{\"custom\":{},\"thresholds\":{\"mode\":\"absolute\",\"steps\":[{\"color\":\"green\",\"value\":null},{\"color\":\"red\",\"value\":1}]},\"unit\":\"short\"},\"overrides\":[]},\"gridPos\":{\"h\":4,\"w\":4,\"x\":0,\"y\":0},\"id\":1,\"targets\":[{\"expr\":\"sum(semel_partitions_under_min_isr{namespace=~\\\"$namespace\\\"})\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"\",\"range\":true,\"refId\":\"A\"}],\"title\":\"Under min ISR\",\"type\":\"stat\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"Partitions with a replica that is out of sync. Not zero while a broker restarts.\",\"fieldConfig\":{\"defaults\":{\"custom\":{},\"thresholds\":{\"mode\":\"absolute\",\"steps\":[{\"color\":\"green\",\"value\":null},{\"color\":\"red\",\"value\":1}]},\"unit\":\"short\"},\"overrides\":[]},\"gridPos\":{\"h\":4,\"w\":4,\"x\":4,\"y\":0},\"id\":2,\"targets\":[{\"expr\":\"sum(semel_partitions_under_replicated{namespace=~\\\"$namespace\\\"})\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"\",\"range\":true,\"refId\":\"A\"}],\"title\":\"Under-replicated\",\"type\":\"stat\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"Partitions that have a leader.\",\"fieldConfig\":{\"defaults\":{\"custom\":{},\"thresholds\":{\"mode\":\"absolute\",\"steps\":[{\"color\":\"green\",\"value\":null}]},\"unit\":\"short\"},\"overrides\":[]},\"gridPos\":{\"h\":4,\"w\":4,\"x\":8,\"y\":0},\"id\":3,\"targets\":[{\"expr\":\"sum(semel_partitions_led{namespace=~\\\"$namespace\\\"})\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"\",\"range\":true,\"refId\":\"A\"}],\"title\":\"Partitions\",\"type\":\"stat\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"Should always be 1.\",\"fieldConfig\":{\"defaults\":{\"custom\":{},\"thresholds\":{\"mode\":\"absolute\",\"steps\":[{\"color\":\"green\",\"value\":null}]},\"unit\":\"short\"},\"overrides\":[]},\"gridPos\":{\"h\":4,\"w\":4,\"x\":12,\"y\":0},\"id\":4,\"targets\":[{\"expr\":\"sum(semel_controller_is_leader{namespace=~\\\"$namespace\\\"})\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"\",\"range\":true,\"refId\":\"A\"}],\"title\":\"Active controllers\",\"type\":\"stat\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"Their replicas are offline until the disk is replaced.\",\"fieldConfig\":{\"defaults\":{\"custom\":{},\"thresholds\":{\"mode\":\"absolute\",\"steps\":[{\"color\":\"green\",\"value\":null},{\"color\":\"red\",\"value\":1}]},\"unit\":\"short\"},\"overrides\":[]},\"gridPos\":{\"h\":4,\"w\":4,\"x\":16,\"y\":0},\"id\":5,\"targets\":[{\"expr\":\"sum(semel_log_directories_failed{namespace=~\\\"$namespace\\\"})\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"\",\"range\":true,\"refId\":\"A\"}],\"title\":\"Failed log directories\",\"type\":\"stat\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"Free space in the fullest log directory.\",\"fieldConfig\":{\"defaults\":{\"custom\":{},\"thresholds\":{\"mode\":\"absolute\",\"steps\":[{\"color\":\"green\",\"value\":null}]},\"unit\":\"percentunit\"},\"overrides\":[]},\"gridPos\":{\"h\":4,\"w\":4,\"x\":20,\"y\":0},\"id\":6,\"targets\":[{\"expr\":\"min(semel_log_directory_usable_bytes{namespace=~\\\"$namespace\\\"} / semel_log_directory_total_bytes{namespace=~\\\"$namespace\\\"})\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"\",\"range\":true,\"refId\":\"A\"}],\"title\":\"Least disk space left\",\"type\":\"stat\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"Bytes appended by producers, by broker.\",\"fieldConfig\":{\"defaults\":{\"custom\":{\"fillOpacity\":30,\"stacking\":{\"mode\":\"normal\"}},\"unit\":\"Bps\"},\"overrides\":[]},\"gridPos\":{\"h\":8,\"w\":8,\"x\":0,\"y\":4},\"id\":7,\"options\":{\"tooltip\":{\"mode\":\"multi\",\"sort\":\"desc\"}},\"targets\":[{\"expr\":\"sum by (instance) (rate(semel_log_append_bytes_total{namespace=~\\\"$namespace\\\"}[$__rate_interval]))\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"{{instance}}\",\"range\":true,\"refId\":\"A\"}],\"title\":\"Written\",\"type\":\"timeseries\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"Bytes of all responses, by broker.\",\"fieldConfig\":{\"defaults\":{\"custom\":{\"fillOpacity\":30,\"stacking\":{\"mode\":\"normal\"}},\"unit\":\"Bps\"},\"overrides\":[]},\"gridPos\":{\"h\":8,\"w\":8,\"x\":8,\"y\":4},\"id\":8,\"options\":{\"tooltip\":{\"mode\":\"multi\",\"sort\":\"desc\"}},\"targets\":[{\"expr\":\"sum by (instance) (rate(semel_kafka_sent_bytes_total{namespace=~\\\"$namespace\\\"}[$__rate_interval]))\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"{{instance}}\",\"range\":true,\"refId\":\"A\"}],\"title\":\"Sent to Kafka clients\",\"type\":\"timeseries\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"By kind.\",\"fieldConfig\":{\"defaults\":{\"custom\":{\"fillOpacity\":30,\"stacking\":{\"mode\":\"normal\"}},\"unit\":\"reqps\"},\"overrides\":[]},\"gridPos\":{\"h\":8,\"w\":8,\"x\":16,\"y\":4},\"id\":9,\"options\":{\"tooltip\":{\"mode\":\"multi\",\"sort\":\"desc\"}},\"targets\":[{\"expr\":\"sum by (api) (rate(semel_kafka_requests_total{namespace=~\\\"$namespace\\\"}[$__rate_interval])) \\u003e 0\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"{{api}}\",\"range\":true,\"refId\":\"A\"}],\"title\":\"Kafka requests\",\"type\":\"timeseries\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"With acks=all this includes replication and, unless the topic says otherwise, the sync to disk.\",\"fieldConfig\":{\"defaults\":{\"custom\":{},\"unit\":\"s\"},\"overrides\":[]},\"gridPos\":{\"h\":8,\"w\":8,\"x\":0,\"y\":12},\"id\":10,\"options\":{\"tooltip\":{\"mode\":\"multi\",\"sort\":\"desc\"}},\"targets\":[{\"expr\":\"histogram_quantile(0.5, sum by (le, api) (rate(semel_kafka_request_seconds_bucket{namespace=~\\\"$namespace\\\",api=\\\"Produce\\\"}[$__rate_interval])))\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"p50\",\"range\":true,\"refId\":\"A\"},{\"expr\":\"histogram_quantile(0.99, sum by (le, api) (rate(semel_kafka_request_seconds_bucket{namespace=~\\\"$namespace\\\",api=\\\"Produce\\\"}[$__rate_interval])))\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"p99\",\"range\":true,\"refId\":\"B\"}],\"title\":\"Produce latency\",\"type\":\"timeseries\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"Waiting writes share one sync. Its duration limits acks=all performance.\",\"fieldConfig\":{\"defaults\":{\"custom\":{},\"unit\":\"s\"},\"overrides\":[]},\"gridPos\":{\"h\":8,\"w\":8,\"x\":8,\"y\":12},\"id\":11,\"options\":{\"tooltip\":{\"mode\":\"multi\",\"sort\":\"desc\"}},\"targets\":[{\"expr\":\"histogram_quantile(0.99, sum by (le, instance) (rate(semel_log_fsync_seconds_bucket{namespace=~\\\"$namespace\\\"}[$__rate_interval])))\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"{{instance}}\",\"range\":true,\"refId\":\"A\"}],\"title\":\"Sync to disk, p99\",\"type\":\"timeseries\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"The first error of each response. Some are normal, as during a rebalance.\",\"fieldConfig\":{\"defaults\":{\"custom\":{},\"unit\":\"reqps\"},\"overrides\":[]},\"gridPos\":{\"h\":8,\"w\":8,\"x\":16,\"y\":12},\"id\":12,\"options\":{\"tooltip\":{\"mode\":\"multi\",\"sort\":\"desc\"}},\"targets\":[{\"expr\":\"sum by (api, error) (rate(semel_kafka_errors_total{namespace=~\\\"$namespace\\\"}[$__rate_interval])) \\u003e 0\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"{{api}} {{error}}\",\"range\":true,\"refId\":\"A\"}],\"title\":\"Errors to Kafka clients\",\"type\":\"timeseries\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"By method and outcome. A stream counts when it ends.\",\"fieldConfig\":{\"defaults\":{\"custom\":{\"fillOpacity\":30,\"stacking\":{\"mode\":\"normal\"}},\"unit\":\"reqps\"},\"overrides\":[]},\"gridPos\":{\"h\":8,\"w\":8,\"x\":0,\"y\":20},\"id\":13,\"options\":{\"tooltip\":{\"mode\":\"multi\",\"sort\":\"desc\"}},\"targets\":[{\"expr\":\"sum by (method, code) (rate(semel_grpc_requests_total{namespace=~\\\"$namespace\\\",method=~\\\"semel.(queue.|jobs.)?v1.*\\\"}[$__rate_interval])) \\u003e 0\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"{{method}} {{code}}\",\"range\":true,\"refId\":\"A\"}],\"title\":\"gRPC requests of clients\",\"type\":\"timeseries\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"Bytes that followers got from leaders, by follower.\",\"fieldConfig\":{\"defaults\":{\"custom\":{\"fillOpacity\":30,\"stacking\":{\"mode\":\"normal\"}},\"unit\":\"Bps\"},\"overrides\":[]},\"gridPos\":{\"h\":8,\"w\":8,\"x\":8,\"y\":20},\"id\":14,\"options\":{\"tooltip\":{\"mode\":\"multi\",\"sort\":\"desc\"}},\"targets\":[{\"expr\":\"sum by (instance) (rate(semel_replication_bytes_in_total{namespace=~\\\"$namespace\\\"}[$__rate_interval]))\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"{{instance}}\",\"range\":true,\"refId\":\"A\"}],\"title\":\"Copied between brokers\",\"type\":\"timeseries\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"Frequent shrinks mean that a broker or disk is too slow.\",\"fieldConfig\":{\"defaults\":{\"custom\":{},\"unit\":\"cps\"},\"overrides\":[]},\"gridPos\":{\"h\":8,\"w\":8,\"x\":16,\"y\":20},\"id\":15,\"options\":{\"tooltip\":{\"mode\":\"multi\",\"sort\":\"desc\"}},\"targets\":[{\"expr\":\"sum(rate(semel_isr_shrinks_total{namespace=~\\\"$namespace\\\"}[$__rate_interval]))\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"dropped\",\"range\":true,\"refId\":\"A\"},{\"expr\":\"sum(rate(semel_isr_expands_total{namespace=~\\\"$namespace\\\"}[$__rate_interval]))\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"taken in\",\"range\":true,\"refId\":\"B\"}],\"title\":\"ISR shrinks and expansions\",\"type\":\"timeseries\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"Resident memory by process. The page cache is not included.\",\"fieldConfig\":{\"defaults\":{\"custom\":{},\"unit\":\"bytes\"},\"overrides\":[]},\"gridPos\":{\"h\":8,\"w\":8,\"x\":0,\"y\":28},\"id\":16,\"options\":{\"tooltip\":{\"mode\":\"multi\",\"sort\":\"desc\"}},\"targets\":[{\"expr\":\"process_resident_memory_bytes{namespace=~\\\"$namespace\\\"}\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"{{instance}}\",\"range\":true,\"refId\":\"A\"}],\"title\":\"Memory\",\"type\":\"timeseries\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"Cores in use by process.\",\"fieldConfig\":{\"defaults\":{\"custom\":{\"fillOpacity\":30,\"stacking\":{\"mode\":\"normal\"}},\"unit\":\"short\"},\"overrides\":[]},\"gridPos\":{\"h\":8,\"w\":8,\"x\":8,\"y\":28},\"id\":17,\"options\":{\"tooltip\":{\"mode\":\"multi\",\"sort\":\"desc\"}},\"targets\":[{\"expr\":\"rate(process_cpu_seconds_total{namespace=~\\\"$namespace\\\"}[$__rate_interval])\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"{{instance}}\",\"range\":true,\"refId\":\"A\"}],\"title\":\"CPU\",\"type\":\"timeseries\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"As a share of the open file limit. At 100 % connections and new segments fail.\",\"fieldConfig\":{\"defaults\":{\"custom\":{},\"unit\":\"percentunit\"},\"overrides\":[]},\"gridPos\":{\"h\":8,\"w\":8,\"x\":16,\"y\":28},\"id\":18,\"options\":{\"tooltip\":{\"mode\":\"multi\",\"sort\":\"desc\"}},\"targets\":[{\"expr\":\"process_open_fds{namespace=~\\\"$namespace\\\"} / process_max_fds{namespace=~\\\"$namespace\\\"}\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"{{instance}}\",\"range\":true,\"refId\":\"A\"}],\"title\":\"Open files\",\"type\":\"timeseries\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"Open connections by broker.\",\"fieldConfig\":{\"defaults\":{\"custom\":{},\"unit\":\"short\"},\"overrides\":[]},\"gridPos\":{\"h\":8,\"w\":8,\"x\":0,\"y\":36},\"id\":19,\"options\":{\"tooltip\":{\"mode\":\"multi\",\"sort\":\"desc\"}},\"targets\":[{\"expr\":\"semel_kafka_connections{namespace=~\\\"$namespace\\\"}\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"{{instance}}\",\"range\":true,\"refId\":\"A\"}],\"title\":\"Kafka connections\",\"type\":\"timeseries\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"Above 100 ms elections become likely.\",\"fieldConfig\":{\"defaults\":{\"custom\":{},\"unit\":\"s\"},\"overrides\":[]},\"gridPos\":{\"h\":8,\"w\":8,\"x\":8,\"y\":36},\"id\":20,\"options\":{\"tooltip\":{\"mode\":\"multi\",\"sort\":\"desc\"}},\"targets\":[{\"expr\":\"histogram_quantile(0.99, sum by (le, instance) (rate(semel_controller_log_sync_seconds_bucket{namespace=~\\\"$namespace\\\"}[$__rate_interval])))\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"{{instance}}\",\"range\":true,\"refId\":\"A\"}],\"title\":\"Controllers: sync of the metadata log, p99\",\"type\":\"timeseries\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"Leaders should change when controllers restart, and only then.\",\"fieldConfig\":{\"defaults\":{\"custom\":{},\"unit\":\"cps\"},\"overrides\":[]},\"gridPos\":{\"h\":8,\"w\":8,\"x\":16,\"y\":36},\"id\":21,\"options\":{\"tooltip\":{\"mode\":\"multi\",\"sort\":\"desc\"}},\"targets\":[{\"expr\":\"max(rate(semel_controller_changes_total{namespace=~\\\"$namespace\\\"}[$__rate_interval]))\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"changes\",\"range\":true,\"refId\":\"A\"},{\"expr\":\"max(rate(semel_controller_leader_changes_total{namespace=~\\\"$namespace\\\"}[$__rate_interval]))\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"leader changes\",\"range\":true,\"refId\":\"B\"}],\"title\":\"Metadata changes, and changes of the leading controller\",\"type\":\"timeseries\"}],\"refresh\":\"10s\",\"schemaVersion\":39,\"tags\":[\"semel\"],\"templating\":{\"list\":[{\"label\":\"Data source\",\"name\":\"datasource\",\"query\":\"prometheus\",\"type\":\"datasource\"},{\"allValue\":\".*\",\"current\":{\"text\":\"All\",\"value\":\"$__all\"},\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"includeAll\":true,\"label\":\"Namespace\",\"name\":\"namespace\",\"query\":{\"query\":\"label_values(semel_metadata_index, namespace)\",\"refId\":\"namespace\"},\"refresh\":2,\"type\":\"query\"}]},\"time\":{\"from\":\"now-1h\",\"to\":\"now\"},\"title\":\"Semel: cluster\",\"uid\":\"semel-cluster\"}"
   coordinators.json: "{\"links\":[{\"asDropdown\":true,\"keepTime\":true,\"tags\":[\"semel\"],\"title\":\"Semel\",\"type\":\"dashboards\"}],\"panels\":[{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"By coordinator. Should be even, with a total of 50 of each kind.\",\"fieldConfig\":{\"defaults\":{\"custom\":{\"fillOpacity\":30,\"stacking\":{\"mode\":\"normal\"}},\"unit\":\"short\"},\"overrides\":[]},\"gridPos\":{\"h\":8,\"w\":12,\"x\":0,\"y\":0},\"id\":1,\"options\":{\"tooltip\":{\"mode\":\"multi\",\"sort\":\"desc\"}},\"targets\":[{\"expr\":\"sum by (coordinator, instance) (semel_coordinator_shards{namespace=~\\\"$namespace\\\",phase=~\\\"active|draining\\\"})\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"{{coordinator}} {{instance}}\",\"range\":true,\"refId\":\"A\"}],\"title\":\"Shards served\",\"type\":\"timeseries\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"Followed: kept warm by the next owner. Loading: their requests wait.\",\"fieldConfig\":{\"defaults\":{\"custom\":{},\"unit\":\"short\"},\"overrides\":[]},\"gridPos\":{\"h\":8,\"w\":12,\"x\":12,\"y\":0},\"id\":2,\"options\":{\"tooltip\":{\"mode\":\"multi\",\"sort\":\"desc\"}},\"targets\":[{\"expr\":\"sum by (coordinator, phase) (semel_coordinator_shards{namespace=~\\\"$namespace\\\",phase=~\\\"following|loading|draining\\\"})\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"{{coordinator}} {{phase}}\",\"range\":true,\"refId\":\"A\"}],\"title\":\"Shards on the move\",\"type\":\"timeseries\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"How long clients of a moved shard wait.\",\"fieldConfig\":{\"defaults\":{\"custom\":{},\"unit\":\"s\"},\"overrides\":[]},\"gridPos\":{\"h\":8,\"w\":8,\"x\":0,\"y\":8},\"id\":3,\"options\":{\"tooltip\":{\"mode\":\"multi\",\"sort\":\"desc\"}},\"targets\":[{\"expr\":\"histogram_quantile(0.99, sum by (le, coordinator) (rate(semel_coordinator_load_seconds_bucket{namespace=~\\\"$namespace\\\"}[$__rate_interval])))\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"{{coordinator}}\",\"range\":true,\"refId\":\"A\"}],\"title\":\"Shard takeover time, p99\",\"type\":\"timeseries\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"Until they are replicated.\",\"fieldConfig\":{\"defaults\":{\"custom\":{},\"unit\":\"s\"},\"overrides\":[]},\"gridPos\":{\"h\":8,\"w\":8,\"x\":8,\"y\":8},\"id\":4,\"options\":{\"tooltip\":{\"mode\":\"multi\",\"sort\":\"desc\"}},\"targets\":[{\"expr\":\"histogram_quantile(0.99, sum by (le, coordinator) (rate(semel_coordinator_append_seconds_bucket{namespace=~\\\"$namespace\\\"}[$__rate_interval])))\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"{{coordinator}}\",\"range\":true,\"refId\":\"A\"}],\"title\":\"Appends to shards' logs, p99\",\"type\":\"timeseries\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"turn: for their shard; log: for replication; wake: for another request, as a group's members do.\",\"fieldConfig\":{\"defaults\":{\"custom\":{},\"unit\":\"short\"},\"overrides\":[]},\"gridPos\":{\"h\":8,\"w\":8,\"x\":16,\"y\":8},\"id\":5,\"options\":{\"tooltip\":{\"mode\":\"multi\",\"sort\":\"desc\"}},\"targets\":[{\"expr\":\"sum by (coordinator, for) (semel_coordinator_requests_waiting{namespace=~\\\"$namespace\\\"})\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"{{coordinator}} {{for}}\",\"range\":true,\"refId\":\"A\"}],\"title\":\"Waiting requests\",\"type\":\"timeseries\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"The shard had moved, was loading, or was busy; brokers retry.\",\"fieldConfig\":{\"defaults\":{\"custom\":{},\"unit\":\"reqps\"},\"overrides\":[]},\"gridPos\":{\"h\":8,\"w\":12,\"x\":0,\"y\":16},\"id\":6,\"options\":{\"tooltip\":{\"mode\":\"multi\",\"sort\":\"desc\"}},\"targets\":[{\"expr\":\"sum by (coordinator) (rate(semel_coordinator_requests_refused_total{namespace=~\\\"$namespace\\\"}[$__rate_interval]))\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"{{coordinator}}\",\"range\":true,\"refId\":\"A\"}],\"title\":\"Rejected requests\",\"type\":\"timeseries\"},{\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"description\":\"They are retried without creating duplicates.\",\"fieldConfig\":{\"defaults\":{\"custom\":{},\"unit\":\"cps\"},\"overrides\":[]},\"gridPos\":{\"h\":8,\"w\":12,\"x\":12,\"y\":16},\"id\":7,\"options\":{\"tooltip\":{\"mode\":\"multi\",\"sort\":\"desc\"}},\"targets\":[{\"expr\":\"sum by (coordinator) (rate(semel_coordinator_appends_failed_total{namespace=~\\\"$namespace\\\"}[$__rate_interval]))\",\"format\":\"time_series\",\"instant\":false,\"legendFormat\":\"{{coordinator}}\",\"range\":true,\"refId\":\"A\"}],\"title\":\"Appends that failed or were in doubt\",\"type\":\"timeseries\"}],\"refresh\":\"10s\",\"schemaVersion\":39,\"tags\":[\"semel\"],\"templating\":{\"list\":[{\"label\":\"Data source\",\"name\":\"datasource\",\"query\":\"prometheus\",\"type\":\"datasource\"},{\"allValue\":\".*\",\"current\":{\"text\":\"All\",\"value\":\"$__all\"},\"datasource\":{\"type\":\"prometheus\",\"uid\":\"$datasource\"},\"includeAll\":true,\"label\":\"Namespace\",\"name\":\"namespace\",\"query\":{\"query\":\"label_values(semel_metadata_index, namespace)\",\"refId\":\"namespace\"},\"refresh\":2,\"type\":\"query\"}]},\"time\":{\"from\":\"now-1h\",\"to\":\"now\"},\"title\":\"Semel: coordinators and shards\",\"uid\":\"semel-coordinators\"}"
@@ -353,9 +353,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: registry
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 data:
   has-tls: "yes"
   registry.toml: |
@@ -536,9 +536,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 rules:
   - {"apiGroups":[""],"resources":["nodes"],"verbs":["list"]}
   - {"apiGroups":[""],"resources":["persistentvolumes"],"verbs":["get","patch"]}
@@ -552,9 +552,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: semel-volumes-836ff184}
 subjects:
   - {kind: ServiceAccount, name: semel-volumes, namespace: "log"}
@@ -568,9 +568,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 rules:
   - {"apiGroups":[""],"resourceNames":["semel-broker-0","semel-broker-1","semel-broker-2","semel-broker-3","semel-broker-4","semel-broker-5","semel-controller-1","semel-controller-2","semel-controller-3","semel-controller-4","semel-controller-5"],"resources":["pods"],"verbs":["get","delete"]}
   - {"apiGroups":[""],"resourceNames":["data-semel-broker-0","data-semel-broker-1","data-semel-broker-2","data-semel-broker-3","data-semel-broker-4","data-semel-broker-5","data-semel-controller-1","data-semel-controller-2","data-semel-controller-3","data-semel-controller-4","data-semel-controller-5"],"resources":["persistentvolumeclaims"],"verbs":["get","patch","delete"]}
@@ -584,9 +584,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: semel-volumes}
 subjects:
   - {kind: ServiceAccount, name: semel-volumes, namespace: "log"}
@@ -601,9 +601,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   clusterIP: None
   # A broker that catches up may lead other partitions already.
@@ -627,9 +627,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: client
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   selector:
     app.kubernetes.io/name: "semel"
@@ -648,9 +648,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     external-dns.alpha.kubernetes.io/hostname: kafka-bootstrap.example.com
 spec:
@@ -671,9 +671,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     external-dns.alpha.kubernetes.io/hostname: kafka-0.example.com
 spec:
@@ -699,9 +699,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     external-dns.alpha.kubernetes.io/hostname: kafka-1.example.com
 spec:
@@ -727,9 +727,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     external-dns.alpha.kubernetes.io/hostname: kafka-2.example.com
 spec:
@@ -755,9 +755,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     external-dns.alpha.kubernetes.io/hostname: kafka-3.example.com
 spec:
@@ -783,9 +783,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     external-dns.alpha.kubernetes.io/hostname: kafka-4.example.com
 spec:
@@ -811,9 +811,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     external-dns.alpha.kubernetes.io/hostname: kafka-5.example.com
 spec:
@@ -839,9 +839,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   clusterIP: None
   # They find each other before they are ready.
@@ -863,9 +863,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   clusterIP: None
   selector:
@@ -885,9 +885,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   clusterIP: None
   selector:
@@ -907,9 +907,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: registry
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   selector:
     app.kubernetes.io/name: "semel"
@@ -928,9 +928,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     semel/replicas: "autoscaled"
 spec:
@@ -1049,9 +1049,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     semel/replicas: "autoscaled"
 spec:
@@ -1170,9 +1170,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: registry
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     semel/replicas: "autoscaled"
 spec:
@@ -1284,9 +1284,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: semel-transaction-coordinator}
   minReplicas: 2
@@ -1309,9 +1309,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   serviceName: semel-broker
   replicas: 6
@@ -1462,9 +1462,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   serviceName: semel-controller
   replicas: 5
@@ -1594,9 +1594,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   schedule: "*/2 * * * *"
   concurrencyPolicy: Forbid
@@ -1611,9 +1611,9 @@ spec:
             app.kubernetes.io/name: "semel"
             app.kubernetes.io/instance: "semel"
             app.kubernetes.io/component: tool
-            app.kubernetes.io/version: "0.1.3"
+            app.kubernetes.io/version: "0.2.0"
             app.kubernetes.io/managed-by: Helm
-            helm.sh/chart: semel-0.1.3
+            helm.sh/chart: semel-0.2.0
         spec:
           serviceAccountName: semel-volumes
           
@@ -1675,9 +1675,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tls
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   secretName: "semel-tls"
   issuerRef:
@@ -1709,8 +1709,8 @@ metadata:
     app.kubernetes.io/instance: semel
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: semel
-    app.kubernetes.io/version: 0.1.3
-    helm.sh/chart: semel-0.1.3
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: semel-0.2.0
 spec:
   # Prometheus alert rules. `page`: data or availability is at risk now. `ticket`: it will be, if nobody looks.
   groups:
@@ -2192,9 +2192,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   scaleTargetRef: {name: semel-group-coordinator}
   minReplicaCount: 2
@@ -2222,9 +2222,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: registry
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   scaleTargetRef: {name: semel-registry}
   minReplicaCount: 2
@@ -2253,8 +2253,8 @@ metadata:
     app.kubernetes.io/instance: semel
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: semel
-    app.kubernetes.io/version: 0.1.3
-    helm.sh/chart: semel-0.1.3
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: semel-0.2.0
     release: prometheus
 spec:
   selector:
@@ -2276,9 +2276,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     helm.sh/hook: post-install,post-upgrade,post-rollback
     helm.sh/hook-weight: "-1"
@@ -2309,9 +2309,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation
@@ -2367,9 +2367,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     helm.sh/hook: pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -2383,9 +2383,9 @@ spec:
         app.kubernetes.io/name: "semel"
         app.kubernetes.io/instance: "semel"
         app.kubernetes.io/component: tool
-        app.kubernetes.io/version: "0.1.3"
+        app.kubernetes.io/version: "0.2.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: semel-0.1.3
+        helm.sh/chart: semel-0.2.0
     spec:
       
       restartPolicy: Never
@@ -2461,9 +2461,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     helm.sh/hook: post-install,post-upgrade,post-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -2476,9 +2476,9 @@ spec:
         app.kubernetes.io/name: "semel"
         app.kubernetes.io/instance: "semel"
         app.kubernetes.io/component: tool
-        app.kubernetes.io/version: "0.1.3"
+        app.kubernetes.io/version: "0.2.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: semel-0.1.3
+        helm.sh/chart: semel-0.2.0
     spec:
       
       restartPolicy: Never

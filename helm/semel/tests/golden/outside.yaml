@@ -8,9 +8,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -40,9 +40,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -89,9 +89,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -124,9 +124,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -159,9 +159,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -181,9 +181,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -203,9 +203,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -225,9 +225,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -247,9 +247,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 data:
   broker.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
@@ -280,9 +280,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     semel/founders: "3"
 data:
@@ -312,9 +312,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 data:
   coordinator.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
@@ -334,9 +334,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 data:
   coordinator.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
@@ -459,9 +459,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   clusterIP: None
   # A broker that catches up may lead other partitions already.
@@ -485,9 +485,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: client
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   selector:
     app.kubernetes.io/name: "semel"
@@ -506,9 +506,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   type: NodePort
   selector:
@@ -527,9 +527,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   type: NodePort
   # Also while it catches up: it may lead other partitions already.
@@ -553,9 +553,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   type: NodePort
   # Also while it catches up: it may lead other partitions already.
@@ -579,9 +579,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   type: NodePort
   # Also while it catches up: it may lead other partitions already.
@@ -605,9 +605,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   clusterIP: None
   # They find each other before they are ready.
@@ -629,9 +629,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   clusterIP: None
   selector:
@@ -651,9 +651,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   clusterIP: None
   selector:
@@ -673,9 +673,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     semel/replicas: "2"
 spec:
@@ -728,7 +728,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: coordinator
-          image: localhost/semel-transaction-coordinator:0.1.3
+          image: localhost/semel-transaction-coordinator:0.2.0
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/coordinator.toml]
           env:
@@ -787,9 +787,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     semel/replicas: "2"
 spec:
@@ -842,7 +842,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: coordinator
-          image: localhost/semel-group-coordinator:0.1.3
+          image: localhost/semel-group-coordinator:0.2.0
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/coordinator.toml]
           env:
@@ -902,9 +902,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   replicas: 1
   selector:
@@ -935,7 +935,7 @@ spec:
         - name: semel
           args: [cluster, watch, --wait]
           
-          image: localhost/semel:0.1.3
+          image: localhost/semel:0.2.0
           imagePullPolicy: IfNotPresent
           resources:
             requests: {cpu: 50m, memory: 64Mi}
@@ -964,9 +964,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   serviceName: semel-broker
   replicas: 3
@@ -1019,7 +1019,7 @@ spec:
       terminationGracePeriodSeconds: 180
       containers:
         - name: broker
-          image: localhost/semel-broker:0.1.3
+          image: localhost/semel-broker:0.2.0
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/broker.toml]
           env:
@@ -1094,9 +1094,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   serviceName: semel-controller
   replicas: 3
@@ -1150,7 +1150,7 @@ spec:
       terminationGracePeriodSeconds: 60
       containers:
         - name: controller
-          image: localhost/semel-controller:0.1.3
+          image: localhost/semel-controller:0.2.0
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/controller.toml]
           env:
@@ -1217,9 +1217,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation
@@ -1240,7 +1240,7 @@ spec:
     - name: bank
       args: [demo, bank, --cluster, "semel:9190", --seconds, "10"]
       
-      image: localhost/semel:0.1.3
+      image: localhost/semel:0.2.0
       imagePullPolicy: IfNotPresent
       resources:
         requests: {cpu: 50m, memory: 64Mi}
@@ -1269,9 +1269,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     helm.sh/hook: pre-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -1285,9 +1285,9 @@ spec:
         app.kubernetes.io/name: "semel"
         app.kubernetes.io/instance: "semel"
         app.kubernetes.io/component: tool
-        app.kubernetes.io/version: "0.1.3"
+        app.kubernetes.io/version: "0.2.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: semel-0.1.3
+        helm.sh/chart: semel-0.2.0
     spec:
       
       restartPolicy: Never
@@ -1309,7 +1309,7 @@ spec:
             - --brokers=3
             - --controllers=3
           
-          image: localhost/semel:0.1.3
+          image: localhost/semel:0.2.0
           imagePullPolicy: IfNotPresent
           resources:
             requests: {cpu: 50m, memory: 64Mi}
@@ -1338,9 +1338,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     helm.sh/hook: post-install,post-upgrade,post-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -1353,9 +1353,9 @@ spec:
         app.kubernetes.io/name: "semel"
         app.kubernetes.io/instance: "semel"
         app.kubernetes.io/component: tool
-        app.kubernetes.io/version: "0.1.3"
+        app.kubernetes.io/version: "0.2.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: semel-0.1.3
+        helm.sh/chart: semel-0.2.0
     spec:
       
       restartPolicy: Never
@@ -1379,7 +1379,7 @@ spec:
             - --controller-address=semel-controller-{id}.semel-controller.log.svc.cluster.local:9191
             - --upgrade
           
-          image: localhost/semel:0.1.3
+          image: localhost/semel:0.2.0
           imagePullPolicy: IfNotPresent
           resources:
             requests: {cpu: 50m, memory: 64Mi}

@@ -8,9 +8,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: console
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -28,9 +28,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -56,9 +56,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -85,9 +85,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -113,9 +113,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -141,9 +141,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: registry
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -164,9 +164,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -186,9 +186,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -208,9 +208,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -230,9 +230,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -252,9 +252,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: registry
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -274,9 +274,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 data:
   broker.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
@@ -311,9 +311,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     semel/founders: "3"
 data:
@@ -349,9 +349,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 data:
   coordinator.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
@@ -377,9 +377,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 data:
   coordinator.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
@@ -405,9 +405,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: registry
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 data:
   registry.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
@@ -537,9 +537,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   clusterIP: None
   ipFamilyPolicy: PreferDualStack
@@ -564,9 +564,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: client
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   ipFamilyPolicy: PreferDualStack
   selector:
@@ -586,9 +586,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   type: NodePort
   ipFamilyPolicy: PreferDualStack
@@ -608,9 +608,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   type: NodePort
   ipFamilyPolicy: PreferDualStack
@@ -635,9 +635,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   type: NodePort
   ipFamilyPolicy: PreferDualStack
@@ -662,9 +662,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   type: NodePort
   ipFamilyPolicy: PreferDualStack
@@ -689,9 +689,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: console
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   ipFamilyPolicy: PreferDualStack
   selector:
@@ -710,9 +710,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   clusterIP: None
   ipFamilyPolicy: PreferDualStack
@@ -735,9 +735,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   clusterIP: None
   ipFamilyPolicy: PreferDualStack
@@ -758,9 +758,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   clusterIP: None
   ipFamilyPolicy: PreferDualStack
@@ -781,9 +781,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: registry
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   ipFamilyPolicy: PreferDualStack
   selector:
@@ -803,9 +803,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: console
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   replicas: 1
   strategy: {type: Recreate}
@@ -848,7 +848,7 @@ spec:
       terminationGracePeriodSeconds: 5
       containers:
         - name: console
-          image: localhost/semel:0.1.3
+          image: localhost/semel:0.2.0
           imagePullPolicy: IfNotPresent
           args:
             - console
@@ -897,9 +897,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     semel/replicas: "2"
 spec:
@@ -949,7 +949,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: coordinator
-          image: localhost/semel-transaction-coordinator:0.1.3
+          image: localhost/semel-transaction-coordinator:0.2.0
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/coordinator.toml]
           env:
@@ -1013,9 +1013,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     semel/replicas: "2"
 spec:
@@ -1065,7 +1065,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: coordinator
-          image: localhost/semel-group-coordinator:0.1.3
+          image: localhost/semel-group-coordinator:0.2.0
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/coordinator.toml]
           env:
@@ -1129,9 +1129,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: registry
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     semel/replicas: "2"
 spec:
@@ -1179,7 +1179,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: registry
-          image: localhost/semel-registry:0.1.3
+          image: localhost/semel-registry:0.2.0
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/registry.toml]
           env:
@@ -1239,9 +1239,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   replicas: 1
   selector:
@@ -1269,7 +1269,7 @@ spec:
         - name: semel
           args: [cluster, watch, --wait]
           
-          image: localhost/semel:0.1.3
+          image: localhost/semel:0.2.0
           imagePullPolicy: IfNotPresent
           resources:
             requests: {cpu: 50m, memory: 64Mi}
@@ -1307,9 +1307,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   serviceName: semel-broker
   replicas: 3
@@ -1359,7 +1359,7 @@ spec:
       terminationGracePeriodSeconds: 180
       containers:
         - name: broker
-          image: localhost/semel-broker:0.1.3
+          image: localhost/semel-broker:0.2.0
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/broker.toml]
           env:
@@ -1441,9 +1441,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   serviceName: semel-controller
   replicas: 3
@@ -1494,7 +1494,7 @@ spec:
       terminationGracePeriodSeconds: 60
       containers:
         - name: controller
-          image: localhost/semel-controller:0.1.3
+          image: localhost/semel-controller:0.2.0
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/controller.toml]
           env:
@@ -1566,9 +1566,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation
@@ -1586,7 +1586,7 @@ spec:
     - name: bank
       args: [demo, bank, --cluster, "semel:9190", --seconds, "10"]
       
-      image: localhost/semel:0.1.3
+      image: localhost/semel:0.2.0
       imagePullPolicy: IfNotPresent
       resources:
         requests: {cpu: 50m, memory: 64Mi}
@@ -1615,9 +1615,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     helm.sh/hook: pre-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -1631,9 +1631,9 @@ spec:
         app.kubernetes.io/name: "semel"
         app.kubernetes.io/instance: "semel"
         app.kubernetes.io/component: tool
-        app.kubernetes.io/version: "0.1.3"
+        app.kubernetes.io/version: "0.2.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: semel-0.1.3
+        helm.sh/chart: semel-0.2.0
     spec:
       
       restartPolicy: Never
@@ -1652,7 +1652,7 @@ spec:
             - --brokers=3
             - --controllers=3
           
-          image: localhost/semel:0.1.3
+          image: localhost/semel:0.2.0
           imagePullPolicy: IfNotPresent
           resources:
             requests: {cpu: 50m, memory: 64Mi}
@@ -1681,9 +1681,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     helm.sh/hook: post-install,post-upgrade,post-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -1696,9 +1696,9 @@ spec:
         app.kubernetes.io/name: "semel"
         app.kubernetes.io/instance: "semel"
         app.kubernetes.io/component: tool
-        app.kubernetes.io/version: "0.1.3"
+        app.kubernetes.io/version: "0.2.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: semel-0.1.3
+        helm.sh/chart: semel-0.2.0
     spec:
       
       restartPolicy: Never
@@ -1719,7 +1719,7 @@ spec:
             - --controller-address=semel-controller-{id}.semel-controller.log.svc.cluster.local:9191
             - --upgrade
           
-          image: localhost/semel:0.1.3
+          image: localhost/semel:0.2.0
           imagePullPolicy: IfNotPresent
           resources:
             requests: {cpu: 50m, memory: 64Mi}

@@ -8,9 +8,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -46,9 +46,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -85,9 +85,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -113,9 +113,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -141,9 +141,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -163,9 +163,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -185,9 +185,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -207,9 +207,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -229,9 +229,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 data:
   broker.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
@@ -265,9 +265,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     semel/founders: "3"
 data:
@@ -297,9 +297,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 data:
   coordinator.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
@@ -319,9 +319,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 data:
   coordinator.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
@@ -444,9 +444,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   clusterIP: None
   # A broker that catches up may lead other partitions already.
@@ -470,9 +470,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: client
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   selector:
     app.kubernetes.io/name: "semel"
@@ -491,9 +491,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   clusterIP: None
   # They find each other before they are ready.
@@ -515,9 +515,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   clusterIP: None
   selector:
@@ -537,9 +537,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   clusterIP: None
   selector:
@@ -559,9 +559,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     semel/replicas: "2"
 spec:
@@ -614,7 +614,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: coordinator
-          image: localhost/semel-transaction-coordinator:0.1.3
+          image: localhost/semel-transaction-coordinator:0.2.0
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/coordinator.toml]
           env:
@@ -673,9 +673,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     semel/replicas: "2"
 spec:
@@ -728,7 +728,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: coordinator
-          image: localhost/semel-group-coordinator:0.1.3
+          image: localhost/semel-group-coordinator:0.2.0
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/coordinator.toml]
           env:
@@ -788,9 +788,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   replicas: 1
   selector:
@@ -821,7 +821,7 @@ spec:
         - name: semel
           args: [cluster, watch, --wait]
           
-          image: localhost/semel:0.1.3
+          image: localhost/semel:0.2.0
           imagePullPolicy: IfNotPresent
           resources:
             requests: {cpu: 50m, memory: 64Mi}
@@ -850,9 +850,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   serviceName: semel-broker
   replicas: 3
@@ -905,7 +905,7 @@ spec:
       terminationGracePeriodSeconds: 180
       initContainers:
         - name: restore
-          image: localhost/semel:0.1.3
+          image: localhost/semel:0.2.0
           imagePullPolicy: IfNotPresent
           args:
             - backup
@@ -940,7 +940,7 @@ spec:
             - {name: store-keys, mountPath: /etc/semel-store-keys, readOnly: true}
       containers:
         - name: broker
-          image: localhost/semel-broker:0.1.3
+          image: localhost/semel-broker:0.2.0
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/broker.toml]
           env:
@@ -1013,9 +1013,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
 spec:
   serviceName: semel-controller
   replicas: 3
@@ -1069,7 +1069,7 @@ spec:
       terminationGracePeriodSeconds: 60
       initContainers:
         - name: restore
-          image: localhost/semel:0.1.3
+          image: localhost/semel:0.2.0
           imagePullPolicy: IfNotPresent
           args:
             - backup
@@ -1104,7 +1104,7 @@ spec:
             - {name: store-keys, mountPath: /etc/semel-store-keys, readOnly: true}
       containers:
         - name: controller
-          image: localhost/semel-controller:0.1.3
+          image: localhost/semel-controller:0.2.0
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/controller.toml]
           env:
@@ -1172,9 +1172,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation
@@ -1195,7 +1195,7 @@ spec:
     - name: bank
       args: [demo, bank, --cluster, "semel:9190", --seconds, "10"]
       
-      image: localhost/semel:0.1.3
+      image: localhost/semel:0.2.0
       imagePullPolicy: IfNotPresent
       resources:
         requests: {cpu: 50m, memory: 64Mi}
@@ -1224,9 +1224,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     helm.sh/hook: pre-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -1240,9 +1240,9 @@ spec:
         app.kubernetes.io/name: "semel"
         app.kubernetes.io/instance: "semel"
         app.kubernetes.io/component: tool
-        app.kubernetes.io/version: "0.1.3"
+        app.kubernetes.io/version: "0.2.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: semel-0.1.3
+        helm.sh/chart: semel-0.2.0
     spec:
       
       restartPolicy: Never
@@ -1264,7 +1264,7 @@ spec:
             - --brokers=3
             - --controllers=3
           
-          image: localhost/semel:0.1.3
+          image: localhost/semel:0.2.0
           imagePullPolicy: IfNotPresent
           resources:
             requests: {cpu: 50m, memory: 64Mi}
@@ -1293,9 +1293,9 @@ metadata:
     app.kubernetes.io/name: "semel"
     app.kubernetes.io/instance: "semel"
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.3"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.3
+    helm.sh/chart: semel-0.2.0
   annotations:
     helm.sh/hook: post-install,post-upgrade,post-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -1308,9 +1308,9 @@ spec:
         app.kubernetes.io/name: "semel"
         app.kubernetes.io/instance: "semel"
         app.kubernetes.io/component: tool
-        app.kubernetes.io/version: "0.1.3"
+        app.kubernetes.io/version: "0.2.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: semel-0.1.3
+        helm.sh/chart: semel-0.2.0
     spec:
       
       restartPolicy: Never
@@ -1334,7 +1334,7 @@ spec:
             - --controller-address=semel-controller-{id}.semel-controller.log.svc.cluster.local:9191
             - --upgrade
           
-          image: localhost/semel:0.1.3
+          image: localhost/semel:0.2.0
           imagePullPolicy: IfNotPresent
           resources:
             requests: {cpu: 50m, memory: 64Mi}
