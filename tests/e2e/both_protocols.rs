@@ -58,7 +58,7 @@ fn a_grpc_client_is_throttled_by_its_quota() -> Result<()> {
 #[test]
 fn controllers_and_coordinators_are_told_who_asks() -> Result<()> {
     let mut node =
-        Dev::start_with(&["--log", "info,semel_service::grpc=debug,semel_coordinator_runtime=debug"])?;
+        Dev::start_with(&["--log", "info,semel_transport::grpc=debug,semel_coordinator_runtime=debug"])?;
     let mut kafka = Conn::open(node.kafka())?;
     kafka.create_topic("t", 1, &[])?;
     semel(&node, "topic delete t --yes", b"")?.ok()?;

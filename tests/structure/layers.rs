@@ -16,7 +16,6 @@ const LAYERS: &str =
 /// Layers (with a slash) or crates, what they must not depend on, and why.
 const FORBIDDEN: &[(&str, &str, &str)] = &[
     ("*", "sim", "it turns on planted bugs"),
-    ("*", "service", "it only keeps released paths"),
     ("chassis/ services/ broker/", "client sql dlq tools/", "servers do not use what is built on them"),
     ("broker/", "services/", "they talk through gRPC"),
     ("env log", "cores/", "the log knows nothing of leaders and replicas"),

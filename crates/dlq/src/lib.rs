@@ -22,12 +22,9 @@ mod target;
 
 pub use filter::Filter;
 pub use letters::{Found, Letters, Place, PlaceError, Span};
-#[doc(hidden)]
 pub use names::GROUP_SUFFIX;
-#[doc(hidden)]
 pub use origin::Unverified;
 pub use progress::{GROUP, Progress, TooScattered};
 pub use replay::{Replay, ReplayError, Tally};
 pub use summary::{Count, Kind, Summary};
-#[doc(hidden)]
 pub use target::Report;

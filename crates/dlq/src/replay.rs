@@ -126,7 +126,6 @@ impl Replay {
     /// Puts back the chosen letters of `spans`. `tally` counts what was done, also if it fails. `is_cancelled` is asked before each
     /// transaction. Letters whose source cannot be verified are left out: they need [`Replay::to`]. So are those that would repeat or
     /// overwrite work, unless it `is_forced`.
-    #[doc(hidden)]
     pub fn run_verified<'a>(
         &'a self,
         cluster: &'a Cluster,

@@ -48,9 +48,7 @@ use std::{panic::AssertUnwindSafe, time::Duration};
 pub use backup::BackupCounts;
 use cluster::Cluster;
 pub use mirror::MirrorEnding;
-#[doc(hidden)]
 pub use outage::Outage;
-#[doc(hidden)]
 pub use queue::QueueFlaw;
 use semel_model::Regression;
 pub use tiered::TieredCounts;
@@ -278,14 +276,12 @@ pub const fn has_keys(seed: u64) -> bool {
 }
 
 /// Whether the topic with [keys](has_keys) and transactions is deleted and restored in this seed.
-#[doc(hidden)]
 #[must_use]
 pub const fn has_deletions(seed: u64) -> bool {
     seed % 20 == 18 && !has_damage(seed)
 }
 
 /// Whether a seed also has producers that send batches again under new epochs, as librdkafka does.
-#[doc(hidden)]
 #[must_use]
 pub const fn has_resends(seed: u64) -> bool {
     seed % 20 == 13
@@ -329,7 +325,6 @@ pub fn run_tiered(seed: u64, flaw: Option<Flaw>, history_lines: usize) -> Outcom
 }
 
 /// Runs a seed in which a fault lasts, and the rest of the cluster must serve.
-#[doc(hidden)]
 #[must_use]
 pub fn run_outage(seed: u64, outage: Outage, history_lines: usize) -> Outcome {
     finish(
@@ -340,7 +335,6 @@ pub fn run_outage(seed: u64, outage: Outage, history_lines: usize) -> Outcome {
 }
 
 /// Runs a seed with a named queue and a continuous backup. [`Outcome::messaging`] counts its jobs, results and redriven jobs.
-#[doc(hidden)]
 #[must_use]
 pub fn run_queue(seed: u64, flaw: Option<QueueFlaw>, history_lines: usize) -> Outcome {
     queue::run(seed, flaw, history_lines)

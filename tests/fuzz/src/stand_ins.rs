@@ -164,7 +164,6 @@ pub(crate) struct TelemetryConfig {
 }
 
 /// The process's environment. `semel-config` exports it again, so it must be `pub`.
-#[doc(hidden)]
 #[must_use]
 pub const fn variables() -> Vec<(String, String)> {
     Vec::new()

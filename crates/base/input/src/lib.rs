@@ -10,7 +10,6 @@ mod re2;
 mod text;
 
 pub use address::{AddressError, address};
-#[doc(hidden)]
 pub use file::{password, read_bytes, read_text};
 pub use properties::{PropertiesError, Property, properties};
 pub use quantity::{QuantityError, duration, integer, size};

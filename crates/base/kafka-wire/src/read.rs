@@ -133,7 +133,6 @@ impl Reader {
     }
 
     /// Has it refuse more [`entries`](Self::entries) than this from here on.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_entries_max(self, entries_max: usize) -> Self {
         Self { entries: 0, entries_max, longest_name: 0, ..self }
@@ -141,7 +140,6 @@ impl Reader {
 
     /// The elements of the arrays that were read. A name is often copied for each entry below it, so each 16 bytes that it has beyond 256
     /// count them once more.
-    #[doc(hidden)]
     #[must_use]
     pub const fn entries(&self) -> usize {
         self.entries

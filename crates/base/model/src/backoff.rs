@@ -12,7 +12,6 @@ pub struct Backoff {
 }
 
 /// The retries of one operation: a [`Backoff`] with a deadline.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Retries {
     backoff: Backoff,
@@ -27,7 +26,6 @@ const DOUBLINGS_MAX: u32 = 20;
 
 impl Backoff {
     /// A delay that does not grow, so that the end of a failover is noticed promptly.
-    #[doc(hidden)]
     #[must_use]
     pub const fn fixed(delay: Duration) -> Self {
         Self { first: delay, max: delay }
@@ -49,21 +47,18 @@ impl Backoff {
     }
 
     /// A quarter of the time already `waited`, from `first` to `max`. Doubling could make a wait twice as long as its cause.
-    #[doc(hidden)]
     #[must_use]
     pub fn proportional(self, waited: Duration) -> Duration {
         (waited / 4).max(self.first).min(self.max)
     }
 
     /// Retries that all begin before `timeout`, for a caller that must respond by then.
-    #[doc(hidden)]
     #[must_use]
     pub const fn for_at_most(self, timeout: Duration) -> Retries {
         Retries { backoff: self, timeout, may_overrun: false, failures: 0 }
     }
 
     /// Retries of every failure before `timeout`, for a caller that must outlast an outage of that length.
-    #[doc(hidden)]
     #[must_use]
     pub const fn for_at_least(self, timeout: Duration) -> Retries {
         Retries { backoff: self, timeout, may_overrun: true, failures: 0 }

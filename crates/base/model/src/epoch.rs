@@ -45,7 +45,6 @@ impl LeaderEpoch {
     /// "Unknown" on Kafka's wire and in batches that were never led.
     pub const NONE: Self = Self(-1);
     /// Marks a group's offset that a mirror has copied from its source. Clients get [`NONE`](Self::NONE) instead.
-    #[doc(hidden)]
     pub const COPIED: Self = Self(-2);
     /// The epoch of a partition's first leader.
     pub const FIRST: Self = Self(0);

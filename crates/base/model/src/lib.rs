@@ -22,12 +22,10 @@ pub mod regression;
 pub mod units;
 
 pub use backoff::Backoff;
-#[doc(hidden)]
 pub use backoff::Retries;
 pub use cluster::{
     ANONYMOUS, BrokerId, ControllerId, PartitionIndex, TopicId, TopicName, TopicNameError, TopicPartition,
 };
-#[doc(hidden)]
 pub use completeness::Completeness;
 pub use epoch::{
     BrokerEpoch, ControllerEpoch, CoordinatorEpoch, EpochEnd, LeaderEpoch, MetadataIndex, PartitionEpoch,

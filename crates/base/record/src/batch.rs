@@ -93,7 +93,6 @@ impl Batch {
     }
 
     /// The batch with the max timestamp that its records really have. Copies the bytes if they are shared.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_max_timestamp(self, max_timestamp: Timestamp) -> Self {
         let header = BatchHeader { max_timestamp, ..self.header };

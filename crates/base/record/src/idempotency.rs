@@ -162,7 +162,6 @@ pub fn inspect_produced(
 }
 
 /// [`inspect_produced`], which shows `visit` each record that it reads.
-#[doc(hidden)]
 pub fn inspect_visiting(
     records: Bytes,
     limits: &Limits,

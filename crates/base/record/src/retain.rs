@@ -92,7 +92,6 @@ impl Batch {
     }
 
     /// The batch without the offsets behind its last record. For a reader: a producer's last sequence is lost with them.
-    #[doc(hidden)]
     pub fn trimmed(&self, limits: &DecodeLimits) -> Result<Self, BatchError> {
         self.verify_crc()?;
         let last = self.payload(limits)?.views().last().transpose()?.map(|view| view.offset_delta);
@@ -119,7 +118,6 @@ impl Batch {
 
     /// What takes the new sequences of a batch that stands at `original` already. Having no records, it needs no base timestamp, and
     /// keeps that offset there, below [`Timestamp::NONE`].
-    #[doc(hidden)]
     #[must_use]
     pub fn as_repeat_of(&self, original: Offset) -> Self {
         let empty = self.emptied();
@@ -130,7 +128,6 @@ impl Batch {
 
 impl BatchHeader {
     /// See [`Batch::as_repeat_of`].
-    #[doc(hidden)]
     #[must_use]
     pub fn repeated_offset(&self) -> Option<Offset> {
         (self.record_count == 0 && self.base_timestamp < Timestamp::NONE)

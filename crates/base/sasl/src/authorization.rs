@@ -6,7 +6,6 @@ use crate::{Bearer, Greeting, InvalidMessage, Mechanism, Plain};
 
 /// The header's first word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum AuthScheme {
     Basic,
     Bearer,
@@ -14,7 +13,6 @@ pub enum AuthScheme {
 }
 
 /// A parsed header, not verified yet. Without `Debug`: a SCRAM proof can be replayed.
-#[doc(hidden)]
 pub enum Authorization {
     /// `Basic base64(USER:PASSWORD)` (RFC 7617).
     Basic(Plain),
@@ -26,7 +24,6 @@ pub enum Authorization {
 
 /// Why a header cannot be parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum InvalidAuthorization {
     /// The scheme is unknown, or a word is missing or not base64.
     Malformed,

@@ -19,7 +19,6 @@ mod principal_rules;
 pub mod scram_client;
 pub mod stateless;
 
-#[doc(hidden)]
 pub use authorization::{AuthScheme, Authorization, InvalidAuthorization};
 pub use credential::{Credential, ITERATIONS, Mechanism, Unacceptable};
 pub use exchange::{Challenge, Denied, Greeting};

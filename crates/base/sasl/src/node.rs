@@ -30,7 +30,6 @@ pub struct Secrets {
 }
 
 /// What a proof grants. One that was made for one purpose is refused for the other.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     /// All that a node may do.
@@ -86,14 +85,12 @@ impl Secrets {
     }
 
     /// The header's value for a call at `now`.
-    #[doc(hidden)]
     #[must_use]
     pub fn prove(&self, purpose: Purpose, now: Timestamp) -> String {
         sign(&self.used, purpose.seconds(now))
     }
 
     /// Whether a header was made for `purpose` with one of the secrets, within 15 minutes of `now` either way.
-    #[doc(hidden)]
     #[must_use]
     pub fn verify(&self, purpose: Purpose, header: &str, now: Timestamp) -> bool {
         let seconds = header.split_once('.').and_then(|(seconds, _)| seconds.parse::<i64>().ok());

@@ -67,7 +67,6 @@ impl Plain {
     }
 
     /// A quick hash of the password, by which a server recognises one that it has verified. `key` must be its secret.
-    #[doc(hidden)]
     #[must_use]
     pub fn digest(&self, key: &str) -> Vec<u8> {
         Mechanism::ALL[0].sign(&self.password, key)

@@ -51,7 +51,6 @@ impl ScramClient {
     }
 
     /// Binds the exchange to a TLS connection, by the hash of the server's certificate (RFC 5929).
-    #[doc(hidden)]
     #[must_use]
     pub fn with_server_end_point(self, certificate_hash: Vec<u8>) -> Self {
         Self { header: GS2_HEADER_WITH_BINDING, channel_binding: certificate_hash, ..self }
@@ -69,7 +68,6 @@ impl ScramClient {
     }
 
     /// The client-final-message, and the server-final-message that a server with this password's credential returns.
-    #[doc(hidden)]
     pub fn final_messages(
         &self,
         password: &[u8],

@@ -137,7 +137,6 @@ impl Authenticator {
     }
 
     /// Whether the listener has PLAIN or SCRAM.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_passwords(&self) -> bool {
         self.config.has_plain || !self.config.scram.is_empty()
@@ -165,7 +164,6 @@ impl Authenticator {
     /// Verifies the `Authorization` header of an HTTP request or a gRPC call. `is_confidential`: whether its connection may carry a password.
     ///
     /// For a header that was accepted `age` ago, it checks that the user still has that password, or the issuer that key.
-    #[doc(hidden)]
     pub async fn verify_header(
         &self,
         header: &str,

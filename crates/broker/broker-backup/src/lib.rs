@@ -1,4 +1,4 @@
-//! Internal. Continuous backup in a broker: one broker takes cuts and deletes expired ones, and each uploads the partitions it leads.
+//! Continuous backup in a broker: one broker takes cuts and deletes expired ones, and each uploads the partitions it leads.
 //!
 //! Leaders hold their logs from before commits are paused until they have uploaded, so neither compaction nor deletion voids a cut.
 //! A hold keeps disk space, so an upload has a time limit. What it has done by then is saved as a partial cut, which the next continues.

@@ -65,7 +65,6 @@ impl GrpcApi {
     }
 
     /// The log's service for callers within the broker.
-    #[doc(hidden)]
     #[must_use]
     pub fn local_log(&self) -> LocalLog {
         LocalLog { gate: OperationsGate::new(self.gate.clone()), produce_memory: self.produce_memory.clone() }

@@ -30,9 +30,7 @@ pub use api::GrpcApi;
 pub use authentication::AuthenticationApi;
 #[allow(deprecated)]
 pub use compat::{Tickets, admit};
-#[doc(hidden)]
 pub use context::of_head as context_of_head;
 pub use context::{CLIENT_ID, context};
 pub use gate::{Gate, InFlight, stopping};
-#[doc(hidden)]
 pub use local::LocalLog;

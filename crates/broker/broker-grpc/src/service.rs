@@ -4,7 +4,6 @@
 ///
 /// The trait's methods have lifetime bounds, under which rustc proves for each one anew that all of the broker is `Send`. So each
 /// future is boxed in an inherent method of the same name, which has none.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! service {
     (impl $service:ident for $api:ty {

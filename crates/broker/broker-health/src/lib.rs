@@ -17,15 +17,11 @@ mod recoveries;
 mod replicas;
 mod sample;
 
-#[doc(hidden)]
 pub use causes::object_storage::StorageFaults;
 pub use dead_letters::LetterFailure;
-#[doc(hidden)]
 pub use listeners::AdvertisedListener;
-#[doc(hidden)]
 pub use logins::ListenerLogins;
 pub use monitor::monitor;
 pub use probe::HealthCheck;
-#[doc(hidden)]
 pub use queues::{BY_PROBE, FORWARDED};
 pub use recoveries::describe_recoveries;

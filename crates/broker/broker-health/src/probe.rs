@@ -360,47 +360,40 @@ impl HealthCheck {
     }
 
     /// `reached` gives the limit of Kafka connections while that is reached.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_connection_limit(self, reached: impl Fn() -> Option<usize> + Send + Sync + 'static) -> Self {
         Self { connection_limit: Box::new(reached), ..self }
     }
 
     /// With the faults of the object store, tiered partitions and backups. `faults` must not block.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_object_storage(self, faults: impl Fn() -> StorageFaults + Send + Sync + 'static) -> Self {
         Self { storage_faults: Box::new(faults), ..self }
     }
 
     /// Sets which of this broker's listeners need a login.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_logins(self, logins: ListenerLogins) -> Self {
         Self { logins, ..self }
     }
 
     /// Sets this broker's Kafka listeners.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_listeners(self, listeners: Vec<AdvertisedListener>) -> Self {
         Self { listeners, ..self }
     }
 
     /// Records a produce or fetch request. Clients send those to the advertised address, which shows that it works for them.
-    #[doc(hidden)]
     pub fn note_listener_use(&self, name: &str, now: Instant) {
         self.listeners.iter().for_each(|listener| listener.note_use(name, now));
     }
 
     /// Connects to the advertised address of each Kafka listener.
-    #[doc(hidden)]
     pub async fn check_listeners(&self) -> Vec<ListenerCheck> {
         join_all(self.listeners.iter().map(AdvertisedListener::check)).await
     }
 
     /// The headers that go with [`report`](Self::report).
-    #[doc(hidden)]
     #[must_use]
     pub fn report_headers(&self) -> MetadataMap {
         let mut headers = self.logins.to_headers();

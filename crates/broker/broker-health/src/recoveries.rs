@@ -14,7 +14,6 @@ pub(crate) const CONTESTED: &str = "contested";
 const OFFLINE: &str = "offline";
 
 /// The partitions of `topic` that an unclean election is for, each with what that would do.
-#[doc(hidden)]
 #[must_use]
 pub fn describe_recoveries(image: &ClusterImage, topic: &Topic) -> Vec<PartitionRecovery> {
     let described = topic.iter().filter_map(|(id, state)| {

@@ -17,7 +17,6 @@ use crate::Membership;
 
 impl Membership {
     /// Whether each change was accepted, once the metadata here shows it. One that was sent twice may be refused although it counts.
-    #[doc(hidden)]
     pub async fn change_tiers(
         &self,
         changes: Vec<(TopicPartition, LeaderEpoch, TierChange)>,
@@ -34,7 +33,6 @@ impl Membership {
     }
 
     /// Sets a broker setting for the whole cluster, and returns once the metadata here shows it. `Some` is the controller's refusal.
-    #[doc(hidden)]
     pub async fn set_cluster_config(
         &self,
         name: &str,

@@ -77,7 +77,6 @@ impl Membership {
     }
 
     /// The metadata that has this broker's last registration, before it registers again. Waits for controllers that it may follow.
-    #[doc(hidden)]
     pub async fn last_registration(&self, cluster_id: &str) -> Option<ClusterImage> {
         until_not_behind(&self.controller, &self.registration, cluster_id).await;
         let mut watcher = MetadataWatcher::new(self.controller.clone());
@@ -105,13 +104,11 @@ impl Membership {
     }
 
     /// Notes that a client needs the topic of these coordinators, and the controller does not create it.
-    #[doc(hidden)]
     pub fn note_refused_topic(&self, kind: CoordinatorKind, reason: String) {
         self.refused_topics.lock().insert(kind, (reason, Instant::now()));
     }
 
     /// The recent [refusals](Self::note_refused_topic) of topics that are still missing.
-    #[doc(hidden)]
     #[must_use]
     pub fn refused_topics(&self) -> Vec<String> {
         let (image, mut refused) = (self.metadata.image(), self.refused_topics.lock());

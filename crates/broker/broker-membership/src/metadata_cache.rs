@@ -47,7 +47,6 @@ impl MetadataCache {
     }
 
     /// The time by which records expire: the broker's `own`, or the controller's if that is much earlier. `None` before the first heartbeat.
-    #[doc(hidden)]
     pub fn expiry_time(&self, own: Timestamp) -> Option<Timestamp> {
         self.clock.confirm(own, Instant::now())
     }

@@ -61,7 +61,6 @@ impl Registration {
 
     /// The epoch for a clean shutdown file that had `found`. It is [`BrokerEpoch::NONE`] if the controllers may know a later one: the
     /// next start would take the directory for an older copy.
-    #[doc(hidden)]
     #[must_use]
     pub fn shutdown_epoch(&self, found: BrokerEpoch) -> BrokerEpoch {
         if self.0.is_in_doubt.load(Ordering::SeqCst) {

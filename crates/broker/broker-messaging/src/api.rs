@@ -91,7 +91,6 @@ impl MessagingApi {
 
     /// Begins to serve. Must be called once, within a runtime.
     /// With `log`, the partitions that this broker leads are reached without a connection.
-    #[doc(hidden)]
     pub fn open_with(
         &self,
         operations: Operations,
@@ -109,7 +108,6 @@ impl MessagingApi {
     }
 
     /// A call of a client that another listener has authenticated. Errors: BROKER_NOT_AVAILABLE.
-    #[doc(hidden)]
     pub fn direct(&self, context: RequestContext) -> Result<DirectCall, v1::Error> {
         let node = self.gate.get().map_err(|failure| failure.to_grpc())?;
         Ok(DirectCall {
@@ -120,7 +118,6 @@ impl MessagingApi {
     }
 
     /// The largest request, in bytes.
-    #[doc(hidden)]
     #[must_use]
     pub fn message_bytes_max(&self) -> usize {
         self.admission.message_bytes_max

@@ -38,7 +38,6 @@ mod transaction;
 mod weak_map;
 
 pub use api::MessagingApi;
-#[doc(hidden)]
 pub use {
     direct::{DirectCall, PartitionReader, WebhookSettings},
     jobs::Jobs,

@@ -1,4 +1,4 @@
-//! Internal. Runs [`semel_mirror`] in a broker, and serves `semel.mirror.v1`.
+//! Runs [`semel_mirror`] in a broker, and serves `semel.mirror.v1`.
 //!
 //! For each mirror every broker has a `worker`, whose `link`s to the source's brokers copy and compare the partitions that it leads.
 //! One broker also has the `supervisor`, which copies everything else and runs cutovers. All lasting state is in the logs and the

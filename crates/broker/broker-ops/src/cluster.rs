@@ -52,7 +52,6 @@ impl Cluster {
     }
 
     /// A topic's settings, with this broker's defaults.
-    #[doc(hidden)]
     #[must_use]
     pub fn topic_settings(&self, image: &ClusterImage, topic: &Topic) -> Effective {
         resolve_topic(image, self.broker_id(), self.membership.settings.statics(), &topic.configs)

@@ -36,7 +36,6 @@ impl Diagnostics {
     }
 
     /// Connects to this broker's advertised Kafka addresses. Errors: CLUSTER_AUTHORIZATION_FAILED.
-    #[doc(hidden)]
     pub async fn listeners(&self, context: &RequestContext) -> Result<Vec<ListenerCheck>, Failure> {
         self.access.require_on_cluster(context, semel_acl::Operation::Describe)?;
         let _permit = CHECKS.of(context).acquire(1).await;
@@ -49,7 +48,6 @@ impl Diagnostics {
     }
 
     /// The headers of the response to a [`probe`](Self::probe).
-    #[doc(hidden)]
     #[must_use]
     pub fn probe_headers(&self, _context: &RequestContext) -> tonic::metadata::MetadataMap {
         self.check.report_headers()

@@ -59,7 +59,6 @@ impl Inspection {
     /// The partitions that an unclean election is for, of these topics or of all that the client may describe. Looks at every partition.
     ///
     /// Errors: TOPIC_AUTHORIZATION_FAILED, UNKNOWN_TOPIC_OR_PARTITION.
-    #[doc(hidden)]
     pub fn recoveries(
         &self,
         context: &RequestContext,
@@ -79,7 +78,6 @@ impl Inspection {
     }
 
     /// Recent refusals and consumers, as far as the caller may see them. Blocks. Errors: INVALID_REQUEST.
-    #[doc(hidden)]
     pub fn activity(
         &self,
         context: &RequestContext,

@@ -29,7 +29,6 @@ mod threads;
 mod throttles;
 
 pub use access::Access;
-#[doc(hidden)]
 pub use activity::Refused;
 pub use admin::{
     Admin,
@@ -38,7 +37,6 @@ pub use admin::{
     replicas::{Named, Outcome},
     within,
 };
-#[doc(hidden)]
 pub use auto_reassign::AutoReassign;
 pub use client_metrics::{ClientMetrics, ClientSubscription, Push, Software};
 pub use cluster::{Cluster, ids, offline};
@@ -57,21 +55,16 @@ pub use records::{
     produce::{PendingAck, PendingAppend, Produce, Receipt, require_transaction},
     visible::{Visible, VisibleRecords},
 };
-#[doc(hidden)]
 pub use searches::Searches;
-#[doc(hidden)]
 pub use semel_broker_replicas::Aborted;
 pub use semel_broker_replicas::{
     Acks, Claim, Demands, Duplicate, Ending, Failure, Found, Isolation, Position, Protocol, ServedBy, Slice,
     appended, storage_failure,
 };
-#[doc(hidden)]
 pub use semel_broker_replicas::{AtHoles, DeferredWakeups, Splice};
 pub use shares::{
     Shares, Taken,
     fetch::{SHARE_PARTITIONS_MAX, ShareBounds, ShareFetch, ShareRequest, ShareResult},
 };
-#[doc(hidden)]
 pub use threads::{CLIENT_THREADS, ClientThreads, ThreadPermit};
-#[doc(hidden)]
 pub use {admin::queues::QueueChange, records::queue_log::QueueLog};

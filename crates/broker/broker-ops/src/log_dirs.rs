@@ -25,7 +25,6 @@ impl LogDirAdmin {
     }
 
     /// The `*-truncated` directories; without those of a log directory that cannot be listed. Blocks. Errors: CLUSTER_AUTHORIZATION_FAILED.
-    #[doc(hidden)]
     pub fn truncated(&self, context: &RequestContext) -> Result<Vec<PathBuf>, Failure> {
         self.access.require_on_cluster(context, Operation::Describe)?;
         let listed = self.partitions.directories().iter().filter_map(|one| one.dir.truncated_logs().ok());

@@ -91,7 +91,6 @@ impl Drop for Timed<'_> {
 }
 
 /// Bytes that count against a quota until this is dropped.
-#[doc(hidden)]
 pub struct Announced {
     quotas: Arc<Quotas>,
     key: (QuotaKind, Entity),
@@ -127,7 +126,6 @@ impl Quotas {
     }
 
     /// Counts the bytes of a produce request from before they arrive until they are charged, so that others wait for them too.
-    #[doc(hidden)]
     #[must_use]
     pub fn announce(self: &Arc<Self>, context: &RequestContext, bytes: u64) -> Option<Announced> {
         let key = (QuotaKind::Produce, self.produce_quota(context)?);
@@ -136,7 +134,6 @@ impl Quotas {
     }
 
     /// Who shares the client's `producer_byte_rate`, if it has one.
-    #[doc(hidden)]
     #[must_use]
     pub fn produce_quota(&self, context: &RequestContext) -> Option<Entity> {
         self.has_any().then(|| self.rate(context, PRODUCER_BYTE_RATE))?.map(|(entity, _)| entity)

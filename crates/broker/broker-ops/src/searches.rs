@@ -41,7 +41,6 @@ impl Searches {
     }
 
     /// [Admits](Self::admit) a lookup and runs it, unless an earlier attempt of the request has its answer.
-    #[doc(hidden)]
     pub fn find(
         &mut self,
         partition: (&str, i32),

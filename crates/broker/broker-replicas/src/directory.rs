@@ -138,7 +138,6 @@ impl Directory {
     }
 
     /// For the writes without which no space can be freed, or nothing can be read.
-    #[doc(hidden)]
     pub fn reserve(&self) -> &Reserve {
         &self.disk_space.reserve
     }

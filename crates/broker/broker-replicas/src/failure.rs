@@ -35,14 +35,12 @@ impl Failure {
     }
 
     /// KAFKA_STORAGE_ERROR, for a reader that cannot wait any longer for a download.
-    #[doc(hidden)]
     #[must_use]
     pub fn loading() -> Self {
         Self::new(ErrorCode::KafkaStorageError, LOADING)
     }
 
     /// Whether a download is under way, at whose end the partition's waiters are woken.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_loading(&self) -> bool {
         self.message == LOADING

@@ -12,7 +12,6 @@ pub struct GivenUp {
     pub failed: Mutex<FailedLogs>,
     changed: Notify,
     /// What the controller has to know to elect a leader.
-    #[doc(hidden)]
     pub reports: std::sync::Arc<LogReports>,
     /// Wakes the scrubber.
     pub(crate) scrubber: std::sync::Arc<crate::directory::Attention>,
@@ -35,7 +34,6 @@ impl GivenUp {
     }
 
     /// Something can't be served, or can again.
-    #[doc(hidden)]
     pub fn look(&self) {
         self.changed.notify_one();
     }

@@ -34,7 +34,6 @@ mod recent;
 mod refused_producers;
 mod relocations;
 mod reserve;
-#[doc(hidden)]
 pub mod schemas;
 mod scrubber;
 mod slow_checks;
@@ -49,7 +48,6 @@ pub use disk_monitor::{DiskMonitor, DiskStatus, SLOW_OPERATION};
 pub use failure::Failure;
 pub use gauges::register_gauges;
 pub use given_up::GivenUp;
-#[doc(hidden)]
 pub use given_up::LogReports;
 pub use housekeeping::Housekeeping;
 pub use metrics::PartitionMetrics;
@@ -66,7 +64,6 @@ pub use scrubber::Scrubber;
 pub use topic_settings::TopicSettings;
 pub use waiters::{AckWait, Waiters};
 pub use wakeups::DeferredWakeups;
-#[doc(hidden)]
 pub use {
     partition::{
         AppendOptions, Appender, AtHoles, Holes, Integrity, KeyFence, LogStart, Markers, MirroredLog,

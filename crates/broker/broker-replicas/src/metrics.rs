@@ -47,12 +47,10 @@ pub struct PartitionMetrics {
     /// `None` if the broker has no schema registry.
     pub(crate) schemas: Option<Arc<dyn SchemaValidator>>,
     /// Set once the broker can read from the object store.
-    #[doc(hidden)]
     pub tiered: std::sync::OnceLock<Arc<dyn crate::TieredReads>>,
     pub(crate) schema_invalid: IntCounter,
     pub(crate) schema_unchecked: IntCounter,
     pub(crate) registry_outage: RegistryOutage,
-    #[doc(hidden)]
     pub refused: crate::RefusedProducers,
     pub(crate) read_checks: ReadChecks,
     pub(crate) stepped_out: IntCounter,
@@ -61,7 +59,6 @@ pub struct PartitionMetrics {
 
 impl PartitionMetrics {
     /// The bytes that were produced, fetched and replicated.
-    #[doc(hidden)]
     #[must_use]
     pub fn bytes_moved(&self) -> u64 {
         self.bytes_in.get().wrapping_add(self.bytes_out.get()).wrapping_add(self.replicated_bytes.get())
@@ -136,7 +133,6 @@ tiered: std::sync::OnceLock::new(),
     }
 
     /// The same, with the validator for topics that have schema validation.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_schemas(self, schemas: Option<Arc<dyn SchemaValidator>>) -> Self {
         Self { schemas, ..self }

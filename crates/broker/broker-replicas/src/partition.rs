@@ -342,7 +342,6 @@ impl Partition {
     }
 
     /// Where its log on this broker starts.
-    #[doc(hidden)]
     pub fn local_start(&self) -> Offset {
         self.lock_untimed().store.replica.log_start_offset()
     }
@@ -368,7 +367,6 @@ impl Partition {
     }
 
     /// Errors: POLICY_VIOLATION if it is a read-only mirror.
-    #[doc(hidden)]
     pub fn check_writable(&self) -> Result<(), Failure> {
         let checked = self.lock_untimed().store.replica.check_writable();
         checked.map_err(|error| Failure { code: ErrorCode::PolicyViolation, ..partition_failure(&error) })

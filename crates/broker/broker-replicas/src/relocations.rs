@@ -81,13 +81,11 @@ impl Relocations {
     }
 
     /// Whether any replica is to move.
-    #[doc(hidden)]
     pub fn is_moving_any(&self) -> bool {
         !self.wanted.lock().is_empty()
     }
 
     /// As [`relocate`](Self::relocate), with at most `rate_max` bytes a second until the broker restarts.
-    #[doc(hidden)]
     pub fn relocate_at(
         &self,
         partitions: &Partitions,

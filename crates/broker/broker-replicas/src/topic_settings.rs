@@ -41,7 +41,6 @@ pub struct TopicSettings {
     /// `follower.replication.throttled.replicas`.
     pub throttled_as_follower: ThrottledReplicas,
     /// Tiered storage.
-    #[doc(hidden)]
     pub tier: TierSettings,
 }
 

@@ -76,7 +76,6 @@ impl Waiters {
     }
 
     /// As [`on_change`](Self::on_change), for a fetch session. It stays registered across fetches until the partition changes.
-    #[doc(hidden)]
     pub fn watch(&self, changes: &Arc<ChangeSet>, slot: usize) {
         if changes.reset(slot) {
             self.register(Reader::Session(Arc::downgrade(changes), slot));

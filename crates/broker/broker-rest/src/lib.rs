@@ -1,4 +1,4 @@
-//! Internal. A broker's HTTP and JSON API: publishing records, reading them by offset, and work queues.
+//! A broker's HTTP and JSON API: publishing records, reading them by offset, and work queues.
 //!
 //! It decodes requests for [`semel_broker_messaging`], which reaches each partition's leader under the caller's identity. It keeps no
 //! state between requests.

@@ -1,4 +1,4 @@
-//! Internal. Validates produced records against the schemas of a registry.
+//! Validates produced records against the schemas of a registry.
 //!
 //! Invariants:
 //! - a record is refused for its schema id only by a lookup that began after the record arrived;

@@ -1,4 +1,4 @@
-//! Internal. Serves `semel.storage.v1`: what is tiered, and the state of the object store and of backups.
+//! Serves `semel.storage.v1`: what is tiered, and the state of the object store and of backups.
 //!
 //! It only describes, and must never change the store. Start with [`StorageApi`].
 

@@ -126,7 +126,6 @@ impl Config {
     }
 
     /// The directory of a `file://` object store, if this broker has never run. Later, a missing one may be an unmounted volume.
-    #[doc(hidden)]
     #[must_use]
     pub fn new_object_store_dir(&self) -> Option<PathBuf> {
         let is_new = self.log_dirs.iter().all(|dir| crate::stored_broker_id(dir).is_none());

@@ -22,7 +22,6 @@ mod metadata_checkpoint;
 mod metadata_follower;
 pub mod process;
 mod readiness;
-#[doc(hidden)]
 pub mod rest;
 mod rollout;
 mod startup;
@@ -252,7 +251,6 @@ impl Broker {
     }
 
     /// Serves the HTTP API until the broker stops, and returns its URL. For one listener only.
-    #[doc(hidden)]
     pub fn serve_rest(&mut self, listener: rest::RestListener) -> String {
         let (url, serving) = (listener.url(), listener.serve(self.rest.clone(), self.stop_listeners.clone()));
         self.rest_task = Some(tokio::spawn(critical::until("HTTP API", &self.stop_listeners, serving)));

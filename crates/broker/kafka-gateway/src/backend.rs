@@ -48,7 +48,6 @@ pub trait Backend: Clone + Send + Sync + 'static {
 
     /// A permit that a user's connection holds while it is on a thread, where requests and file ranges may wait for a disk. `queued` keeps
     /// its place between calls.
-    #[doc(hidden)]
     fn poll_thread(
         _user: &Arc<str>,
         _queued: &mut Option<Acquire>,

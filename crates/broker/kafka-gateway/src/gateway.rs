@@ -144,7 +144,6 @@ impl<B: Backend> Gateway<B> {
     }
 
     /// While this is true, every connection is closed at once.
-    #[doc(hidden)]
     #[must_use]
     pub fn closing_switch(&self) -> watch::Sender<bool> {
         self.shared.is_closed.clone()

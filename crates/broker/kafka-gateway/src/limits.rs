@@ -49,7 +49,6 @@ impl ConnectionLimits {
     }
 
     /// The limit of all connections, if it is reached.
-    #[doc(hidden)]
     #[must_use]
     pub fn reached(&self) -> Option<usize> {
         self.0.all.reached()

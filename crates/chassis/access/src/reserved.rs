@@ -17,7 +17,6 @@ const ALIAS_SUFFIX: &str = ":semel-dlq";
 impl Rights {
     /// Whether `resource` is a group of replays, and the client may read its dead-letter topic and all `topics` that it asks about.
     /// It may then see the progress without DESCRIBE, or it would repeat what other users replayed.
-    #[doc(hidden)]
     pub fn sees_replay<'a>(&self, resource: Resource<'a>, topics: impl IntoIterator<Item = &'a str>) -> bool {
         let topic = resource.name.strip_suffix(ALIAS_SUFFIX);
         resource.kind == ResourceType::Group
@@ -29,7 +28,6 @@ impl Rights {
     }
 
     /// READ on a group, to commit offsets of `topics` in a transaction. A replay needs it only on the alias of its own topic.
-    #[doc(hidden)]
     pub fn require_group_in_transaction<'a>(
         &self,
         group: &str,

@@ -3,7 +3,6 @@
 use semel_acl::{Acl, Acls, Decision, Operation, Permission, Policy, Resource, Subject};
 
 /// The rules that apply to one client.
-#[doc(hidden)]
 #[derive(Clone, Copy)]
 pub struct ClientRules<'a> {
     pub(crate) acls: &'a Acls,
@@ -12,7 +11,6 @@ pub struct ClientRules<'a> {
 }
 
 /// Why a request is allowed or denied.
-#[doc(hidden)]
 #[derive(Debug)]
 pub enum Verdict<'a> {
     SuperUser,

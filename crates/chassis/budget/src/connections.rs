@@ -16,8 +16,6 @@ use super::{
     metrics::{self, Usage},
 };
 
-const LOG_TARGET: &str = "semel_service::budget::connections";
-
 /// The least time to log in. Without it, clients that connect all at once would only replace each other.
 const GRACE: Duration = Duration::from_secs(1);
 
@@ -174,7 +172,7 @@ impl Table {
 
     fn close(&mut self, principal: &Principal, number: u64) {
         if let Some(open) = self.remove(principal, number) {
-            tracing::info!(target: LOG_TARGET, ?principal, limit = self.limit, "closing a connection to admit another client");
+            tracing::info!(?principal, limit = self.limit, "closing a connection to admit another client");
             open.close.cancel();
         }
     }

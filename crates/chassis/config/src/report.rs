@@ -9,8 +9,6 @@ use semel_metadata::config::{
 
 use super::sources::Origin;
 
-const LOG_TARGET: &str = "semel_service::config::report";
-
 const HIDDEN: &str = "[hidden]";
 
 /// Where each value of a configuration came from, and what is doubtful in it.
@@ -37,7 +35,7 @@ impl Report {
     /// To be called once the log is set up.
     pub fn log_warnings(&self) {
         for warning in &self.warnings {
-            tracing::warn!(target: LOG_TARGET, "{warning}");
+            tracing::warn!("{warning}");
         }
     }
 
@@ -109,7 +107,6 @@ fn without_secrets(name: &str, value: &str) -> String {
 }
 
 /// A URL as it may be shown: without user, password, query and fragment. It need not be valid, nor have a scheme.
-#[doc(hidden)]
 #[must_use]
 pub fn redacted_url(url: &str) -> String {
     let (base, rest) = url.split_at(url.find(['?', '#']).unwrap_or(url.len()));

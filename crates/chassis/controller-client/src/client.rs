@@ -291,7 +291,6 @@ impl ControllerClient {
     }
 
     /// As [`call`](Self::call), to any service of the leader.
-    #[doc(hidden)]
     pub async fn call_on<T, F, Fut>(&self, within: Duration, repeat: Repeat, call: F) -> Result<T, Error>
     where
         F: Fn(Channel) -> Fut,

@@ -17,8 +17,6 @@ use tonic::{Code, Response, Status};
 
 use super::{ANSWER_WITHIN, ControllerClient};
 
-const LOG_TARGET: &str = "semel_service::controllers::history";
-
 /// The newest metadata that this node has seen, and of which cluster.
 #[derive(Default)]
 pub(super) struct Witness {
@@ -28,13 +26,11 @@ pub(super) struct Witness {
 
 impl ControllerClient {
     /// What this node had seen before it started.
-    #[doc(hidden)]
     pub fn remember(&self, cluster_id: &str, seen: Seen) {
         *self.witness().lock() = Witness { cluster_id: cluster_id.to_owned(), seen };
     }
 
     /// The newest metadata that this node has seen, also before it started.
-    #[doc(hidden)]
     #[must_use]
     pub fn seen(&self) -> Seen {
         self.witness().lock().seen.clone()
@@ -51,7 +47,6 @@ impl ControllerClient {
     /// How the metadata of the first controller that answers relates to what this node has seen.
     ///
     /// Errors: none answered, or only the leader can.
-    #[doc(hidden)]
     pub async fn lineage(&self) -> Result<Lineage, Error> {
         let mut others = self.addresses().len();
         loop {
@@ -72,7 +67,7 @@ impl ControllerClient {
                 let why = "the controllers were started on an older copy of the metadata, and this node does not follow them; \
                            start the controllers that have the newer one, or run `semel-controller --recover` on the best copy";
                 if self.set_unreadable(Some(why.to_owned())) {
-                    tracing::error!(target: LOG_TARGET, controller = address, "{why}");
+                    tracing::error!(controller = address, "{why}");
                 }
                 "has lost metadata that this node has seen"
             }
@@ -103,7 +98,6 @@ impl ControllerClient {
     /// Sends a broker's inventory to the next controller.
     ///
     /// Errors: it did not answer, does not lead, or refused.
-    #[doc(hidden)]
     pub async fn report_inventory(&self, request: ReportInventoryRequest) -> Result<(), Error> {
         let address = self.next_address().await;
         let mut client = HistoryServiceClient::new(self.channel(&address)?);
@@ -113,7 +107,6 @@ impl ControllerClient {
     /// Tells the next controller which checkpoints a broker has stored.
     ///
     /// Errors: as [`report_inventory`](Self::report_inventory).
-    #[doc(hidden)]
     pub async fn report_checkpoints(&self, stored: &Checkpoints) -> Result<(), Error> {
         let address = self.next_address().await;
         let mut client = HistoryServiceClient::new(self.channel(&address)?);

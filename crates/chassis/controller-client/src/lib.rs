@@ -13,9 +13,7 @@ mod watcher;
 
 pub use client::{Client, ControllerClient, Lead, Repeat};
 pub use life::{Life, live};
-#[doc(hidden)]
 pub use probes::{Prober, probe_peers};
-#[doc(hidden)]
 pub use producer_ids::{ProducerIdError, ProducerIds};
 pub use proofs::{Proofs, Prover};
 pub use watcher::MetadataWatcher;

@@ -15,8 +15,6 @@ use tracing::{debug, warn};
 
 use super::{ANSWER_WITHIN, ControllerClient, RECONNECT_PAUSE, client::client};
 
-const LOG_TARGET: &str = "semel_service::controllers::watcher";
-
 /// How long the metadata stream may be silent before somebody is asked whether there is news; and, if there is, how
 /// long it may still take. It grows while nothing arrives: a large image on a slow link takes longer.
 const SILENCE: Backoff = Backoff { first: Duration::from_secs(2), max: Duration::from_secs(64) };
@@ -53,9 +51,9 @@ impl MetadataWatcher {
             match self.receive().await {
                 Ok(()) => return self.session.image().clone(),
                 Err(error) if is_refusal(&error) => {
-                    warn!(target: LOG_TARGET, %error, "a controller refused to authenticate this process as a node")
+                    warn!(%error, "a controller refused to authenticate this process as a node")
                 }
-                Err(error) => debug!(target: LOG_TARGET, %error, "metadata stream ended"),
+                Err(error) => debug!(%error, "metadata stream ended"),
             }
             self.stream = None;
             tokio::time::sleep(RECONNECT_PAUSE).await;
@@ -106,7 +104,7 @@ impl MetadataWatcher {
                     self.session.subscribe_from()
                 );
                 if self.controllers.set_unreadable(Some(why.clone())) {
-                    tracing::error!(target: LOG_TARGET, controller = address, "{why}");
+                    tracing::error!(controller = address, "{why}");
                 }
                 Error::new(ErrorCode::InvalidRequest, why)
             })?;
@@ -130,7 +128,7 @@ impl MetadataWatcher {
                     Err(ended(&error.to_string()))
                 }
                 Err(error @ SessionError::InconsistentClusterId { .. }) => {
-                    warn!(target: LOG_TARGET, %error, controller = address, "metadata refused");
+                    warn!(%error, controller = address, "metadata refused");
                     self.controllers.forget(address);
                     Err(Error::new(ErrorCode::InconsistentClusterId, error.to_string()))
                 }

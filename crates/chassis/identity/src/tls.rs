@@ -61,7 +61,6 @@ pub fn own() -> Option<&'static Tls> {
 }
 
 /// The settings of the installed certificates.
-#[doc(hidden)]
 #[must_use]
 pub fn own_settings() -> Option<&'static Settings> {
     OWN_SETTINGS.get()
@@ -81,7 +80,6 @@ pub fn watch(tls: &Tls, host: &str) {
 }
 
 /// The node's, and those that are [`watch`]ed.
-#[doc(hidden)]
 #[must_use]
 pub fn all() -> Vec<Tls> {
     own().into_iter().chain(OF_LISTENERS.lock().iter()).cloned().collect()

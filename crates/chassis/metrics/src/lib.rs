@@ -23,8 +23,6 @@ use prometheus::{
     proto::{MetricFamily, MetricType},
 };
 
-const LOG_TARGET: &str = "semel_service::metrics";
-
 /// Buckets for latencies, in seconds: from 50 µs (a page-cache append) to 30 s (a long poll), about ×2.5 apart.
 pub const LATENCY_BUCKETS: &[f64] = &[
     0.000_05, 0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5,
@@ -87,7 +85,7 @@ macro_rules! registering {
                 .expect("metric and label names are literals that Prometheus allows");
             if known.contains_key(&name) {
                 // Two callers disagree on its kind. Both may count; only the first is shown.
-                tracing::error!(target: LOG_TARGET, name, "metric is registered twice with different kinds");
+                tracing::error!(name, "metric is registered twice with different kinds");
                 return metric;
             }
             self.register(Box::new(metric.clone()));
@@ -154,7 +152,7 @@ impl Registry {
         let lines = catalog_lines(&*collector);
         match self.shared.registry.register(collector) {
             Ok(()) => self.shared.catalog.lock().unwrap_or_else(PoisonError::into_inner).extend(lines),
-            Err(error) => tracing::error!(target: LOG_TARGET, %error, "cannot register metric"),
+            Err(error) => tracing::error!(%error, "cannot register metric"),
         }
     }
 
@@ -175,13 +173,12 @@ impl Registry {
     #[must_use]
     pub fn encode(&self) -> String {
         TextEncoder::new().encode_to_string(&self.gather()).unwrap_or_else(|error| {
-            tracing::error!(target: LOG_TARGET, %error, "cannot encode metrics");
+            tracing::error!(%error, "cannot encode metrics");
             String::new()
         })
     }
 
     /// The current value of every series. Blocks while another scrape gathers.
-    #[doc(hidden)]
     #[must_use]
     pub fn gather(&self) -> Vec<MetricFamily> {
         // Held until all is gathered: an update empties its gauges before it fills them again.

@@ -11,8 +11,6 @@ use std::{
 use futures::FutureExt as _;
 use tokio_util::sync::CancellationToken;
 
-const LOG_TARGET: &str = "semel_service::critical";
-
 /// `EX_SOFTWARE` of `sysexits.h`.
 const EXIT_CODE: i32 = 70;
 
@@ -60,7 +58,7 @@ pub fn server<E: std::error::Error + 'static, F: Future<Output = Result<(), E>>>
 
 /// Ends the process at once. Nothing is closed: that could need what has failed.
 pub fn exit(task: &str, cause: &str) -> ! {
-    tracing::error!(target: LOG_TARGET, task, cause, "a background thread or task has failed, the process exits");
+    tracing::error!(task, cause, "a background thread or task has failed, the process exits");
     std::process::exit(EXIT_CODE)
 }
 

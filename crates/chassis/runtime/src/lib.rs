@@ -2,7 +2,6 @@
 //! The async runtime of a Semel process, kept small.
 
 pub mod audit;
-#[doc(hidden)]
 pub mod changes;
 pub mod critical;
 pub mod health;
@@ -58,7 +57,6 @@ fn hand_over(call: &mut dyn FnMut()) {
 }
 
 /// Makes a call. If it `is_long`, other tasks go on meanwhile.
-#[doc(hidden)]
 pub fn off_worker_if<T>(is_long: bool, call: impl FnOnce() -> T) -> T {
     if is_long { semel_env::blocking(call) } else { call() }
 }

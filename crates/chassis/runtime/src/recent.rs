@@ -35,7 +35,6 @@ impl<K: Ord, V> Recent<K, V> {
 
     /// As [`touch`](Self::touch), where each key has a `user`. A full table forgets what is outside the [`WINDOW`], and the older half of the
     /// entries of those users that have most.
-    #[doc(hidden)]
     pub fn touch_fairly(
         &mut self,
         key: K,

@@ -17,8 +17,6 @@ use tracing::Instrument as _;
 
 use crate::critical;
 
-const LOG_TARGET: &str = "semel_service::shutdown";
-
 /// A token that is cancelled by the first SIGTERM or SIGINT. A second signal ends the process at once with 128 plus
 /// the signal's number, as a shell would report it: whoever sends two doesn't want to wait.
 ///
@@ -36,7 +34,6 @@ pub fn on_signal() -> io::Result<CancellationToken> {
 }
 
 /// Installs a node's signal handlers. Call it before reading the configuration, so that they also cover startup.
-#[doc(hidden)]
 pub fn handle_signals() -> io::Result<()> {
     semel_signals::install(ProgramKind::Daemon)
 }
@@ -103,12 +100,11 @@ impl ShutdownTracker {
                 let _guard = guard;
                 task.await
             }
-            .instrument(tracing::debug_span!(target: LOG_TARGET, "task", name)),
+            .instrument(tracing::debug_span!("task", name)),
         )
     }
 
     /// As [`spawn`](Self::spawn), for a [critical](crate::critical) task that runs until `stop`.
-    #[doc(hidden)]
     pub fn spawn_critical<F>(
         &self,
         name: &'static str,

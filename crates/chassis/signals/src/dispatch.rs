@@ -19,7 +19,6 @@ use crate::{ProgramKind, StopSignal, os};
 
 /// `timeout` sends its signal to its child and again to the process group. That is one request, not two.
 const DUPLICATE_WINDOW: Duration = Duration::from_millis(100);
-const LOG_TARGET: &str = "semel_service::shutdown";
 const LOG_TIMEOUT: Duration = Duration::from_millis(200);
 
 struct Waiter {
@@ -69,9 +68,12 @@ impl Dispatcher {
             SIGHUP if self.kind != ProgramKind::Daemon => StopSignal::Hangup,
             SIGQUIT => os::terminate(number),
             _ => {
-                return log(
-                    move || tracing::info!(target: LOG_TARGET, signal, "ignoring the signal; restart to apply a changed configuration file"),
-                );
+                return log(move || {
+                    tracing::info!(
+                        signal,
+                        "ignoring the signal; restart to apply a changed configuration file"
+                    )
+                });
             }
         };
         // A closing terminal sends SIGHUP more than once, and systemd sends it together with SIGTERM at the end of a session.
@@ -84,7 +86,7 @@ impl Dispatcher {
         }
         let waiting: Vec<Waiter> = waiters().drain(..).filter(|waiter| !waiter.sender.is_closed()).collect();
         if !waiting.is_empty() {
-            log(move || tracing::info!(target: LOG_TARGET, signal, "stopping"));
+            log(move || tracing::info!(signal, "stopping"));
             self.last_request = Some((request, Instant::now()));
             let timeout = waiting.iter().filter_map(|waiter| waiter.timeout).max();
             for waiter in waiting {
@@ -99,9 +101,7 @@ impl Dispatcher {
                 }));
             }
         } else if self.last_request.is_some() {
-            log(
-                move || tracing::warn!(target: LOG_TARGET, signal, "second signal, exiting without a clean stop"),
-            );
+            log(move || tracing::warn!(signal, "second signal, exiting without a clean stop"));
             os::exit(number);
         } else if request != StopSignal::Interrupt || !self.is_background_job {
             os::terminate(number);

@@ -60,8 +60,6 @@ use crate::{
     log_limit::LogLimit,
 };
 
-const LOG_TARGET: &str = "semel_service::telemetry";
-
 /// How a process tells what it does.
 #[derive(Clone, Debug, Deserialize, PartialEq)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
@@ -197,7 +195,7 @@ pub fn init_as(config: &TelemetryConfig, program: &Program) -> Result<Guard, Tel
         relay.install();
     }
     for warning in warning.iter().chain(&warnings) {
-        tracing::warn!(target: LOG_TARGET, "{warning}");
+        tracing::warn!("{warning}");
     }
     let thread = endpoint.map(|endpoint| {
         pipeline.spawn().map_err(|cause| TelemetryError::Exporter {

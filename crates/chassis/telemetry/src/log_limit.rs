@@ -7,8 +7,6 @@ use tokio::time::Instant;
 use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::{MakeWriter, writer::MakeWriterExt as _};
 
-const LOG_TARGET: &str = "semel_service::log_limit";
-
 /// Lines that one place in the code may log in a [`PERIOD`].
 const LINES: u64 = 100;
 const PERIOD: Duration = Duration::from_secs(10);
@@ -59,7 +57,6 @@ impl LogLimit {
             std::thread::sleep(wait);
             let lines = limit.take_omitted(source);
             tracing::warn!(
-                target: LOG_TARGET,
                 lines,
                 source = source.trim_start_matches("event "),
                 "repeated log lines were suppressed"

@@ -33,7 +33,7 @@ const KNOWN: [&str; 26] = [
     "semel_kafka_gateway",
     "semel_log",
     "semel_partition",
-    "semel_service",
+    "semel_runtime",
     "semel_shard",
     "semel_store",
     "semel_tls",

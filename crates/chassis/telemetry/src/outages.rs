@@ -9,8 +9,6 @@ use super::{
     failure::{Failure, FailureKind},
 };
 
-const LOG_TARGET: &str = "semel_service::telemetry::outages";
-
 /// The most that is logged of a failure's text, in characters.
 const TEXT_CHARS_MAX: usize = 300;
 
@@ -35,7 +33,6 @@ impl Outages {
         drop(open);
         if is_new {
             tracing::warn!(
-                target: LOG_TARGET,
                 collector = %destination.endpoint,
                 protocol = destination.protocol.name(),
                 signal = destination.signal.name(),
@@ -63,7 +60,7 @@ fn has(open: &BTreeSet<(Signal, FailureKind)>, kind: FailureKind) -> bool {
 }
 
 fn log_recovery(destination: &Destination) {
-    tracing::info!(target: LOG_TARGET, collector = %destination.endpoint, "the OpenTelemetry collector is reachable again");
+    tracing::info!(collector = %destination.endpoint, "the OpenTelemetry collector is reachable again");
 }
 
 /// A collector may quote the token that it refuses, with or without the `Bearer` before it.

@@ -21,8 +21,6 @@ use super::{
     spans::{IS_EXPORT_THREAD, SpanBatcher},
 };
 
-const LOG_TARGET: &str = "semel_service::telemetry::pipeline";
-
 /// The longest that a stopping process waits for its last exports.
 const FLUSH_MAX: Duration = Duration::from_secs(3);
 /// The same for a collector that is known to fail. It may have come back since the last attempt.
@@ -138,7 +136,7 @@ async fn with_bounded_flush(
             tokio::time::sleep(FAILING_FLUSH_MAX).await;
         } else {
             tokio::time::sleep(FLUSH_MAX).await;
-            tracing::info!(target: LOG_TARGET, signal = signal.name(), "the last export was not finished in time");
+            tracing::info!(signal = signal.name(), "the last export was not finished in time");
         }
     };
     tokio::select! {

@@ -33,8 +33,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::{exporter::Exporter, settings::TraceSettings};
 
-const LOG_TARGET: &str = "semel_service::telemetry::spans";
-
 thread_local! {
     /// Set on the thread that exports. Under a wide filter, the spans of its HTTP library would make every export cause another.
     pub(super) static IS_EXPORT_THREAD: Cell<bool> = const { Cell::new(false) };
@@ -104,7 +102,6 @@ impl SpanBatcher {
             if dropped > 0 && is_exported && !was_failing && !has_warned {
                 has_warned = true;
                 tracing::warn!(
-                    target: LOG_TARGET,
                     dropped,
                     "spans are created faster than they are exported: sample fewer, or raise OTEL_BSP_MAX_QUEUE_SIZE"
                 );

@@ -22,8 +22,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::grpc::{Handshake, Peer};
 
-const LOG_TARGET: &str = "semel_service::net";
-
 /// Binds `address` with `SO_REUSEADDR`, so that a restart doesn't wait for old connections to time out.
 ///
 /// Errors: the address is in use, isn't one of this host, or doesn't resolve; the message names it.
@@ -80,7 +78,6 @@ impl Acceptor {
     }
 
     /// The same, where a connection makes room for a new one unless it [belongs to](Peer::belongs_to) a principal within its share.
-    #[doc(hidden)]
     #[must_use]
     pub fn shared(
         budget: &'static str,
@@ -133,7 +130,7 @@ impl Acceptor {
                 Ok((stream, peer)) => {
                     // Without it, Nagle's algorithm and delayed acknowledgements add 40 ms to small answers.
                     if let Err(error) = stream.set_nodelay(true) {
-                        tracing::debug!(target: LOG_TARGET, %peer, %error, "cannot set TCP_NODELAY");
+                        tracing::debug!(%peer, %error, "cannot set TCP_NODELAY");
                     }
                     let stream = match &self.tls {
                         Some(tls) if self.takes_both => Socket::accepted_or_plain(stream, tls),
@@ -152,7 +149,7 @@ impl Acceptor {
             }
             failures = failures.saturating_add(1);
             if failures == 1 {
-                tracing::warn!(target: LOG_TARGET, %error, "cannot accept connections");
+                tracing::warn!(%error, "cannot accept connections");
             }
             tokio::time::sleep(accept_backoff(failures)).await;
         }
@@ -201,7 +198,6 @@ impl Drop for Connection {
 
 impl Connection {
     /// Its other end.
-    #[doc(hidden)]
     #[must_use]
     pub const fn peer(&self) -> &Peer {
         &self.peer

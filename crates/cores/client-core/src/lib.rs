@@ -6,7 +6,6 @@
 
 pub mod conditional;
 pub mod consumer;
-#[doc(hidden)]
 pub mod dead_letter;
 pub mod producer;
 mod refusal;

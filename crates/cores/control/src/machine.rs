@@ -118,25 +118,18 @@ pub enum Request {
     /// Deletes and creates ACLs.
     AlterAcls(AlterAcls),
     /// What replicas have of partitions that need a leader.
-    #[doc(hidden)]
     ReportLogs(ReportLogs),
     /// A controller has begun to lead.
-    #[doc(hidden)]
     BeginLeadership(BeginLeadership),
     /// What a node has seen before the metadata was restored.
-    #[doc(hidden)]
     NoteSeen(Seen),
     /// The logs that a broker holds and that restored metadata does not assign to it.
-    #[doc(hidden)]
     ReportInventory(ReportInventory),
     /// The checkpoints that a broker's log directories have stored.
-    #[doc(hidden)]
     ReportCheckpoints(semel_metadata::history::Checkpoints),
     /// A change of a mirror.
-    #[doc(hidden)]
     ChangeMirror(Box<semel_metadata::mirror::ChangeMirror>),
     /// Changes of tiered partitions' pointers.
-    #[doc(hidden)]
     ChangeTiers(semel_metadata::tier::ChangeTiers),
 }
 
@@ -174,10 +167,8 @@ pub enum Reply {
     /// To [`Request::AlterAcls`].
     AlteredAcls(AlteredAcls),
     /// To [`Request::ChangeMirror`].
-    #[doc(hidden)]
     ChangedMirror(crate::ops::mirrors::ChangedMirror),
     /// To [`Request::ChangeTiers`].
-    #[doc(hidden)]
     ChangedTiers(crate::ops::tiers::ChangedTiers),
 }
 
@@ -256,7 +247,6 @@ impl Control {
     }
 
     /// This state for a decision of a leader that has no recent heartbeat of these brokers.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_unheard(&self, unheard: BTreeSet<BrokerId>) -> Self {
         Self { unheard: Arc::new(unheard), ..self.clone() }

@@ -88,7 +88,6 @@ impl<S: LogStore> Recovery<S> {
 
     /// Makes `voters` the quorum, in one durable step. Several voters must all start from the same metadata and time. Without a
     /// `joined` record, their first leader records their addresses.
-    #[doc(hidden)]
     pub fn commit_with(
         mut self,
         codec: &impl Codec,

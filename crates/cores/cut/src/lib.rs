@@ -1,4 +1,4 @@
-//! Internal. Consistent cuts of a cluster: an end for every partition, such that the logs up to those ends hold exactly the transactions
+//! Consistent cuts of a cluster: an end for every partition, such that the logs up to those ends hold exactly the transactions
 //! that had committed at one instant, with the consumer offsets that go with them (invariant 22).
 //!
 //! No log says which transaction read whose output, so a cut cannot be chosen afterwards. It is taken while commits are paused:

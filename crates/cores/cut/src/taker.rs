@@ -15,8 +15,6 @@ use crate::{
     survey,
 };
 
-/// Operators' log filters name it.
-const LOG_TARGET: &str = "semel_broker_backup::taker";
 /// An upload's time limit doubles while it is too short, as a compacted log must be copied between two compactions.
 const UPLOAD_TIME_MIN: Duration = Duration::from_secs(30);
 const UPLOAD_TIME_MAX: Duration = Duration::from_secs(16 * 60);
@@ -79,13 +77,13 @@ pub async fn take_cuts(host: &dyn TakerHost, me: BrokerId) {
             }
             Ok(false) => {
                 host.report(TakerEvent::CatchingUp);
-                tracing::info!(target: LOG_TARGET, "the backup is catching up");
+                tracing::info!("the backup is catching up");
             }
             Err(error) => {
                 if failures == FAILURES_BEFORE_WARNING {
-                    tracing::warn!(target: LOG_TARGET, error, "cannot complete a backup cut, will keep trying");
+                    tracing::warn!(error, "cannot complete a backup cut, will keep trying");
                 } else {
-                    tracing::debug!(target: LOG_TARGET, error, "cannot complete a backup cut");
+                    tracing::debug!(error, "cannot complete a backup cut");
                 }
                 host.report(TakerEvent::Failed(error));
                 let delay = BACKOFF.delay(failures).min(host.interval().max(10 * BACKOFF.first));
@@ -139,7 +137,7 @@ impl Taker<'_> {
         for name in names.iter().rev().take(PARENT_DISTANCE_MAX) {
             let cut = match store.read_cut(*name).await {
                 Err(StoreError::Damaged(error)) => {
-                    tracing::error!(target: LOG_TARGET, %error, "a backup cut cannot be restored");
+                    tracing::error!(%error, "a backup cut cannot be restored");
                     continue;
                 }
                 cut => cut?,
@@ -149,7 +147,7 @@ impl Taker<'_> {
                 base.copies = cut.partitions;
             } else {
                 tracing::info!(
-                    target: LOG_TARGET, cut = name.number,
+                    cut = name.number,
                     "the newest backup cut may be of another history, so everything is uploaded again"
                 );
             }
@@ -186,7 +184,7 @@ impl Taker<'_> {
         let found = self.host.take_damage();
         let Some((cut, damage)) = found.filter(|(cut, _)| *cut > self.base.repaired_to) else { return };
         for (owner, error) in damage {
-            tracing::error!(target: LOG_TARGET, cut, %error, "a backup cut cannot be restored, so the next cut uploads the data again");
+            tracing::error!(cut, %error, "a backup cut cannot be restored, so the next cut uploads the data again");
             self.host.report(TakerEvent::CopyDropped);
             match owner {
                 Some(id) => drop(self.base.copies.remove(&id)),

@@ -96,7 +96,6 @@ impl Request {
     }
 
     /// `None` for a request that neither adds a member nor changes one.
-    #[doc(hidden)]
     #[must_use]
     pub fn member_footprint(&self) -> Option<MemberFootprint> {
         let (group_id, name, mut bytes) = match self {
@@ -123,7 +122,6 @@ impl Request {
     }
 
     /// The offsets that it stores, each with the bytes of its texts.
-    #[doc(hidden)]
     pub fn stored_offsets(&self) -> impl Iterator<Item = (PartitionKey, usize)> {
         let commit = match self {
             Self::Commit(commit) => Some((&commit.group_id, &commit.offsets)),
@@ -186,7 +184,6 @@ impl Request {
 
 impl Group {
     /// The bytes of the texts of one of [`Request::stored_offsets`] or a [`MemberFootprint::stored_group`], if it has that.
-    #[doc(hidden)]
     #[must_use]
     pub fn stored_size(&self, key: &PartitionKey) -> Option<usize> {
         if key.topic.is_empty() {
@@ -201,13 +198,11 @@ impl Group {
     }
 
     /// The [`stored_size`](Self::stored_size) of each group and offset.
-    #[doc(hidden)]
     pub fn stored_sizes(&self) -> impl Iterator<Item = usize> {
         self.groups.keys().map(|id| id.len()).chain(self.offsets.stored_sizes())
     }
 
     /// A group's member ids, pending ones too, and the instance ids by which classic members join.
-    #[doc(hidden)]
     #[must_use]
     pub fn member_names(&self, group_id: &GroupId) -> BTreeSet<&str> {
         match self.groups.get(group_id) {

@@ -41,7 +41,6 @@ pub struct Config {
     /// `group.share.*`.
     pub share: Membership,
     /// When the topic of offsets last had an unclean election. The role fills it in from the metadata.
-    #[doc(hidden)]
     pub unclean_election: Option<Timestamp>,
 }
 

@@ -36,7 +36,6 @@ pub mod streams;
 #[cfg(test)]
 mod testing;
 
-#[doc(hidden)]
 pub use bounds::MemberFootprint;
 pub use config::{Config, ConfigError, Membership, StreamsConfig};
 pub use error::Error;

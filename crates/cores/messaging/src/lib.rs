@@ -1,4 +1,4 @@
-//! Internal. The decisions behind Publish, Subscribe, Process and named queues, without I/O. The broker and the simulator both run them.
+//! The decisions behind Publish, Subscribe, Process and named queues, without I/O. The broker and the simulator both run them.
 //!
 //! Invariants:
 //! - a commit covers a gapless run of each partition's records, with all their outputs;

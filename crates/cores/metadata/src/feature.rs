@@ -23,10 +23,8 @@ pub const STREAMS_VERSION: &str = "streams.version";
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 /// Whether a listener that lets clients bypass logins makes the cluster unhealthy. Only a new cluster gets it, so that an upgrade fails
 /// nobody's health check. It is not among [`FEATURES`]: no client sees or sets it, and earlier builds keep its record without using it.
-#[doc(hidden)]
 pub const OPEN_LISTENER_CHECK: &str = "semel.open.listener.check";
 /// Whether replicas are reassigned automatically where no setting says so. Only a new cluster gets it, as [`OPEN_LISTENER_CHECK`].
-#[doc(hidden)]
 pub const AUTO_REASSIGN: &str = "semel.auto.reassign";
 
 /// A feature that this version of Semel knows.

@@ -269,14 +269,12 @@ impl Seen {
 
 impl ClusterImage {
     /// What the metadata keeps of its own past.
-    #[doc(hidden)]
     #[must_use]
     pub fn history(&self) -> &History {
         &self.history
     }
 
     /// The registered brokers, and those that a recovery still waits for: the next recovery must wait for them too.
-    #[doc(hidden)]
     #[must_use]
     pub fn known_brokers(&self) -> BTreeSet<BrokerId> {
         let unreported = self.history.restore().into_iter().flat_map(Restore::unreported);
@@ -284,7 +282,6 @@ impl ClusterImage {
     }
 
     /// The highest controller, leader, partition or lease epoch. Visits every partition.
-    #[doc(hidden)]
     #[must_use]
     pub fn epoch_max(&self) -> i32 {
         let topics = self.topics().chain(self.trash().map(|trashed| &trashed.topic));

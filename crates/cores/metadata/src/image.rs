@@ -211,7 +211,6 @@ impl Partition {
     }
 
     /// Its replicas without those that a reassignment adds. No write needs more in sync, or a move would stop writes until its end.
-    #[doc(hidden)]
     #[must_use]
     pub fn replication_factor(&self) -> usize {
         self.replicas.len().saturating_sub(self.adding_replicas.len())

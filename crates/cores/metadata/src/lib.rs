@@ -20,34 +20,23 @@ pub mod change;
 pub mod config;
 pub mod coordinator;
 pub mod feature;
-#[doc(hidden)]
 pub mod health;
-#[doc(hidden)]
 pub mod history;
 pub mod image;
 pub mod listeners;
-#[doc(hidden)]
 pub mod marks;
-#[doc(hidden)]
 pub mod min_isr;
-#[doc(hidden)]
 pub mod mirror;
-#[doc(hidden)]
 pub mod probes;
-#[doc(hidden)]
 pub mod queue;
 pub mod read_index;
 pub mod record;
-#[doc(hidden)]
 pub mod recovery;
 pub mod registration;
-#[doc(hidden)]
 pub mod retention;
 pub mod session;
 mod tally;
-#[doc(hidden)]
 pub mod testing;
-#[doc(hidden)]
 pub mod tier;
 pub mod trash;
 pub mod version;

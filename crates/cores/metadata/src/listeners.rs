@@ -23,7 +23,6 @@ pub const OAUTHBEARER_SETTINGS: [&str; 7] = [
 ];
 
 /// All settings that verify tokens. [`OAUTHBEARER_SETTINGS`] cannot grow, because its length is part of a released type.
-#[doc(hidden)]
 pub fn token_settings() -> impl Iterator<Item = &'static str> {
     OAUTHBEARER_SETTINGS.into_iter().chain([
         SEMEL_OAUTHBEARER_ADDITIONAL_ISSUERS.name(),

@@ -192,7 +192,6 @@ impl Marks {
     }
 }
 
-#[doc(hidden)]
 impl ClusterImage {
     /// The nodes that are marked for broken links. The controller removes those that have restarted or left a moment later.
     pub fn link_faults(&self) -> impl Iterator<Item = (Peer, &LinkFault)> {

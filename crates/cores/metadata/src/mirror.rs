@@ -265,7 +265,6 @@ impl Mirrors {
     }
 }
 
-#[doc(hidden)]
 impl ClusterImage {
     /// Every mirror, by name.
     pub fn mirrors(&self) -> impl ExactSizeIterator<Item = (&Arc<str>, &Arc<Mirror>)> {

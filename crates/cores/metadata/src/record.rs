@@ -151,7 +151,6 @@ pub enum Record {
         deleted: bool,
     },
     /// The whole state of a partition's [recovery](crate::recovery). From [`crate::version::RECOVERY`] on.
-    #[doc(hidden)]
     PartitionRecovery {
         /// The partition, also of a topic in the trash.
         partition: TopicPartition,
@@ -159,25 +158,18 @@ pub enum Record {
         recovery: crate::recovery::PartitionRecovery,
     },
     /// A controller has begun to lead. From [`crate::version::RECOVERY`] on.
-    #[doc(hidden)]
     Leadership(crate::history::Leadership),
     /// All that is known of the last recovery of the metadata. From [`crate::version::RECOVERY`] on.
-    #[doc(hidden)]
     Restore(crate::history::Restore),
     /// A broker's log directories have stored these checkpoints. Builds that do not know it pass over it.
-    #[doc(hidden)]
     Checkpoints(crate::history::Checkpoints),
     /// The whole state of the mirror of this name; `None` deletes it. From [`crate::version::MIRRORS`] on.
-    #[doc(hidden)]
     Mirror(Arc<str>, Option<Arc<crate::mirror::Mirror>>),
     /// The whole state of a mirrored topic, also in the trash. From [`crate::version::MIRRORS`] on.
-    #[doc(hidden)]
     MirroredTopic(TopicId, Arc<crate::mirror::MirroredTopic>),
     /// A tiered partition's pointer; `None` removes it. From [`crate::version::OBJECT_STORAGE`] on.
-    #[doc(hidden)]
     Tier(TopicPartition, Option<crate::tier::TierPointer>),
     /// The name and value of a setting of a topic in the trash, whose name another topic may have.
-    #[doc(hidden)]
     TrashedTopicConfig(TopicId, Arc<str>, Arc<str>),
 }
 

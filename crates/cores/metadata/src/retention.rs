@@ -158,7 +158,6 @@ pub fn suspended(topic: &Topic, image: &ClusterImage) -> Vec<(&'static str, &'st
 }
 
 /// The topics that a recovery has left with an empty `cleanup.policy`, because each value might have removed what was meant to stay.
-#[doc(hidden)]
 pub fn without_policy(image: &ClusterImage) -> impl Iterator<Item = &Topic> {
     let is_empty =
         |topic: &Topic| topic.configs.get(CLEANUP_POLICY.name()).is_some_and(|policy| policy.is_empty());

@@ -97,7 +97,6 @@ pub fn is_on(configs: &Configs, key: Key<bool>) -> bool {
     configs.get(key.name()).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
-#[doc(hidden)]
 impl ClusterImage {
     /// A partition's pointer, if it is or was tiered.
     #[must_use]

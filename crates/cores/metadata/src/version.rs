@@ -24,14 +24,11 @@ pub const RECOVERY: i16 = 30;
 /// Brokers validate records against schemas. An earlier build would ignore those topic settings.
 pub const SCHEMA_VALIDATION: i16 = RECOVERY;
 /// Topics can be mirrors of another cluster's. An earlier build would let clients write to them.
-#[doc(hidden)]
 pub const MIRRORS: i16 = RECOVERY;
 /// Topics can be tiered, and the cluster backed up. An earlier build would take tiered records for deleted.
-#[doc(hidden)]
 pub const OBJECT_STORAGE: i16 = RECOVERY;
 /// There are work queues, of which an earlier build would take inconsistent backups, and topics have settings for webhooks, which it
 /// would ignore. Kafka's tools call it 4.4-IV0.
-#[doc(hidden)]
 pub const QUEUES: i16 = 31;
 /// The newest level that this build supports.
 pub const LATEST: i16 = QUEUES;

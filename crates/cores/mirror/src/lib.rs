@@ -1,4 +1,4 @@
-//! Internal. What a mirror decides: what to copy from another cluster, whether both logs are still the same, what to write back, and
+//! What a mirror decides: what to copy from another cluster, whether both logs are still the same, what to write back, and
 //! when the topics may move. It does no I/O and reads no clock.
 //!
 //! Invariants:

@@ -201,20 +201,17 @@ impl Replica {
     }
 
     /// The batches of earlier epochs that this one may repeat, as their answers did not go to `connection`.
-    #[doc(hidden)]
     #[must_use]
     pub fn unanswered_batches(&self, header: &BatchHeader, connection: u64) -> Vec<crate::Unanswered> {
         self.producers.unanswered(header, connection).unwrap_or_default()
     }
 
     /// The batch that was just applied is answered on `connection`.
-    #[doc(hidden)]
     pub fn note_connection(&mut self, header: &BatchHeader, connection: u64) {
         self.producers.note_connection(header.producer_id, connection);
     }
 
     /// No batch from this offset on was applied with fewer records than offsets.
-    #[doc(hidden)]
     #[must_use]
     pub const fn holes_end(&self) -> Offset {
         self.holes_end
@@ -246,7 +243,6 @@ impl Replica {
     }
 
     /// Whether a marker of `epoch` ends a transaction of a later epoch than the producer has written with here.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_of_later_epoch(
         &self,

@@ -147,7 +147,6 @@ pub enum Error {
         log_end_offset: Offset,
     },
     /// The topic's mirror is in a phase that does not allow the write.
-    #[doc(hidden)]
     #[error("the topic is a read-only mirror of another cluster ({}): see `semel mirror list`", .0.name())]
     Mirrored(Phase),
 }

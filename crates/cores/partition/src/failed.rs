@@ -55,7 +55,6 @@ impl FailedLogs {
     }
 
     /// This log was opened, and lacks records. Unless the metadata is known not to count on it, that is as if it had failed.
-    #[doc(hidden)]
     pub fn insert_incomplete(
         &mut self,
         id: TopicPartition,

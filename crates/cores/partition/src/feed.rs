@@ -66,7 +66,6 @@ impl Flow {
     }
 
     /// The same flow to a follower that may have to store the [producers of deleted batches](Replica::producers_for) first.
-    #[doc(hidden)]
     #[must_use]
     pub const fn lacking_producers(self, lacks_producers: bool) -> Self {
         Self { lacks_producers, ..self }

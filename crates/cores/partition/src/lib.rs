@@ -46,7 +46,6 @@ pub mod replica;
 mod reports;
 pub mod role;
 pub mod throttle;
-#[doc(hidden)]
 pub mod tiered;
 mod transactions;
 mod truncation;
@@ -67,7 +66,6 @@ pub use append::{
     Acks, AppendContext, Applied, CompletedTransaction, MarkerContext, MarkerVerdict,
     TransactionVerification, TransactionVersion, Verdict,
 };
-#[doc(hidden)]
 pub use completeness::Evidence;
 pub use config::{Config, ConfigError, Durability};
 pub use error::Error;
@@ -76,11 +74,8 @@ pub use flow::FlowStart;
 pub use leader::{FollowerPosition, FollowerState, IsrChange, LeaderState};
 pub use lease::{Lease, LeaseVerdict, is_retry};
 pub use producers::BATCHES_REMEMBERED;
-#[doc(hidden)]
 pub use producers::resends::Unanswered;
 pub use replica::{Isolation, RecoveredLog, Replica, RoleKind, ServedBy};
-#[doc(hidden)]
 pub use reports::{DueReports, LogReporter};
-#[doc(hidden)]
 pub use truncation::{Truncation, TruncationRules};
 pub use verification::{Held, Question, Settled, Verifications};

@@ -10,7 +10,6 @@ use semel_record::BatchHeader;
 
 use crate::{Error, Replica};
 
-#[doc(hidden)]
 impl Replica {
     /// What the metadata last said.
     #[must_use]

@@ -81,13 +81,10 @@ pub struct Replica {
     pub(crate) role: Role,
     pub(crate) mirror: MirrorRole,
     /// What is in the object store.
-    #[doc(hidden)]
     pub tier: TierState,
     /// Which committed records it may give up as a follower.
-    #[doc(hidden)]
     pub truncation_rules: TruncationRules,
     /// Whether its log has all that it has acknowledged.
-    #[doc(hidden)]
     pub completeness: Completeness,
     // Positions in the log.
     pub(crate) log_start_offset: Offset,
@@ -182,7 +179,6 @@ impl Replica {
 
     /// What a leader tells a follower that begins at `log_end_offset` of the producers whose batches were deleted, or lie before the
     /// end of its damage. One that is in sync and intact knows them.
-    #[doc(hidden)]
     #[must_use]
     pub fn producers_for(
         &self,
@@ -197,7 +193,6 @@ impl Replica {
     }
 
     /// A follower takes in [those](Self::producers_for) before any batch of that flow; whether a new snapshot is due.
-    #[doc(hidden)]
     pub fn learn_producers(
         &mut self,
         leader_epoch: LeaderEpoch,
@@ -209,7 +204,6 @@ impl Replica {
 
     /// Open transactions from before `offset` may have ended without a marker, as while their topic was deleted. They take no more
     /// batches: a producer's next transaction would commit the records of an aborted one.
-    #[doc(hidden)]
     pub fn doubt_transactions_before(&mut self, offset: Offset) {
         self.doubted_before = self.doubted_before.max(offset);
     }
@@ -347,7 +341,6 @@ impl Replica {
     }
 
     /// The rows of a producer snapshot at the log's end: up to five for each producer.
-    #[doc(hidden)]
     #[must_use]
     pub fn snapshot_rows(&self) -> Vec<ProducerSnapshotEntry> {
         self.producers.snapshot()

@@ -40,7 +40,6 @@ impl Quota {
     }
 
     /// Returns bytes that were taken and not used.
-    #[doc(hidden)]
     pub fn refund(&mut self, bytes: u64) {
         self.free = self.free.saturating_add_unsigned(bytes);
     }

@@ -60,7 +60,6 @@ impl TierState {
     }
 }
 
-#[doc(hidden)]
 impl Replica {
     /// The first offset that a client can read, from the log or from the object store.
     #[must_use]

@@ -190,7 +190,6 @@ impl<W> Verifications<W> {
 
     /// For a producer that is not known here, and whose earlier batches may have gone astray: whether to have it send this one again.
     /// A client's retries begin with its first unacknowledged batch, so the lowest sequence that comes twice is its first (KAFKA-15591).
-    #[doc(hidden)]
     pub fn may_have_overtaken(&mut self, header: &BatchHeader) -> bool {
         let is_doubtful = header.base_sequence > Sequence::FIRST
             && !self.must_wait(header)

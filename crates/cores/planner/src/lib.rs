@@ -30,7 +30,6 @@
 //!
 //! Among moves that help equally the one with the least data is taken.
 
-#[doc(hidden)]
 pub mod auto;
 mod spread;
 #[cfg(test)]

@@ -172,7 +172,6 @@ impl<M: StateMachine, T> Driver<M, T> {
     }
 
     /// Whether a request would be decided, and not end with [`Busy::InFlight`].
-    #[doc(hidden)]
     #[must_use]
     pub fn has_room(&self) -> bool {
         self.in_flight.len() < self.limits.in_flight
@@ -253,7 +252,6 @@ impl<M: StateMachine, T> Driver<M, T> {
     }
 
     /// As [`handle`](Self::handle), for a decision that is none of the machine's requests, or that depends on soft state.
-    #[doc(hidden)]
     pub fn decide(
         &mut self,
         token: T,

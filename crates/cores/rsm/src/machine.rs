@@ -38,7 +38,6 @@ pub trait StateMachine: Clone {
 
     /// Whether a reply only has its caller repeat the request. It promises nothing, so a parked request gets it before the decision
     /// that wakes it is committed. The repetition can then share that decision's append.
-    #[doc(hidden)]
     fn asks_to_repeat(reply: &Self::Reply) -> bool {
         let _ = reply;
         false

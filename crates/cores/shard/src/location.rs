@@ -40,7 +40,6 @@ pub(crate) fn batch_bytes_max(image: &ClusterImage, shard: Shard) -> Option<usiz
 }
 
 /// Where a load goes on that has met damage at `offset`, if `semel.coordinator.skip.damaged` gives up that offset.
-#[doc(hidden)]
 #[must_use]
 pub fn end_of_skipped(image: &ClusterImage, shard: Shard, offset: Offset) -> Option<Offset> {
     let skipped =
@@ -85,7 +84,6 @@ impl Origin {
 ///
 /// [`Origin`] alone cannot tell: a cluster that is restored from a copy reaches the same leader epochs again, with other records. Those
 /// were `written` after the checkpoint was.
-#[doc(hidden)]
 #[must_use]
 pub fn confirms_checkpoint(batches: &[u8], position: Offset, written: Timestamp) -> bool {
     BatchHeader::parse(batches)

@@ -76,7 +76,6 @@ pub trait Role: Send + Sync + 'static {
     }
 
     /// How long the results of effects wait for a request to share their append, while nobody else waits for the log.
-    #[doc(hidden)]
     fn results_linger(&self) -> Duration {
         Duration::ZERO
     }

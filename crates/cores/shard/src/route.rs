@@ -91,7 +91,6 @@ impl Owner {
 
     /// Whether the shard was taken from this owner because it is gone or isolated, so that its responses are not worth waiting for. An
     /// owner that hands a shard over answers every request that it has.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_replaced(&self, image: &ClusterImage, shard: Shard) -> bool {
         let is_connected = |one: &Coordinator| {

@@ -324,7 +324,6 @@ impl<R: Role, T> Shard<R, T> {
     }
 
     /// The shell could not talk to the controllers for so long, which must not count as their silence.
-    #[doc(hidden)]
     pub fn was_blocked(&mut self, time: Duration) {
         self.unproven.since += time;
     }

@@ -147,7 +147,6 @@ impl Sessions {
     }
 
     /// Returns the partitions that this response must list even without records. The next response must list those that `failed`.
-    #[doc(hidden)]
     pub fn report(
         &mut self,
         member: &Member,
@@ -159,14 +158,12 @@ impl Sessions {
     }
 
     /// The number of partitions in a member's session, if it has one.
-    #[doc(hidden)]
     #[must_use]
     pub fn size_of(&self, member: &Member) -> Option<usize> {
         self.by_member.get(member).map(|session| session.partitions.len())
     }
 
     /// The partitions that `most` sessions may have together.
-    #[doc(hidden)]
     #[must_use]
     pub fn partitions_max(most: usize) -> usize {
         PARTITIONS_MAX.max(most.saturating_mul(PARTITIONS_PER_SESSION))

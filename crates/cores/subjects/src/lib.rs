@@ -1,4 +1,4 @@
-//! Internal. The schema registry's core: its state, the records of `_schemas`, and the decision on every REST request.
+//! The schema registry's core: its state, the records of `_schemas`, and the decision on every REST request.
 //!
 //! It does no I/O. A shell passes each record to [`State::apply`] and each [`Request`] to [`decide`], and appends the
 //! resulting records on the condition that the log has not grown.

@@ -22,8 +22,6 @@ use crate::{
     object, rebuild,
 };
 
-/// Operators' log filters name it.
-const LOG_TARGET: &str = "semel_broker_tiering::upload";
 /// The objects for one move of the pointer, and those of them that are uploaded at once.
 const OBJECTS_PER_STEP: usize = 32;
 const PARALLEL: usize = 4;
@@ -176,8 +174,8 @@ impl<H: UploadHost> Step<'_, H> {
             Some(_) if is_lost => {
                 let list = rebuild(&host.stored().await?, pointer)?;
                 tracing::warn!(
-                    target: LOG_TARGET,
-                    partition = self.image.topic(id.topic).map(|topic| format!("{}-{}", topic.name, id.partition)),
+                    partition =
+                        self.image.topic(id.topic).map(|topic| format!("{}-{}", topic.name, id.partition)),
                     "a list of tiered objects is missing or damaged, and is rebuilt from their names"
                 );
                 (list, pointer.start)

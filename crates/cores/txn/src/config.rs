@@ -23,7 +23,6 @@ pub struct Config {
     /// Whether late requests of older clients are told from those of the open transaction ([`crate::guard`]). Default yes.
     pub guard: bool,
     /// When each partition last had an unclean election. The role fills it in from the metadata.
-    #[doc(hidden)]
     pub unclean_elections: BTreeMap<Partition, Timestamp>,
 }
 

@@ -33,14 +33,12 @@ pub struct Deferral {
 
 impl Marker {
     /// Whether it is a deferred abort that holds up no transaction of its id.
-    #[doc(hidden)]
     #[must_use]
     pub const fn can_wait(&self) -> bool {
         self.deferral.at.is_some() && !self.commit && !self.deferral.is_awaited
     }
 
     /// As it is sent to the [`last_leaders`].
-    #[doc(hidden)]
     #[must_use]
     pub fn deferred_at(&self, at: Address) -> Self {
         Self { deferral: Deferral { at: Some(at), ..Deferral::default() }, ..self.clone() }

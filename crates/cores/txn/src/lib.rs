@@ -22,7 +22,6 @@
 
 pub mod asking;
 pub mod config;
-#[doc(hidden)]
 pub mod deferred;
 pub mod error;
 pub mod guard;
@@ -45,7 +44,6 @@ pub use config::Config;
 pub use error::Error;
 pub use guard::{Connection, Sent};
 pub use machine::{Reply, Request, Timer, Totals, Transactions, Wait};
-#[doc(hidden)]
 pub use ops::hold::DrainCommits;
 pub use ops::{
     abort::AbortTransaction,

@@ -99,10 +99,8 @@ pub enum Request {
     /// As [`Activated`](Self::Activated), also at a later time, with the settings from then on.
     Configured(Arc<Config>),
     /// A cut waits for the markers of decided commits, and may hold new ones.
-    #[doc(hidden)]
     DrainCommits(DrainCommits),
     /// The hold of this attempt at a cut ends.
-    #[doc(hidden)]
     ReleaseCommits(u64),
 }
 
@@ -155,10 +153,8 @@ pub enum Reply {
     /// COORDINATOR_LOAD_IN_PROGRESS, or CONCURRENT_TRANSACTIONS when partitions are added.
     Unproven,
     /// To [`Request::DrainCommits`]: the topics that still lack a commit marker, because they were deleted when it was due.
-    #[doc(hidden)]
     Drained(BTreeSet<TopicId>),
     /// To [`Request::ReleaseCommits`]: whether the hold lasted until now.
-    #[doc(hidden)]
     Released(bool),
 }
 
@@ -179,7 +175,6 @@ pub enum Timer {
     /// Ids may have expired.
     Expiry,
     /// The hold of this attempt at a cut lapses.
-    #[doc(hidden)]
     Hold(u64),
 }
 
@@ -315,7 +310,6 @@ impl Transactions {
     }
 
     /// The length of each transactional id.
-    #[doc(hidden)]
     pub fn id_lengths(&self) -> impl Iterator<Item = usize> {
         self.by_id.keys().map(|id| id.as_str().len())
     }

@@ -23,7 +23,6 @@ pub enum Writer {
 
 impl Writer {
     /// Whether the node that this was by `before` is fenced, gone or newly isolated `now`, so that its response is not worth waiting for.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_lost(self, before: &ClusterImage, now: &ClusterImage) -> bool {
         match self {

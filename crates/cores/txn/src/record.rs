@@ -53,7 +53,6 @@ pub enum Record {
         partitions: Vec<Partition>,
     },
     /// Where some abort markers of a decided transaction stand. Not written before all of them do.
-    #[doc(hidden)]
     AbortsPlaced(TransactionalId, Vec<(Partition, LastAbort)>),
     /// A request is parked until the transaction has ended everywhere. Not written.
     Waits(Wait),
@@ -71,7 +70,6 @@ pub enum Record {
         unproven: Arc<Unproven>,
     },
     /// Commits are held or released for a cut. Not written.
-    #[doc(hidden)]
     Hold(HoldChange),
 }
 

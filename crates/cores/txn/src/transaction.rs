@@ -235,16 +235,13 @@ pub struct Transaction {
     /// The last request of an older client that changed this, from the first end of a transaction in this epoch on.
     pub last_request: Option<Sent>,
     /// Where this epoch's last abort markers stand.
-    #[doc(hidden)]
     pub last_aborts: BTreeMap<Partition, LastAbort>,
     /// The markers that deleted topics have missed, the oldest first.
-    #[doc(hidden)]
     pub deferred: BTreeMap<Partition, Vec<Deferred>>,
 }
 
 /// Where an abort marker stands. A partition can lose it, as in an unclean election. If all transactions have one epoch, only this tells the
 /// aborted one from the next, whose commit would otherwise count for both.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LastAbort {
     /// The topic that had the partition's name.

@@ -1,4 +1,4 @@
-//! Internal. A backup in an object store: how its objects are written and read, and which may be deleted.
+//! A backup in an object store: how its objects are written and read, and which may be deleted.
 //!
 //! A cut lists each partition's batches as extents of data objects. It starts as a copy of its parent's lists, and needs no other cut
 //! to be restored. Every `bucket` here is a cluster's prefix.

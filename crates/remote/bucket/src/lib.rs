@@ -1,4 +1,4 @@
-//! Internal. One interface to S3, Google Cloud Storage, Azure Blob Storage and plain directories. Start with [`Bucket`].
+//! One interface to S3, Google Cloud Storage, Azure Blob Storage and plain directories. Start with [`Bucket`].
 //!
 //! Invariants:
 //! - every call ends in bounded time once it makes no progress, and runs on this crate's own threads;

@@ -18,7 +18,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-#[doc(hidden)]
 pub use client::{Client, ClientOptions, UploadProgress, read_body};
 use hyper::{Method, Request, StatusCode, Uri};
 pub use semel_tls::provider;
@@ -136,7 +135,6 @@ impl Endpoint {
     }
 
     /// A pool of connections to this endpoint's origin, which trusts its CAs.
-    #[doc(hidden)]
     pub async fn client(&self) -> io::Result<Client> {
         let ca_file = self.ca_file.clone();
         Client::new(&self.uri, ClientOptions::new(move || client::trusting(roots(ca_file.as_deref())?))).await

@@ -1,4 +1,4 @@
-//! Internal. A small client of the Kafka protocol, with which a mirror talks to the other cluster.
+//! A small client of the Kafka protocol, with which a mirror talks to the other cluster.
 //!
 //! It must never look into record batches, send a write twice, or put anything from a credentials file into a message.
 //!

@@ -22,7 +22,6 @@ mod mirror;
 #[cfg(feature = "internal")]
 pub mod pieces;
 #[cfg(feature = "internal")]
-#[doc(hidden)]
 pub mod recovery;
 #[cfg(feature = "internal")]
 mod tier;
@@ -103,36 +102,26 @@ mod generated {
 }
 
 /// The public package `semel.diagnosis.v1`.
-#[doc(hidden)]
 pub use generated::semel::diagnosis::v1 as diagnosis_v1;
 /// The package `semel.internal.availability.v1`, between Semel's own nodes.
 #[cfg(feature = "internal")]
-#[doc(hidden)]
 pub use generated::semel::internal::availability::v1 as availability_v1;
 /// The public package `semel.jobs.v1`.
-#[doc(hidden)]
 pub use generated::semel::jobs::v1 as jobs_v1;
 /// The public package `semel.keys.v1`, which the client does not re-export.
-#[doc(hidden)]
 pub use generated::semel::keys::v1 as keys_v1;
 /// The public package `semel.mirror.v1`.
-#[doc(hidden)]
 pub use generated::semel::mirror::v1 as mirror_v1;
 /// The public package `semel.queue.v1`.
-#[doc(hidden)]
 pub use generated::semel::queue::v1 as queue_v1;
 /// The public package `semel.reassign.v1`.
-#[doc(hidden)]
 pub use generated::semel::reassign::v1 as reassign_v1;
 /// The public package `semel.recovery.v1`, which the client does not re-export.
-#[doc(hidden)]
 pub use generated::semel::recovery::v1 as recovery_v1;
 /// The public package `semel.storage.v1`.
-#[doc(hidden)]
 pub use generated::semel::storage::v1 as storage_v1;
 pub use generated::semel::v1;
 /// The public package `semel.waves.v1`.
-#[doc(hidden)]
 pub use generated::semel::waves::v1 as waves_v1;
 
 /// Between Semel's own nodes. Like every released package, it grows only by a new package.

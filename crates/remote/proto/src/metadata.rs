@@ -475,7 +475,6 @@ pub fn topic_id(bytes: &[u8]) -> Result<TopicId, MalformedMetadata> {
 }
 
 /// A partition by its topic's id and its index. Errors: as [`topic_id`].
-#[doc(hidden)]
 pub fn partition_id(topic: &[u8], index: i32) -> Result<TopicPartition, MalformedMetadata> {
     Ok(TopicPartition { topic: topic_id(topic)?, partition: PartitionIndex(index) })
 }

@@ -1,4 +1,4 @@
-//! Internal. A client for Semel's schema registry, or any other with Confluent's REST interface.
+//! A client for Semel's schema registry, or any other with Confluent's REST interface.
 //!
 //! [`Registry`] makes the calls. [`Decoder`] and [`Encoder`] convert between records and JSON.
 //!

@@ -148,7 +148,6 @@ impl Tls {
     }
 
     /// From now on a certificate with one of these `subjects` is not replaced by one with another. Errors name the `setting`.
-    #[doc(hidden)]
     pub fn keep_subject_among(&self, setting: &'static str, subjects: Vec<String>) {
         self.accepted_subjects.get_or_init(|| (setting, subjects));
     }

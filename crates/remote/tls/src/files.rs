@@ -38,7 +38,6 @@ impl PemFile {
     }
 
     /// Reads a file's [`certificates`](Self::certificates) or [`private_key`](Self::private_key). Errors name the path.
-    #[doc(hidden)]
     pub fn load<T>(path: &Path, parse: fn(&Self, &str) -> Result<T, String>) -> io::Result<T> {
         let name = path.display().to_string();
         let file =

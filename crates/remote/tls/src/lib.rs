@@ -21,13 +21,10 @@ mod verifier;
 mod x509;
 
 pub use certificates::{Error, Settings, Speaks, Tls, provider};
-#[doc(hidden)]
 pub use client::ClientOptions;
 pub use expiry::Expiry;
 pub use files::PemFile;
 pub use inspect::{Flaw, inspect};
 pub use socket::{Socket, channel};
-#[doc(hidden)]
 pub use subject::of as certificate_subject;
-#[doc(hidden)]
 pub use verifier::{Roots, Verify, system_certificates};

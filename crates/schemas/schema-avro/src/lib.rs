@@ -1,4 +1,4 @@
-//! Internal. Avro schemas: parsing, text form, compatibility, and conversion between payloads and JSON.
+//! Avro schemas: parsing, text form, compatibility, and conversion between payloads and JSON.
 //!
 //! Apache Avro's Java library is the reference, and `tests/e2e/schemas/avro.rs` compares this crate with it.
 //! Start reading at `model`.

@@ -1,4 +1,4 @@
-//! Internal. What the schema formats have in common: the [`Format`] trait, their errors and their limits.
+//! What the schema formats have in common: the [`Format`] trait, their errors and their limits.
 //!
 //! Schemas and payloads are untrusted. No format does I/O, and each works within [`limits`] on a stack of 2 MiB.
 

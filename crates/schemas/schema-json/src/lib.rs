@@ -1,4 +1,4 @@
-//! Internal. JSON Schema, drafts 4 to 2020-12: parsing, validation and compatibility.
+//! JSON Schema, drafts 4 to 2020-12: parsing, validation and compatibility.
 //!
 //! `compile` turns a schema and its references into a `graph` of rules, which `validate` and `compat` both walk. Nothing is
 //! loaded from a file or a URL, numbers are exact, and every walk has a `budget`.

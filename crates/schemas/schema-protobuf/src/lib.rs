@@ -1,4 +1,4 @@
-//! Internal. Protobuf schemas: `.proto` text or descriptors, their compatibility, and their payloads.
+//! Protobuf schemas: `.proto` text or descriptors, their compatibility, and their payloads.
 //!
 //! `source` checks and links the files, `print` writes them as text, and `payload` reads and writes records.
 //! Records name a message by its position in the file, so no form of a schema reorders messages.

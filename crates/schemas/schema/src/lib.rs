@@ -1,4 +1,4 @@
-//! Internal. A schema of any format, and the [framing](frame) by which a record names its schema.
+//! A schema of any format, and the [framing](frame) by which a record names its schema.
 
 pub mod frame;
 mod resolver;

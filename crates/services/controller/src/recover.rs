@@ -46,7 +46,6 @@ pub fn found(data_dir: &Path, id: ControllerId, image: ClusterImage) -> Result<(
 }
 
 /// As [`found`], for one of several voters. Each must be given the same arguments apart from its directory.
-#[doc(hidden)]
 pub fn found_among(
     data_dir: &Path,
     voters: &[ControllerId],

@@ -13,7 +13,6 @@ pub fn status_of(why: Unavailable) -> Status {
 }
 
 /// One of Kafka's errors, for gRPC.
-#[doc(hidden)]
 #[must_use]
 pub fn grpc_error(code: semel_kafka_wire::ErrorCode, why: &dyn Display) -> Error {
     let code = ErrorCode::try_from(i32::from(code.code())).unwrap_or(ErrorCode::UnknownServerError);

@@ -183,7 +183,6 @@ impl<R: Role> Host<R> {
     }
 
     /// Adds the service by which a health check asks which shards are served.
-    #[doc(hidden)]
     #[must_use]
     pub fn add_probe_to(&self, server: Server) -> Server {
         let probe = ShardProbe(self.clone());
@@ -228,13 +227,11 @@ impl<R: Role> Host<R> {
     }
 
     /// Waits for the current principal's turn to look at all groups, transactions or topics.
-    #[doc(hidden)]
     pub async fn scan_permit(&self) -> Permit {
         self.inner.scans.of(principal::current()).acquire(1).await
     }
 
     /// As [`call`](Self::call), for a request that needs a [`scan_permit`](Self::scan_permit).
-    #[doc(hidden)]
     pub async fn scan(
         &self,
         shard: PartitionIndex,
@@ -320,7 +317,6 @@ impl<R: Role> Host<R> {
     }
 
     /// The same, to decide rights by. Errors: until it has caught up with this coordinator's start, as it may lack ACLs before.
-    #[doc(hidden)]
     pub fn caught_up_image(&self) -> Result<ClusterImage, Unavailable> {
         let image = self.image();
         if self.inner.joined.get().is_none() {

@@ -16,7 +16,6 @@
 //! Start with [`host`], then `worker.rs`; a role's `main.rs` is [`process::main`].
 
 pub mod carried;
-#[doc(hidden)]
 pub mod charges;
 mod checkpoint_header;
 mod checkpoints;
@@ -26,18 +25,15 @@ pub mod error;
 pub mod host;
 mod inbox;
 mod log;
-#[doc(hidden)]
 pub mod logins;
 mod membership;
 mod metrics;
 pub mod nodes;
 pub mod perform;
-#[doc(hidden)]
 pub mod principal;
 mod probe;
 pub mod process;
 pub mod settings;
-#[doc(hidden)]
 pub mod stored;
 mod worker;
 

@@ -122,7 +122,6 @@ impl Nodes {
     }
 
     /// Forgets connections to nodes that the cluster no longer has, or has fenced: there are never more than it has nodes.
-    #[doc(hidden)]
     pub fn retain(&self, image: &ClusterImage) {
         let Connections { channels, appends, broker_markers, group_markers, transactions } = &*self.0;
         let coordinators = CoordinatorKind::ALL.into_iter().flat_map(|kind| image.coordinators(kind));

@@ -33,7 +33,6 @@ impl Tenure {
     }
 
     /// Ends when the metadata has changed so that `is_so` holds.
-    #[doc(hidden)]
     pub async fn until(&self, is_so: &(dyn Fn(&ClusterImage) -> bool + Sync)) {
         if self
             .images

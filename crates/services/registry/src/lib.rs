@@ -1,4 +1,3 @@
-//! Internal.
 //! The schema registry as a service: it stores what `semel-subjects` decides in one compacted partition.
 //!
 //! A registry is a node, like a coordinator. It follows the metadata, which has the users and the ACLs. Its instances have no leader

@@ -92,7 +92,6 @@ pub trait DiskFile: fmt::Debug + Send + Sync + 'static {
     /// Starts to write the dirty pages of a range, and optionally waits for them. This makes nothing durable, but shortens the next sync.
     ///
     /// Treat an error as a failed sync, because the next sync may not report it again.
-    #[doc(hidden)]
     fn write_back(&self, range: Range<u64>, waits: bool) -> io::Result<()> {
         let _ = (range, waits);
         Ok(())
@@ -140,7 +139,6 @@ pub trait DiskFile: fmt::Debug + Send + Sync + 'static {
 
     /// As [`write_all_at`](Self::write_all_at), for bytes that the file may hold already. Where writing over them takes space, as on
     /// btrfs, it succeeds on a full disk too if the drive has them.
-    #[doc(hidden)]
     fn write_again_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.write_all_at(bytes, offset)
     }

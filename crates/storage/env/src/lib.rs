@@ -34,5 +34,4 @@ pub use disk::{DirEntry, Disk, DiskFile, Open, Space};
 pub use entropy::{Entropy, RealEntropy};
 pub use memory::{keep_freed_memory, prefetch};
 pub use real::{RealDisk, RealFile, RealLock};
-#[doc(hidden)]
 pub use reserve::Reserve;

@@ -31,7 +31,6 @@ enum Check {
 impl<D: Disk> PartitionLog<D> {
     /// Builds the active segment's index of aborted transactions again if its file is not what was written, and has those of closed
     /// segments checked at their next use. For a reader whose [`aborted_transactions`](Self::aborted_transactions) met damage.
-    #[doc(hidden)]
     pub fn repair_aborted(&mut self) -> Result<(), ReadError> {
         self.segments.cache().clear();
         let base_offset = self.segments.active.base_offset;
@@ -55,7 +54,6 @@ impl<D: Disk> PartitionLog<D> {
 
     /// The first offsets that end after `from` and cannot be served to a read_committed reader: from the start of a transaction to the lost
     /// segment in which it may have been aborted.
-    #[doc(hidden)]
     pub fn undecided_range(&self, from: Offset) -> Result<Option<OffsetRange>, ReadError> {
         if self.segments.corrupt.lock().is_empty() {
             return Ok(None);

@@ -221,10 +221,10 @@ impl<D: Disk> Active<D> {
         };
         match write_back() {
             Ok(()) => {
-                tracing::warn!(target: "semel_log::scrub", path = %path.display(), "the active segment was deleted or replaced, and is written back")
+                tracing::warn!(path = %path.display(), "the active segment was deleted or replaced, and is written back")
             }
             Err(cause) => {
-                tracing::error!(target: "semel_log::scrub", path = %path.display(), %cause, "the active segment was deleted or replaced, and cannot be written back")
+                tracing::error!(path = %path.display(), %cause, "the active segment was deleted or replaced, and cannot be written back")
             }
         }
         true

@@ -66,7 +66,6 @@ impl<D: Disk> LogDir<D> {
     }
 
     /// Keeps a partition's directory as [records that were cut off](crate::cut_off), on stable storage when this returns. Returns its path.
-    #[doc(hidden)]
     pub fn keep_partition(
         &self,
         name: &PartitionName,
@@ -206,7 +205,6 @@ impl<D: Disk> LogDir<D> {
 
     /// The partitions whose logs [can be taken back](Self::take_partition_back), strays and trashed ones, each with the name of
     /// its topic, which may be cut short. Reads the directory.
-    #[doc(hidden)]
     pub fn logs_aside(&self) -> Result<Vec<(TopicPartition, String)>, StorageError> {
         let entries = self.disk().read_dir(self.path()).doing("list", self.path())?;
         let stray = |name: &str| TrashedLog::of_stem(name.strip_suffix(STRAY)?.rsplit_once('.')?.0);

@@ -57,7 +57,7 @@ impl CorruptRanges {
             return false;
         }
         tracing::error!(
-            target: "semel_log::partition", log = %files.dir.display(), from = %range.start, to = %range.end,
+            log = %files.dir.display(), from = %range.start, to = %range.end,
             "stored batches are damaged and will not be served"
         );
         // Found again by the next read if it can't be written now.

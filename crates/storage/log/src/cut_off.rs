@@ -139,7 +139,6 @@ pub(crate) fn free_path(
 
 impl<D: Disk> LogDir<D> {
     /// The directories of records that were cut off, in order. Reads the directory.
-    #[doc(hidden)]
     pub fn truncated_logs(&self) -> Result<Vec<PathBuf>, StorageError> {
         let entries = self.disk().read_dir(self.path()).doing("list", self.path())?;
         let kept = entries.iter().filter(|entry| entry.is_dir && entry.name.ends_with(TRUNCATED));
@@ -149,13 +148,11 @@ impl<D: Disk> LogDir<D> {
     }
 
     /// Removes the records that were cut off before `time`. Reads the directory.
-    #[doc(hidden)]
     pub fn remove_truncated_before(&self, time: Timestamp) -> Result<(), StorageError> {
         self.remove_truncated(|_, cut_at| cut_at < time)
     }
 
     /// Removes the records that were cut off, if they are due by their topic and the time of the cut. Reads the directory.
-    #[doc(hidden)]
     pub fn remove_truncated(&self, is_due: impl Fn(TopicId, Timestamp) -> bool) -> Result<(), StorageError> {
         let parse = |name: &str| {
             let mut parts = name.strip_suffix(TRUNCATED)?.rsplit('.');

@@ -91,7 +91,6 @@ impl<D: Disk> DigestCheck<D> {
     }
 
     /// The batches that it covers, read once, if they pass and their checksums are right. In the log's tail, those are the slice's.
-    #[doc(hidden)]
     #[must_use]
     pub fn load(&self) -> Option<Bytes> {
         let (start, end) = self.bounds?;
@@ -119,13 +118,11 @@ impl<D: Disk> DigestCheck<D> {
 
 impl<D: Disk> PartitionLog<D> {
     /// Whether compaction may have left gaps around a slice, so that only its [digest](Self::digest_check) shows a damaged offset.
-    #[doc(hidden)]
     pub fn is_compacted(&self, slice: &Slice<D>) -> bool {
         self.config.cleanup_policy.compact && slice.start_offset < self.segments.active.base_offset
     }
 
     /// The check of a slice that a [`read`](Self::read) has just returned; `None` if its segment has no digest.
-    #[doc(hidden)]
     pub fn digest_check(&self, slice: &Slice<D>) -> Option<DigestCheck<D>> {
         if let bounds @ Some(_) = self.segments.active.tail.digests_of(slice) {
             return Some(DigestCheck {

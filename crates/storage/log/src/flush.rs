@@ -105,7 +105,6 @@ impl<D: Disk> FlushTicket<D> {
     /// Calls that write the active segment ahead of its sync. Each waits for `step_bytes`; without that, a single call starts all writes.
     ///
     /// An error of one counts as an error of [`sync`](Self::sync), and no sync of the log may run beside one.
-    #[doc(hidden)]
     pub fn write_back_steps(
         &self,
         step_bytes: Option<u64>,

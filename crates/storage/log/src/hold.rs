@@ -53,7 +53,6 @@ impl<D: Disk> LogHold<D> {
     }
 }
 
-#[doc(hidden)]
 impl<D: Disk> PartitionLog<D> {
     /// Holds the batches from the one with `from` on, until the result is dropped. A log has one hold: this one voids any other.
     ///

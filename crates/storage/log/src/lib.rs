@@ -108,40 +108,32 @@ pub use checkpoint::Offsets;
 pub use cleaner::{CleanError, CleanPlan, CleanRequest, CleanStats, Cleaned};
 pub use config::{CleanupPolicy, Config, ConfigError};
 pub use copy_state::CopyState;
-#[doc(hidden)]
 pub use digests::DigestCheck;
 pub use epochs::EpochEntry;
 pub use error::{AppendError, Reach, ReadError, StorageError};
 pub use flush::FlushTicket;
-#[doc(hidden)]
 pub use hold::{HeldSlice, LogHold};
 pub use journal::{Journal, JournalTicket, Replayed, Routing};
-#[doc(hidden)]
 pub use log_dir::NotedEnd;
 pub use log_dir::{
     DirectoryId, Identity, LogDir, LogDirError, METADATA_CHECKPOINT, MetaProperties, Opened, PartitionDir,
     pick,
 };
 pub use lookup::TimestampOffset;
-#[doc(hidden)]
 pub use manifest::{ListedLog, ListedLogs};
 pub use names::PartitionName;
 pub use partition::{PartitionLog, ProducersNow};
 pub use producers::ProducersAt;
 pub use read::Slice;
-#[doc(hidden)]
 pub use recover::OpenOptions;
 pub use recover::{Known, Recovery};
 pub use relocate::{Relocation, Segments, SwitchError, finish_relocations};
-#[doc(hidden)]
 pub use retention::RetentionLimits;
 pub use retention::{Deleted, Expired, RetentionError};
 pub use scrub::Scrub;
 pub use seal::short_segments;
-#[doc(hidden)]
 pub use snapshot::{decode as decode_snapshot, encode as encode_snapshot};
 pub use truncate::TruncateError;
-#[doc(hidden)]
 pub use truncate::{StartOverOptions, TruncateOptions};
 pub use txn_index::AbortedTransaction;
 

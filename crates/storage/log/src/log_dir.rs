@@ -47,7 +47,6 @@ pub struct DirectoryId([u8; 16]);
 
 impl DirectoryId {
     /// Stands for the id of a directory that has none: Kafka introduced directory ids in 3.7.
-    #[doc(hidden)]
     pub const UNASSIGNED: Self = Self([0; 16]);
 
     /// From sixteen random bytes.

@@ -78,7 +78,6 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     /// The first stored record, if no record has a timestamp.
-    #[doc(hidden)]
     pub fn first_if_no_timestamps(&self) -> Result<Option<TimestampOffset>, ReadError> {
         for base in self.segments.bases() {
             if self.segments.segment_max(base)?.timestamp >= Timestamp(0) {

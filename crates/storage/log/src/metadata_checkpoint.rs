@@ -19,7 +19,6 @@ pub(crate) const RETENTION: &str = "semel-retention";
 
 impl<D: Disk> LogDir<D> {
     /// Writes [`RETENTION`] in one step, unless it has this text.
-    #[doc(hidden)]
     pub fn write_retention(&self, text: &str) -> Result<(), StorageError> {
         if self.retention().as_deref() == Some(text) {
             return Ok(());
@@ -28,14 +27,12 @@ impl<D: Disk> LogDir<D> {
     }
 
     /// What [`write_retention`](Self::write_retention) wrote; `None` if the file is missing or damaged.
-    #[doc(hidden)]
     #[must_use]
     pub fn retention(&self) -> Option<String> {
         checkpoint::read_checked(self.disk(), &self.path().join(RETENTION))
     }
 
     /// Writes [`METADATA_CHECKPOINT`] in one step, unless it has these numbers. The last must be the metadata index.
-    #[doc(hidden)]
     pub fn write_metadata_seen(&self, numbers: &[u64]) -> Result<(), StorageError> {
         if self.metadata_seen().as_deref() == Some(numbers) {
             return Ok(());
@@ -46,7 +43,6 @@ impl<D: Disk> LogDir<D> {
     }
 
     /// What [`write_metadata_seen`](Self::write_metadata_seen) wrote; `None` if the file is missing or damaged.
-    #[doc(hidden)]
     #[must_use]
     pub fn metadata_seen(&self) -> Option<Vec<u64>> {
         read(self.disk(), self.path())

@@ -237,7 +237,6 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     /// Has the log seal its files from now on, also after later starts: for a cluster that no earlier release can join any more.
-    #[doc(hidden)]
     pub fn enable_seals(&mut self) {
         if !std::mem::replace(&mut self.segments.seals.is_enabled, true) {
             self.segments.snapshots.is_sealed = true;

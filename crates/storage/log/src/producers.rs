@@ -121,14 +121,12 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     /// Whether the log has lost what it knew of the producers of deleted batches.
-    #[doc(hidden)]
     #[must_use]
     pub const fn has_lost_producers(&self) -> bool {
         self.segments.snapshots.are_lost
     }
 
     /// Ends [that](Self::has_lost_producers): no other replica has more to tell.
-    #[doc(hidden)]
     pub const fn forget_lost_producers(&mut self) {
         self.segments.snapshots.are_lost = false;
     }

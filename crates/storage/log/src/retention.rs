@@ -103,7 +103,6 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     /// The size of the batches from the one at `offset` on. A damaged segment counts as a whole.
-    #[doc(hidden)]
     #[must_use]
     pub fn bytes_from(&self, offset: Offset) -> u64 {
         if offset >= self.log_end_offset() {
@@ -124,7 +123,6 @@ impl<D: Disk> PartitionLog<D> {
     ///
     /// A segment is as old as its largest timestamp says; if that lies in the future, as old as its file, so that one
     /// record with a wrong clock does not keep a log for ever (KAFKA-20609).
-    #[doc(hidden)]
     pub fn expired_by(
         &self,
         now: Timestamp,
@@ -166,7 +164,6 @@ impl<D: Disk> PartitionLog<D> {
 
     /// Moves the log's start to `bound` if only the records behind that keep their segment from expiring; whether it moved. For a
     /// leader whose followers may need the space before they can copy those.
-    #[doc(hidden)]
     pub fn expire_before(&mut self, now: Timestamp, bound: Offset) -> Result<bool, RetentionError> {
         let expired = self.expired_by(now, self.log_end_offset(), RetentionLimits::of(&self.config))?;
         let last = expired
@@ -242,7 +239,6 @@ impl<D: Disk> PartitionLog<D> {
 
     /// [Retention](Self::enforce_retention) for a full disk: files are removed without their delay, and the active segment goes too
     /// if all its records were deleted.
-    #[doc(hidden)]
     pub fn free_space(
         &mut self,
         now: Timestamp,

@@ -410,7 +410,6 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     /// The check of the batches that a [`read`](Self::read) has just given.
-    #[doc(hidden)]
     pub fn scrub_slice(&self, slice: &Slice<D>) -> Scrub<D> {
         let closed = self.segments.closed.range(..=slice.start_offset).next_back().map(|(base, _)| *base);
         let segment = closed
@@ -430,7 +429,6 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     /// Whether a slice's file was overwritten by another log's, which its [check](Self::scrub_slice) then finds. Costs one small read.
-    #[doc(hidden)]
     pub fn is_overwritten(&self, slice: &Slice<D>) -> bool {
         head_of_slice(&self.segments, slice).is_some_and(|(crc, _)| is_foreign(&*slice.file, crc))
     }
@@ -451,7 +449,6 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     /// After a failed digest check and a scrub that found nothing new. Where known damage is the cause, later reads do not repeat both.
-    #[doc(hidden)]
     pub fn accept_mismatch(&mut self, scrub: &Scrub<D>) {
         let Some(whole) = scrub.whole.as_ref().filter(|_| scrub.still_holds(&self.segments)) else { return };
         let Some(explained) = whole.explained.get() else { return };
@@ -471,7 +468,6 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     /// After a run that found a segment intact: makes its indexes and its seal agree with its batches.
-    #[doc(hidden)]
     pub fn repair_indexes(&mut self, scrub: &Scrub<D>) -> Result<(), ReadError> {
         let found = scrub.found.lock().unwrap_or_else(PoisonError::into_inner).take();
         let (Some(derived), Some(whole), Some(file)) = (found, &scrub.whole, &scrub.file) else {
@@ -493,7 +489,6 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     /// Writes the leader epochs and a snapshot of the producers' table again, if a start could not use those that are there.
-    #[doc(hidden)]
     pub fn repair_state(
         &mut self,
         producers: &dyn Fn() -> Vec<ProducerSnapshotEntry>,
@@ -516,7 +511,6 @@ impl<D: Disk> PartitionLog<D> {
 
     /// If the active segment was deleted or replaced while it is open, appends go to a file without a name. This writes it back, and
     /// returns true: then the log has [failed](Self::has_failed), and must be opened again.
-    #[doc(hidden)]
     pub fn rescue_unlinked(&mut self) -> bool {
         let was_unlinked = self.segments.active.write_back_if_unlinked(&self.files);
         if was_unlinked {

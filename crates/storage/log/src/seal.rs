@@ -185,7 +185,6 @@ impl Seals {
 }
 
 /// The base offsets of the segments that are missing or end early, by the seals among a directory's files and their sizes.
-#[doc(hidden)]
 #[must_use]
 pub fn short_segments(files: &BTreeMap<String, u64>) -> BTreeSet<Offset> {
     let sizes: BTreeMap<_, _> =

@@ -192,7 +192,7 @@ impl<D: Disk> LogSegments<D> {
         // If the digest is not known, no contents can be confirmed.
         let batches = Some(self.active_digest().unwrap_or_default());
         if let Err(error) = self.seal(Seal { batches, ..self.active_seal() }) {
-            tracing::warn!(target: "semel_log::digests", %error, "cannot seal a damaged segment");
+            tracing::warn!(%error, "cannot seal a damaged segment");
         }
         self.note_corrupt(range);
     }

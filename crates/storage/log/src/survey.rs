@@ -15,7 +15,6 @@ use semel_env::{Disk, DiskFile, Open};
 use semel_model::{CoordinatorEpoch, EpochEnd, LeaderEpoch, MetadataIndex, Offset, ProducerId};
 use semel_record::{BatchHeader, ControlRecord};
 
-#[doc(hidden)]
 pub use self::{
     extent::{Extent, KafkaCheckpoints},
     repairs::Repairs,
@@ -39,22 +38,18 @@ use crate::{
 pub const KAFKA_METADATA: &str = "__cluster_metadata-0";
 
 /// A file in the target of an import, from before its first directory is created until its last is complete.
-#[doc(hidden)]
 pub const IMPORT_UNFINISHED: &str = "import.unfinished";
 
 /// A file in each directory that `semel backup restore` is writing. A mount point cannot be filled under another name.
-#[doc(hidden)]
 pub const RESTORE_UNFINISHED: &str = "restore.unfinished";
 
 /// The name of `dir` while an import fills it.
-#[doc(hidden)]
 #[must_use]
 pub fn partial(dir: &Path) -> PathBuf {
     dir.with_added_extension("partial")
 }
 
 /// Errors: the log directory `dir` belongs to an import or a restore that has not finished, so a broker would start without the data.
-#[doc(hidden)]
 pub fn check_import_finished<D: Disk>(disk: &D, dir: &Path) -> Result<(), StorageError> {
     if disk.file_len(&dir.join(RESTORE_UNFINISHED)).is_ok() {
         let why = "a restore has not finished: if it is no longer running, run `semel backup restore` again";
@@ -152,14 +147,12 @@ impl Survey {
     }
 
     /// Whether a broker in ZooKeeper mode created it. The cluster may have been migrated to KRaft since.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_from_zookeeper<D: Disk>(&self, disk: &D) -> bool {
         matches!(checkpoint::read_text(disk, &self.path.join(META)), Ok(Some(text)) if MetaProperties::is_version_0(&text))
     }
 
     /// Errors: the start offsets of its logs are lost.
-    #[doc(hidden)]
     pub fn check_log_starts<D: Disk>(&self, disk: &D) -> Result<(), StorageError> {
         if self.partitions.is_empty() || !self.listed(disk).is_empty() {
             return Ok(());
@@ -174,14 +167,12 @@ impl Survey {
     }
 
     /// Whether a crash has left a journal, without which its segments may be incomplete.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_journal<D: Disk>(&self, disk: &D) -> bool {
         journal::FILES.iter().any(|name| disk.file_len(&self.path.join(name)).is_ok())
     }
 
     /// The logs in its manifest, if it has one that Kafka has not left behind.
-    #[doc(hidden)]
     #[must_use]
     pub fn listed<D: Disk>(&self, disk: &D) -> crate::manifest::ListedLogs {
         let manifest =
@@ -190,7 +181,6 @@ impl Survey {
     }
 
     /// As [`LogDir::retention`](crate::LogDir::retention).
-    #[doc(hidden)]
     #[must_use]
     pub fn retention<D: Disk>(&self, disk: &D) -> Option<String> {
         checkpoint::read_checked(disk, &self.path.join(crate::metadata_checkpoint::RETENTION))
@@ -357,7 +347,6 @@ impl Tail {
 /// Reads every batch header of the log in `dir`. In ZooKeeper mode, a topic's message format could change anywhere in a segment.
 ///
 /// Errors: it has messages of the formats before Kafka 0.11.
-#[doc(hidden)]
 pub fn check_message_formats<D: Disk>(disk: &D, dir: &Path) -> Result<(), StorageError> {
     for (_, path) in segments(disk, dir)? {
         let file = disk.open(&path, Open::Read).doing("open", &path)?;

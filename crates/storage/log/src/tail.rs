@@ -81,7 +81,6 @@ impl<D: Disk> PartitionLog<D> {
     /// What [`read`](Self::read) would return, and the number of its batches, if they are among the last ones appended.
     ///
     /// It reads nothing, so the slice must pass its [`digest_check`](Self::digest_check). If not, `read` finds out why.
-    #[doc(hidden)]
     pub fn find_in_tail(
         &self,
         offset: Offset,
@@ -111,7 +110,6 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     /// Forgets the places of the batches that were appended before the previous call. To be called every few seconds.
-    #[doc(hidden)]
     pub fn trim_tail(&mut self) {
         let Tail { batches, new } = &mut self.segments.active.tail;
         let kept = std::mem::take(new).max(BATCHES_MIN);
@@ -120,7 +118,6 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     /// Whether `bytes` have the headers that this log recently appended from `offset` on. Then they are not another log's.
-    #[doc(hidden)]
     pub fn has_appended(&self, offset: Offset, mut bytes: &[u8]) -> bool {
         for batch in self.segments.active.tail.starting_at(offset) {
             match bytes.get(batch.size as usize..) {

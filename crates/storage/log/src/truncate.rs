@@ -64,7 +64,6 @@ impl<D: Disk> PartitionLog<D> {
     /// again by the caller. The cut is on stable storage when this returns: a follower must not find again after a
     /// crash what its leader told it to drop.
     /// Errors: [`TruncateError`]; on a disk error the log refuses everything from then on.
-    #[doc(hidden)]
     pub fn truncate(
         &mut self,
         offset: Offset,
@@ -92,7 +91,6 @@ impl<D: Disk> PartitionLog<D> {
 
     /// Empties the log, and returns the directory with its records. The segments are only renamed, so they may be damaged and take no
     /// more room.
-    #[doc(hidden)]
     pub fn keep_all(&mut self, now: Timestamp) -> Result<Option<PathBuf>, TruncateError> {
         let start = self.log_start_offset;
         if start >= self.log_end_offset() {
@@ -106,7 +104,6 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     /// The lowest end that the log was cut to since a checkpoint may have been written.
-    #[doc(hidden)]
     #[must_use]
     pub fn truncated_to(&self) -> Option<Offset> {
         self.truncation.0.map(|truncated| truncated.end_offset)
@@ -186,7 +183,6 @@ impl<D: Disk> PartitionLog<D> {
 
     /// Drops everything and goes on at `offset`: a follower whose log its leader no longer has (KIP-101), or one that
     /// must start from a later point. Durable when it returns.
-    #[doc(hidden)]
     pub fn start_over(
         &mut self,
         offset: Offset,

@@ -119,7 +119,6 @@ impl<D: Disk> RaftStore<D> {
     /// `may_be_short` accepts a file that has lost its end, for a recovery. It counts as short until the next write.
     ///
     /// Errors: [`Error::Io`], also if there is none; [`Error::Damaged`]; [`Error::Version`].
-    #[doc(hidden)]
     pub fn open_with(disk: D, dir: &Path, may_be_short: bool) -> Result<Self, Error> {
         let path = dir.join(FILE_NAME);
         let bytes = disk.read(&path, u64::MAX).map_err(failed("read", &path))?;
@@ -162,7 +161,6 @@ impl<D: Disk> RaftStore<D> {
     /// gone. Returns whether that completed a pass over the file.
     ///
     /// Errors: [`Error::Io`] if the file cannot be written anew; [`Error::Failed`].
-    #[doc(hidden)]
     pub fn scrub(&mut self) -> Result<bool, Error> {
         if self.has_failed {
             return Err(Error::Failed);

@@ -54,14 +54,12 @@ impl Checkpoints {
     }
 
     /// Adds a log that is open, with the id by which a start notices that the log is missing.
-    #[doc(hidden)]
     pub fn add_replica<D: Disk>(&mut self, name: &PartitionName, topic_id: TopicId, store: &Store<D>) {
         self.add_closed(name, &ClosedLog { topic_id: Some(topic_id), ..store.after_failure() });
     }
 
     /// Puts logs that were just opened into the manifest, before they take a role: the loss of one that has acknowledged a record
     /// must be noticed.
-    #[doc(hidden)]
     pub fn write_opened<D: Disk>(self, dir: &LogDir<D>, written: &mut Self) -> Result<(), StorageError> {
         written.listed.extend(self.listed.clone());
         dir.update_manifest(|logs| {

@@ -25,7 +25,6 @@ pub struct ClosedLog {
     /// Everything below was compacted.
     pub cleaned_to: Offset,
     /// The evidence of what it has acknowledged.
-    #[doc(hidden)]
     pub history: History,
 }
 
@@ -109,7 +108,6 @@ impl ClosedLog {
     }
 
     /// In place of a log that the metadata counts on, and of which there is no trace.
-    #[doc(hidden)]
     pub const LOST: Self = Self {
         history: History {
             completeness: Completeness::Incomplete { high_watermark: Offset::ZERO, tip: None },
@@ -160,7 +158,6 @@ impl ClosedLog {
     }
 
     /// Whether this copy of a log is used rather than an `other` in another directory, as after a disk was not mounted for a while.
-    #[doc(hidden)]
     #[must_use]
     pub fn supersedes(&self, other: &Self) -> bool {
         let rank = |Self { history, .. }: &Self| {
@@ -171,7 +168,6 @@ impl ClosedLog {
     }
 
     /// Whether it only stood in for a log that was missing.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_placeholder(&self) -> bool {
         let is_empty = self.history.tip.is_some_and(|tip| tip.end_offset <= self.known.log_start_offset);
@@ -199,7 +195,6 @@ impl ClosedLog {
     }
 
     /// What has to be remembered of it while it is set aside.
-    #[doc(hidden)]
     #[must_use]
     pub fn end_to_note(&self) -> NotedEnd {
         match self.history.completeness {
@@ -211,7 +206,6 @@ impl ClosedLog {
     }
 
     /// A log that the manifest does not list, with what was noted when it was set aside.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_noted(mut self, end: Option<NotedEnd>) -> Self {
         match end {

@@ -109,10 +109,8 @@ pub struct Ending {
     /// The leadership of the partition that the marker was sent to, if that is told.
     pub leader_epoch: Option<LeaderEpoch>,
     /// Behind the last abort marker of this producer epoch here, if its coordinator says so.
-    #[doc(hidden)]
     pub last_abort: Option<EpochEnd>,
     /// For a marker that the topic missed while it was deleted: the last leader epoch before that. It ends no later transaction.
-    #[doc(hidden)]
     pub deleted_in: Option<LeaderEpoch>,
 }
 

@@ -41,7 +41,6 @@ impl DeleteRecordsError {
 
 impl<D: Disk> Store<D> {
     /// The offset below which [`delete_records`](Self::delete_records) would delete.
-    #[doc(hidden)]
     pub fn check_delete_records(&mut self, before: Offset) -> Result<Offset, DeleteRecordsError> {
         self.replica.validate_fetch_epoch(None, ServedBy::Leader)?;
         self.enforce_invariants()?;

@@ -23,7 +23,6 @@ impl<D: Disk> Store<D> {
     /// What the leader of `leader_epoch` answers to a follower that begins to follow from `tip`. An unnamed one counts as in sync.
     ///
     /// Errors: those of a leader's epoch check.
-    #[doc(hidden)]
     pub fn start_flow(
         &self,
         follower: Option<BrokerId>,
@@ -63,7 +62,6 @@ impl<D: Disk> Store<D> {
     }
 
     /// As [`feed`](Self::feed). With `tries_tail`, the caller has to check the slice: see [`semel_log::PartitionLog::find_in_tail`].
-    #[doc(hidden)]
     pub fn find_for_follower(
         &mut self,
         leader_epoch: LeaderEpoch,

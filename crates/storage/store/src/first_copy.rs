@@ -73,7 +73,6 @@ impl<D: Disk> Store<D> {
     }
 
     /// Whether the leader's `batches` show that this log is to be [copied again](Self::copy_again).
-    #[doc(hidden)]
     #[must_use]
     pub fn is_outdated_by(&self, mut batches: &[u8]) -> bool {
         let Some(restore) = self.replica.truncation_rules.precedes_restore else { return false };
@@ -93,7 +92,6 @@ impl<D: Disk> Store<D> {
     }
 
     /// Sets the log aside, and begins a first copy. Durable when it returns.
-    #[doc(hidden)]
     pub fn copy_again(&mut self, now: Timestamp) -> Result<(), FollowError> {
         self.log.keep_all(now)?;
         self.restart_at(self.log.log_start_offset(), now)?;

@@ -55,7 +55,6 @@ pub enum FollowError {
     #[error("the leader's idempotency keys are incomplete")]
     KeysIncomplete,
     /// The leader lacks records that may be committed, and no recorded decision gives them up.
-    #[doc(hidden)]
     #[error("the leader lacks offsets {} to {}, which may be committed", .0.truncate_to, .0.log_end_offset.plus(-1))]
     Objected(Objection),
 }

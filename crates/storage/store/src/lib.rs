@@ -35,7 +35,6 @@ mod once;
 pub mod produced;
 pub mod read;
 mod recovery;
-#[doc(hidden)]
 pub mod scheduler;
 #[cfg(test)]
 mod testing;
@@ -54,7 +53,6 @@ use semel_partition::{Applied, Config, RecoveredLog, Replica, acks::WaitError};
 use semel_record::ControlRecord;
 
 pub use checkpoints::Checkpoints;
-#[doc(hidden)]
 pub use closed::History;
 pub use closed::{ClosedLog, OpenError, Opening};
 pub use coordinated::{Coordinated, Ending, Refusal, ToWrite};

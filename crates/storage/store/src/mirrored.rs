@@ -13,7 +13,6 @@ use crate::{
 impl<D: Disk> Store<D> {
     /// Appends verified batches that continue the log without a gap, while the mirror is in `phase`. After an error the log may hold
     /// some of them.
-    #[doc(hidden)]
     pub fn append_mirrored<E: From<Refusal>>(
         &mut self,
         (leader_epoch, phase): (LeaderEpoch, Phase),

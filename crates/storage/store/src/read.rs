@@ -29,7 +29,6 @@ pub struct ReadSpec {
 
 impl ReadSpec {
     /// A read of at least one batch from the leader, in any leader epoch and without a read index.
-    #[doc(hidden)]
     #[must_use]
     pub const fn new(offset: Offset, max_bytes: u32, isolation: Isolation) -> Self {
         let (leader_epoch, served_by) = (None, ServedBy::Leader);
@@ -70,7 +69,6 @@ pub enum FetchError {
     #[error(transparent)]
     ReplicatedLog(ReadError),
     /// The shell has to read it from the object store.
-    #[doc(hidden)]
     #[error("offset {0} is in the object store")]
     Tiered(Offset),
 }
@@ -106,7 +104,6 @@ impl<D: Disk> Store<D> {
     /// Finds what a reader may see at an offset, and the number of the slice's batches if it comes from the log's tail.
     ///
     /// With `tries_tail`, the caller has to check the slice: see [`semel_log::PartitionLog::find_in_tail`].
-    #[doc(hidden)]
     pub fn find(&mut self, spec: &ReadSpec, tries_tail: bool) -> Result<(Read<D>, Option<u32>), FetchError> {
         self.replica.validate_fetch_epoch(spec.leader_epoch, spec.served_by)?;
         self.enforce_invariants()?;

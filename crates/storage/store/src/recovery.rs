@@ -15,7 +15,6 @@ impl<D: Disk> Store<D> {
     /// partition has no leader.
     ///
     /// `is_untold`: the controllers have yet to hear that the log has failed or lost records.
-    #[doc(hidden)]
     pub fn follow_recovery(
         &mut self,
         id: TopicPartition,
@@ -51,7 +50,6 @@ impl<D: Disk> Store<D> {
     }
 
     /// Whether a replica that is removed in `leader_epoch` may have records that an election has given up, also one that it never heard of.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_uncompared(&self, leader_epoch: LeaderEpoch) -> bool {
         let last_epoch = self.tip().leader_epoch;
@@ -60,7 +58,6 @@ impl<D: Disk> Store<D> {
     }
 
     /// An election that gives up records may give up markers too, and a deleted topic gets none. A replica must know that before it leads.
-    #[doc(hidden)]
     pub fn note_lost_markers(&mut self, id: TopicPartition, image: &ClusterImage) {
         let Some(recovery) = image.recovery(id) else { return };
         let start_of = |epoch: LeaderEpoch| {

@@ -10,7 +10,6 @@ use semel_record::{BatchBuilder, BatchHeader};
 
 use crate::{FollowError, Store, read::FetchError};
 
-#[doc(hidden)]
 impl<D: Disk> Store<D> {
     /// Takes the pointer from `image`.
     pub fn follow_tier(&mut self, id: TopicPartition, image: &ClusterImage) {

@@ -15,7 +15,6 @@ use crate::{
 
 /// The arguments of `semel auto-reassign`.
 #[derive(Args, Debug)]
-#[doc(hidden)]
 pub struct AutoReassignArgs {
     #[command(subcommand)]
     command: Command,

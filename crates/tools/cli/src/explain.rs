@@ -43,7 +43,6 @@ pub enum ExplainCommand {
 }
 
 /// `semel explain` with all its subcommands. [`ExplainCommand`] cannot grow, because programs may match all its variants.
-#[doc(hidden)]
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum AnyExplain {
@@ -51,7 +50,6 @@ pub enum AnyExplain {
     Queue(QueueArgs),
 }
 
-#[doc(hidden)]
 #[derive(Args, Debug)]
 pub struct QueueArgs {
     /// The queue's name

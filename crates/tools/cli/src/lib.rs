@@ -89,7 +89,6 @@ use semel_client::{Cluster, Config, Connector, Tls, TlsSettings};
 
 pub use acl::{AclCommand, AclResources, ExplainArgs, GrantArgs};
 pub use apply::ApplyArgs;
-#[doc(hidden)]
 pub use auto_reassign::AutoReassignArgs;
 pub use bench::BenchCommand;
 pub use cluster::ClusterCommand;
@@ -104,19 +103,16 @@ pub use explain::{ExplainCommand, ExplainThresholds};
 use failure::Failure;
 pub use group::GroupCommand;
 pub use health::HealthArgs;
-#[doc(hidden)]
 pub use mirror::MirrorArgs;
 pub use moves::Pace;
 pub use options::{Options, parse, refine};
 use output::Io;
 pub use produce::ProduceArgs;
 pub use profile::ProfileCommand;
-#[doc(hidden)]
 pub use queue::QueueArgs;
 pub use quota::{QuotaCommand, QuotaEntity};
 pub use reassign::ReassignArgs;
 pub use scale::{MakeWayArgs, SettleArgs, Size};
-#[doc(hidden)]
 pub use schema::SchemaArgs;
 pub use time::parse_time;
 pub use topic::TopicCommand;
@@ -244,7 +240,6 @@ pub enum Command {
 }
 
 /// All subcommands. [`Command`] cannot grow, because programs may match all its variants.
-#[doc(hidden)]
 #[derive(Subcommand, Debug)]
 #[command(mut_subcommands(explain::with_queue))]
 #[non_exhaustive]
@@ -287,7 +282,6 @@ pub fn command() -> clap::Command {
 /// Does what `command` says with the process's own standard streams.
 ///
 /// Returns 0, or 1 after the reason was printed to standard error.
-#[doc(hidden)]
 pub fn run_any(
     command: AnyCommand,
     global: Global,
@@ -316,7 +310,6 @@ pub fn endpoints(
 }
 
 /// For a binary's own commands: a connection by the flags and the profile. The error is text for the user.
-#[doc(hidden)]
 pub fn connect(
     mut global: Global,
     options: &Options,

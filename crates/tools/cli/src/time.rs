@@ -68,7 +68,6 @@ pub(crate) fn parse(text: &str) -> Option<ParsedTime> {
 }
 
 /// Reads a time for a command of the binary.
-#[doc(hidden)]
 #[must_use]
 pub fn parse_time(text: &str) -> Option<Timestamp> {
     parse(text).map(|parsed| parsed.time)

@@ -69,7 +69,6 @@ enum Method {
 
 impl Arguments {
     /// Checks the flags and binds the console's address.
-    #[doc(hidden)]
     pub async fn bind(mut self, upstream: Upstream) -> Result<Console, StartError> {
         let options = std::mem::take(&mut self.provider);
         let registry = std::mem::take(&mut self.registry);

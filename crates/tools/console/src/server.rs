@@ -92,7 +92,6 @@ impl Console {
     }
 
     /// Uses the cluster's own schema registry, under each user's login.
-    #[doc(hidden)]
     pub fn with_registry(mut self, url: &str) -> Result<Self, StartError> {
         let options = RegistryOptions::of_cluster(url);
         self.shared.registry = options.open(self.cluster_tls.clone(), self.shows_certificate)?;

@@ -20,7 +20,6 @@ pub struct Explanation {
 }
 
 /// The explanation of a work queue. It is no [`Explanation`], because [`Kind`] cannot grow; its JSON is the same.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "kind", rename = "queue")]
 #[non_exhaustive]

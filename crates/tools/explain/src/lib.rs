@@ -18,7 +18,6 @@ mod evidence;
 mod finding;
 mod gather;
 mod lag;
-#[doc(hidden)]
 pub mod mirror;
 mod words;
 
@@ -26,10 +25,8 @@ use std::time::Duration;
 
 use semel_client::Cluster;
 
-#[doc(hidden)]
 pub use addresses::address_notes;
 pub use command::quoted;
-#[doc(hidden)]
 pub use finding::QueueExplanation;
 pub use finding::{Cause, Explanation, Finding, Kind, Severity};
 pub use lag::{Lag, lag};
@@ -85,7 +82,6 @@ pub async fn transaction(cluster: &Cluster, name: &str, options: &Options) -> Re
 }
 
 /// Explains a work queue; `None` if there is none with this name. Needs DESCRIBE on the group of that name.
-#[doc(hidden)]
 pub async fn queue(
     cluster: &Cluster,
     name: &str,

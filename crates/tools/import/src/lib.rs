@@ -18,7 +18,6 @@ mod kraft_copies;
 mod missing;
 mod old_settings;
 mod plan;
-#[doc(hidden)]
 pub mod read;
 mod rebuild;
 mod repeated;

@@ -1,4 +1,4 @@
-//! Internal. `semel backup`: lists and verifies the cuts in an object store, and turns one into the directories of a new cluster, or
+//! `semel backup`: lists and verifies the cuts in an object store, and turns one into the directories of a new cluster, or
 //! into a [`topic`] of a running one.
 //!
 //! Invariants:

@@ -15,7 +15,6 @@ use serde_json::{Map, Value};
 
 use self::keys::Algorithm;
 pub use self::keys::{InvalidKeySet, KeySet};
-#[doc(hidden)]
 pub use self::rules::ClaimRules;
 use crate::Bearer;
 
@@ -83,7 +82,6 @@ pub enum InvalidToken {
 
 impl Validator {
     /// Verifies a token at `now`, by the issuer's keys as far as they are known. Takes up to a millisecond for each key that is tried.
-    #[doc(hidden)]
     pub fn validate(
         &self,
         rules: &ClaimRules,

@@ -20,7 +20,6 @@ const WITHIN: Duration = Duration::from_secs(15);
 pub(super) type BeforeDeletion =
     Box<dyn Fn(Arc<str>, Vec<TopicName>) -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
 
-#[doc(hidden)]
 impl Admin {
     /// Sets what precedes the deletion of read-only copies. Only the first call counts.
     pub fn before_deleting_copies(&self, prepare: BeforeDeletion) {

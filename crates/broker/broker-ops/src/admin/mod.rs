@@ -36,7 +36,6 @@ const FORWARDED_MAX: usize = 32;
 /// Changes topics, settings and the cluster.
 pub struct Admin {
     /// Automatic repair and balancing.
-    #[doc(hidden)]
     pub auto_reassign: Arc<AutoReassign>,
     membership: Arc<Membership>,
     access: Arc<Access>,

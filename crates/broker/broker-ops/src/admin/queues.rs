@@ -43,7 +43,6 @@ pub enum QueueChange {
     Alter,
 }
 
-#[doc(hidden)]
 impl Admin {
     /// Creates a queue, or gives one that exists this policy. Errors: TOPIC_ALREADY_EXISTS if another call has just created it.
     pub fn put_queue<'a>(

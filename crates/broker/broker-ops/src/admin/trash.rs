@@ -49,7 +49,6 @@ impl Admin {
     }
 
     /// The names of the deleted topics that need one of `brokers` to be restored whole.
-    #[doc(hidden)]
     pub fn last_copies(&self, context: &RequestContext, brokers: &[i32]) -> BTreeSet<String> {
         let (image, rights) = (self.membership.metadata.image(), self.access.of(context));
         let brokers = brokers.iter().copied().map(BrokerId).collect();

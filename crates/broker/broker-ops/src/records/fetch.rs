@@ -127,13 +127,11 @@ impl Fetch {
     }
 
     /// Leaves batches without records out. The caller must then send the [splices](Self::take_splices).
-    #[doc(hidden)]
     pub const fn hide_holes(&mut self, at_holes: AtHoles) {
         self.at_holes = Some(at_holes);
     }
 
     /// What is sent in place of slices, by their places among the last results.
-    #[doc(hidden)]
     #[must_use]
     pub fn take_splices(&self) -> BTreeMap<usize, Splice> {
         std::mem::take(&mut self.splices.lock())
@@ -183,7 +181,6 @@ impl Fetch {
     }
 
     /// Has each partition mark its slot at its next change. To be called before a read.
-    #[doc(hidden)]
     pub fn watch(&self, changes: &Arc<ChangeSet>, slots: &[usize]) {
         for ((partition, _), slot) in self.targets.iter().zip(slots) {
             match partition {
@@ -195,7 +192,6 @@ impl Fetch {
 
     /// One round of a long poll: the results if there is enough or `deadline` comes, or `None` once `changed` is notified. A fetch session
     /// chooses its partitions anew for each round, and also waits if it has chosen none.
-    #[doc(hidden)]
     pub async fn read_or_wait(
         &self,
         changed: &Notify,

@@ -19,7 +19,6 @@ use crate::peers::BRIEF;
 impl Records {
     /// Moves such offsets to the end, in topics that check idempotency keys. One whose leader does not answer soon stays: a consumer gets
     /// the same records from either.
-    #[doc(hidden)]
     pub async fn move_over_final_holes(&self, groups: &mut [OffsetFetchResponseGroup]) {
         let image = self.membership.metadata.image();
         let mut by_leader = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
@@ -58,7 +57,6 @@ impl Records {
     }
 
     /// For brokers: see `OnceService`. Blocks.
-    #[doc(hidden)]
     #[must_use]
     pub fn skip_final_holes(&self, positions: &[(TopicPartition, Offset)]) -> Vec<Offset> {
         let hosted: Vec<_> =

@@ -90,7 +90,6 @@ impl Records {
     }
 
     /// As [`abort_hanging`](Self::abort_hanging), in a partition of groups' offsets.
-    #[doc(hidden)]
     pub async fn abort_hanging_offsets(
         &self,
         context: &RequestContext,

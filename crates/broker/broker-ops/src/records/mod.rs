@@ -97,7 +97,6 @@ impl Records {
     }
 
     /// Records a refused read or write of an existing topic, for `semel explain`.
-    #[doc(hidden)]
     #[cold]
     pub fn note_refused(
         &self,
@@ -121,7 +120,6 @@ impl Records {
     }
 
     /// Searches logs by timestamp on a blocking thread, in the client's turn. Once this is dropped no further search is admitted.
-    #[doc(hidden)]
     pub async fn search<T: Send + 'static>(
         &self,
         principal: Principal,

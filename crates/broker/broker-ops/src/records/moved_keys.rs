@@ -31,7 +31,6 @@ const LOOKUP_KEYS_MAX: usize = 4096;
 
 impl Records {
     /// The numbers of partitions by which keys that still count may have been placed, each with the time until which the topic had it.
-    #[doc(hidden)]
     #[must_use]
     pub fn former_partition_counts(&self, image: &ClusterImage, topic: &Topic) -> Vec<(i32, Timestamp)> {
         let mut counts: Vec<_> = image.former_partition_counts(topic.id).collect();
@@ -52,7 +51,6 @@ impl Records {
     }
 
     /// See `KeyService`. Errors: LEADER_NOT_AVAILABLE if a partition that may have one of the keys cannot be asked.
-    #[doc(hidden)]
     pub async fn place_keys(
         &self,
         context: &RequestContext,
@@ -115,7 +113,6 @@ impl Records {
     }
 
     /// For brokers: see `OnceService`.
-    #[doc(hidden)]
     pub async fn find_keys(
         &self,
         id: TopicPartition,
@@ -139,7 +136,6 @@ impl Records {
     }
 
     /// For brokers: see `OnceService`.
-    #[doc(hidden)]
     #[must_use]
     pub fn take_key_warning(&self, topic: TopicId) -> bool {
         let image = self.membership.metadata.image();

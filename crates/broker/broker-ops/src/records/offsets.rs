@@ -57,7 +57,6 @@ impl Records {
 
     /// As [`search`](Self::search), and again for as long as a [lookup](Searches::find) waits for the object store. No thread is held
     /// meanwhile.
-    #[doc(hidden)]
     pub async fn search_tiers<T: Send + 'static>(
         &self,
         principal: Principal,

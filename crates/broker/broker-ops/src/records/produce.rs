@@ -184,7 +184,6 @@ impl Produce<'_> {
     }
 
     /// See [`AppendOptions::keeps_duplicates`].
-    #[doc(hidden)]
     #[must_use]
     pub const fn keeping_duplicates(mut self, keeps_duplicates: bool) -> Self {
         self.keeps_duplicates = keeps_duplicates;
@@ -192,7 +191,6 @@ impl Produce<'_> {
     }
 
     /// Its client sends unanswered batches again when it raises its epoch.
-    #[doc(hidden)]
     pub const fn note_librdkafka(&mut self) {
         self.is_librdkafka = true;
     }

@@ -60,7 +60,6 @@ impl QueueLog {
 
 impl Records {
     /// Errors: POLICY_VIOLATION if this broker keeps a stray state of a queue with this name. Reads the disk only if it has stray logs.
-    #[doc(hidden)]
     pub fn check_no_stray_state(&self, queue: &str) -> Result<(), Failure> {
         let start = format!("{}{queue}-0.", queue::PREFIX);
         let dirs = self.partitions.directories().iter().filter(|one| one.dir.stray_count() > 0);

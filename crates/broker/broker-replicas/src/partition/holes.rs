@@ -73,7 +73,6 @@ impl Splice {
     }
 
     /// Keeps `permit` for as long as its bytes are in memory. It is told their number.
-    #[doc(hidden)]
     #[must_use]
     pub fn charged(self, permit: impl FnOnce(usize) -> Permit) -> Self {
         let _permit = permit(self.tail.len());
@@ -81,7 +80,6 @@ impl Splice {
     }
 
     /// Its bytes, if all of them are in memory.
-    #[doc(hidden)]
     pub fn into_bytes(self) -> Result<Bytes, Self> {
         if self.parts.is_empty() { Ok(self.tail) } else { Err(self) }
     }

@@ -20,13 +20,10 @@ pub enum Position {
     /// The first record of this time or later.
     At(Timestamp),
     /// The start of the leader's local log (KIP-405).
-    #[doc(hidden)]
     EarliestLocal,
     /// The last offset in the object store (KIP-1005).
-    #[doc(hidden)]
     LatestTiered,
     /// The first offset that is not uploaded yet (KIP-1023).
-    #[doc(hidden)]
     EarliestPendingUpload,
 }
 
@@ -74,7 +71,6 @@ impl Partition {
     }
 
     /// The first record, if no record has a timestamp and a reader with that isolation level may see it.
-    #[doc(hidden)]
     pub fn first_if_no_timestamps(
         &self,
         isolation: Isolation,

@@ -102,7 +102,6 @@ impl Partition {
     }
 
     /// See [`semel_store::Store::start_flow`]. Errors: as [`leads`](Self::leads).
-    #[doc(hidden)]
     pub fn start_flow(
         &self,
         follower: Option<BrokerId>,

@@ -182,7 +182,6 @@ impl Partitions {
     }
 
     /// Lets a replica lead that has replayed what it could of its [tiered records](TierCatchUp::awaited) in `epoch`. Blocks.
-    #[doc(hidden)]
     pub fn lead_after_tier(
         &self,
         partition: &Partition,

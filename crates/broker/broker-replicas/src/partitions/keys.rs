@@ -42,7 +42,6 @@ fn limits(settings: &LiveSettings) -> KeyLimits {
 
 impl Partitions {
     /// Why new idempotency keys are refused, if they are.
-    #[doc(hidden)]
     pub fn key_refusal(&self) -> Option<String> {
         let limit_bytes = limits(&self.settings).disk_bytes;
         let used = self.keys.budget.disk_bytes();

@@ -104,7 +104,6 @@ impl Partitions {
     }
 
     /// What the controllers have to be told of this broker's logs, by `image`.
-    #[doc(hidden)]
     pub fn due_reports(&self, broker_epoch: BrokerEpoch, image: &ClusterImage) -> Option<DueReports> {
         let timeout =
             Duration::from_millis(self.settings.value(SEMEL_UNCLEAN_RECOVERY_TIMEOUT_MS).unsigned_abs());
@@ -122,13 +121,11 @@ impl Partitions {
     }
 
     /// The error of a recent write that was refused because the schema registry is unavailable.
-    #[doc(hidden)]
     pub fn registry_refusal(&self) -> Option<String> {
         self.metrics.registry_outage.refusal(self.clock.monotonic())
     }
 
     /// Why new producers are refused, if they are.
-    #[doc(hidden)]
     pub fn producer_refusal(&self) -> Option<String> {
         self.metrics.producers.refusal()
     }

@@ -39,7 +39,6 @@ impl Partitions {
     }
 
     /// Leaves the remaining logs on disk to the next start, so that a stop does not wait for their recovery.
-    #[doc(hidden)]
     pub fn stop_opening(&self) {
         self.is_stopping.store(true, Ordering::Relaxed);
     }

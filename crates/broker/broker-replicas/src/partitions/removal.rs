@@ -102,7 +102,6 @@ impl Partitions {
     /// topic that it lacks. Reads the directories.
     ///
     /// Errors: one that has not failed cannot be read.
-    #[doc(hidden)]
     pub fn unassigned_logs(
         &self,
         image: &ClusterImage,

@@ -33,7 +33,6 @@ impl Partitions {
     }
 
     /// Whether only the object store can tell which topics were tiered.
-    #[doc(hidden)]
     pub fn has_forgotten_tiering(&self, image: &ClusterImage) -> bool {
         let retentions = self.retentions.lock();
         let is_assumed = |topic: &Topic| retentions.since(topic.id) == Some(MetadataIndex::ZERO);
@@ -43,7 +42,6 @@ impl Partitions {
 
     /// The topic settings that the restored `image` has lost, and without which records would be removed.
     /// The topics in `stored` have tiered objects, and count as tiered.
-    #[doc(hidden)]
     pub fn lost_settings(
         &self,
         image: &ClusterImage,
@@ -104,7 +102,6 @@ impl Partitions {
     }
 
     /// The backup's settings that the restored `image` has lost.
-    #[doc(hidden)]
     pub fn lost_backup_settings(&self, image: &ClusterImage) -> Vec<(&'static str, u64)> {
         let (statics, mut remembered) = (self.settings.statics(), self.backup_settings.lock());
         if self.has_forgotten && statics.contains_key(SEMEL_OBJECT_STORE_URL.name()) {
@@ -114,7 +111,6 @@ impl Partitions {
     }
 
     /// The unclean elections that this broker has heard of.
-    #[doc(hidden)]
     pub fn forced_elections(&self) -> ForcedElections {
         self.elections.lock().clone()
     }

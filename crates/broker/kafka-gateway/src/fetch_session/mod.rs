@@ -96,14 +96,12 @@ enum Kind {
 
 impl SessionFetch {
     /// Where partitions report their changes, if the session tracks them. Then `topics` is empty until [`select`](Self::select).
-    #[doc(hidden)]
     #[must_use]
     pub fn changes(&self) -> Option<Arc<ChangeSet>> {
         if let Kind::Incremental { changes, .. } = &self.kind { changes.clone() } else { None }
     }
 
     /// Sets `topics` to the partitions that may have news, and returns their slots. New `metadata` may affect all of them.
-    #[doc(hidden)]
     pub fn select(&mut self, metadata: MetadataIndex) -> Vec<usize> {
         let Kind::Incremental { session, epoch, changes: Some(changes), .. } = &self.kind else {
             return Vec::new();
@@ -142,7 +140,6 @@ impl SessionCache {
     ///
     /// The caller must follow the session's [changes](SessionFetch::changes).
     /// A session id is a claim: for any principal but the one that opened it, the session does not exist.
-    #[doc(hidden)]
     pub fn begin_watched(
         &self,
         principal: Principal,

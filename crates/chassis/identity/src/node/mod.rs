@@ -22,7 +22,6 @@ use self::secret_file::SecretFile;
 use crate::tls::{self, Tls};
 
 /// The HTTP header that lets a broker read schemas from the registry. It grants nothing else, because the registry may be another vendor's.
-#[doc(hidden)]
 pub const SCHEMA_READER_HEADER: &str = "semel-schema-reader";
 
 static OWN: OnceLock<Identity> = OnceLock::new();
@@ -34,7 +33,6 @@ pub struct Identity {
     secrets: Option<Arc<SecretFile>>,
     principals: Vec<String>,
     /// `semel.node.authentication=log`.
-    #[doc(hidden)]
     pub only_logs: bool,
     transport: Transport,
     warnings: Vec<String>,
@@ -205,14 +203,12 @@ impl Identity {
     }
 
     /// Whether it is closed, and refuses other callers instead of logging them.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_enforced(&self) -> bool {
         self.is_closed() && !self.only_logs
     }
 
     /// An identity with a secret and one node principal, for tests that have no certificates.
-    #[doc(hidden)]
     pub fn unchecked(
         secret_file: &std::path::Path,
         principal: &str,
@@ -229,7 +225,6 @@ impl Identity {
     }
 
     /// The `semel-node` header of a call. Empty without a secret: an open peer still learns that it is the odd one.
-    #[doc(hidden)]
     #[must_use]
     pub fn header(&self) -> Option<String> {
         self.is_closed().then(|| {
@@ -238,21 +233,18 @@ impl Identity {
     }
 
     /// Whether a caller's `semel-node` header was made with a secret of this node's.
-    #[doc(hidden)]
     #[must_use]
     pub fn accepts(&self, header: &str) -> bool {
         self.secrets.as_ref().is_some_and(|file| file.now().verify(Purpose::Node, header, CLOCK.now()))
     }
 
     /// The value of [`SCHEMA_READER_HEADER`]; `None` without a secret.
-    #[doc(hidden)]
     #[must_use]
     pub fn schema_reader_header(&self) -> Option<String> {
         self.secrets.as_ref().map(|file| file.now().prove(Purpose::SchemaReader, CLOCK.now()))
     }
 
     /// Whether a caller's [`SCHEMA_READER_HEADER`] was made with a secret of this node's.
-    #[doc(hidden)]
     #[must_use]
     pub fn accepts_schema_reader(&self, header: &str) -> bool {
         self.secrets
@@ -261,7 +253,6 @@ impl Identity {
     }
 
     /// Whether a certificate with this subject is a node's.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_node(&self, subject: &str) -> bool {
         self.principals.iter().any(|principal| principal == subject)

@@ -14,8 +14,6 @@ use semel_sasl::node::Secrets;
 
 use super::IdentityError;
 
-const LOG_TARGET: &str = "semel_service::node::secret_file";
-
 /// How often the file is read again.
 const PERIOD: Duration = Duration::from_secs(1);
 /// A device that is named by mistake is not read whole.
@@ -47,9 +45,9 @@ impl SecretFile {
                 let (now, path) = (self.reload(), self.path.display());
                 match &now {
                     _ if now == seen => {}
-                    Ok(_) => tracing::info!(target: LOG_TARGET, %path, "node secrets reloaded"),
+                    Ok(_) => tracing::info!(%path, "node secrets reloaded"),
                     Err(error) => {
-                        tracing::warn!(target: LOG_TARGET, error, "cannot reload the node secrets, keeping the previous ones")
+                        tracing::warn!(error, "cannot reload the node secrets, keeping the previous ones")
                     }
                 }
                 seen = now;

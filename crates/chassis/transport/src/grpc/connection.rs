@@ -14,7 +14,6 @@ use super::{
 };
 use crate::net::Connection;
 
-const LOG_TARGET: &str = "semel_service::grpc::connection";
 /// Room for a token of 64 KiB.
 const HEADER_BYTES_MAX: u32 = 80 << 10;
 
@@ -65,6 +64,6 @@ pub(super) async fn serve<S>(
         }
     };
     if let Err(error) = result {
-        tracing::debug!(target: LOG_TARGET, %error, "a gRPC connection failed");
+        tracing::debug!(%error, "a gRPC connection failed");
     }
 }

@@ -36,7 +36,6 @@ pub(super) fn context(method: &str, headers: &HeaderMap) -> Option<RequestContex
 }
 
 /// The same, for a service that takes only nodes.
-#[doc(hidden)]
 #[must_use]
 pub fn decode(headers: &MetadataMap) -> Option<RequestContext> {
     RequestContext::decode(headers.get_bin(HEADER)?.to_bytes().ok()?).ok()

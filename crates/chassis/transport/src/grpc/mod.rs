@@ -14,24 +14,19 @@ mod pool;
 mod probe;
 mod reflection;
 mod server;
-#[doc(hidden)]
 pub mod testing;
 mod timeout;
 
-#[doc(hidden)]
 pub use admission::{Grants, ResponseShare, StreamBuffers, admit_messages};
 pub(crate) use authenticate::Handshake;
 pub use authenticate::{LoginVerifier, Peer};
 pub use calls::{CallError, Calls, Outgoing, answer_calls};
 pub use client::{Channel, ChannelConfig, ChannelError, NodeHeaders, channel, connect_locally, was_not_sent};
 pub use delegation::Delegation;
-#[doc(hidden)]
 pub use keepalive::Keepalive;
-#[doc(hidden)]
 pub use pool::ChannelPool;
 pub use probe::{OPEN_NODE_HEADER, probe_process};
 pub use server::{GrpcError, Server, ServerConfig};
-#[doc(hidden)]
 pub use timeout::call_timeout;
 
 /// The most one message may hold, in bytes, unless a service says otherwise: pass it to a generated service's

@@ -32,8 +32,6 @@ use tracing_opentelemetry::OpenTelemetrySpanExt as _;
 
 use super::authenticate::NotServed;
 
-const LOG_TARGET: &str = "semel_service::grpc::observe";
-
 /// The label of requests for methods that this process doesn't serve: their paths are the client's words, and must
 /// not become series.
 const UNKNOWN_METHOD: &str = "unknown";
@@ -106,7 +104,6 @@ where
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let method = request.uri().path().trim_start_matches('/').to_owned();
         let span = tracing::info_span!(
-            target: LOG_TARGET,
             "grpc",
             otel.name = method,
             otel.kind = "server",
@@ -121,7 +118,7 @@ where
         if let Some(client) = super::forwarded::context(&method, request.headers()) {
             let semel_proto::internal::v1::RequestContext { principal, client_host, listener, client_id } =
                 client;
-            tracing::debug!(target: LOG_TARGET, parent: &span, method, principal, client_host, listener, client_id, "forwarded request");
+            tracing::debug!(parent: &span, method, principal, client_host, listener, client_id, "forwarded request");
         }
         let Some(observation) = Observation::begin(&self.shared, method, span.clone()) else {
             let why = "too many gRPC requests in flight; retry later";
@@ -196,7 +193,7 @@ impl Drop for Observation {
         self.shared.requests.with_label_values(&[method, &format!("{code:?}")]).inc();
         self.shared.seconds.with_label_values(&[method]).observe(elapsed.as_secs_f64());
         self.span.record("rpc.grpc.status_code", code as i32);
-        self.span.in_scope(|| tracing::debug!(target: LOG_TARGET, method = self.method, ?code, ?elapsed, "gRPC request ended"));
+        self.span.in_scope(|| tracing::debug!(method = self.method, ?code, ?elapsed, "gRPC request ended"));
     }
 }
 

@@ -12,7 +12,6 @@ use tokio::{sync::Mutex, time::Instant};
 use tonic::{Request, Response, Status, metadata::MetadataValue};
 
 /// In the response of a node that serves a caller without a node identity as a node. A new field would change a released struct.
-#[doc(hidden)]
 pub const OPEN_NODE_HEADER: &str = "semel-open-node";
 
 /// Every broker asks every few seconds; the files are read once for all of them.

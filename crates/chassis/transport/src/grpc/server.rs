@@ -75,7 +75,6 @@ impl Default for ServerConfig {
 
 impl ServerConfig {
     /// The defaults, with the keepalive of a node's own settings.
-    #[doc(hidden)]
     #[must_use]
     pub fn of_node(settings: &StaticConfigs) -> Self {
         // These settings cannot be changed in the metadata, so no image or id is needed.
@@ -133,7 +132,6 @@ impl Server {
     }
 
     /// Closes all connections whenever the waiters of `disconnects` are notified.
-    #[doc(hidden)]
     #[must_use]
     pub fn disconnecting_on(self, disconnects: Arc<Notify>) -> Self {
         Self { disconnects, ..self }

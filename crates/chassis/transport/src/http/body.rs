@@ -20,7 +20,6 @@ const LARGE_BYTES: usize = 16 << 10;
 
 /// Why a request's body was not read.
 #[derive(Debug, thiserror::Error)]
-#[doc(hidden)]
 pub enum BodyError {
     #[error("the request body is larger than {0} bytes")]
     TooLarge(usize),
@@ -33,7 +32,6 @@ pub enum BodyError {
 }
 
 /// A request's body, which stays unread until its sender has logged in.
-#[doc(hidden)]
 pub struct RequestBody {
     incoming: Body,
     bytes_max: usize,

@@ -17,7 +17,6 @@ pub const BASIC_CHALLENGE: &str = r#"Basic realm="Semel", charset="UTF-8""#;
 
 /// The other end of a connection. Cheap to clone.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub struct Client {
     pub peer: Peer,
     pub address: SocketAddr,

@@ -25,7 +25,6 @@ use crate::net::{Acceptor, Connection};
 
 /// Responds to the requests of a [`Listener`].
 #[tonic::async_trait]
-#[doc(hidden)]
 pub trait Handler: Send + Sync {
     /// The future is dropped if the client disconnects.
     async fn respond(&self, client: &Client, request: Request) -> Response;
@@ -43,7 +42,6 @@ impl Handler for Router {
 
 /// The limits of a listener's connections.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
 pub struct Limits {
     /// The name of the connections' budget.
     pub budget: &'static str,
@@ -77,7 +75,6 @@ impl Limits {
 
 /// A bound listener, which does not serve yet.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Listener {
     socket: TcpListener,
     address: SocketAddr,

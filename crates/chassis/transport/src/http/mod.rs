@@ -11,7 +11,6 @@ mod origin;
 
 pub use monitoring::{CONNECTIONS_MAX, GRACE, router, serve};
 
-#[doc(hidden)]
 pub use self::{
     body::{BodyError, RequestBody, charged},
     client::{BASIC_CHALLENGE, Client, LOGIN_REQUIRED},

@@ -9,7 +9,6 @@ const PRIVATE_SUFFIXES: [&str; 4] = [".localhost", ".internal", ".svc", ".svc.cl
 
 /// The rules for the headers `Host`, `Origin` and `Sec-Fetch-Site`. The default is the strictest.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct OriginPolicy {
     /// Without TLS a page can point its own DNS name at the listener, on any interface, and so have the same origin (DNS rebinding).
     pub is_encrypted: bool,
@@ -25,7 +24,6 @@ pub struct OriginPolicy {
 
 /// Why a request is refused. Each API names its own settings in the message.
 #[derive(Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum OriginError {
     /// This header is repeated, or is not UTF-8.
     Malformed(&'static str),

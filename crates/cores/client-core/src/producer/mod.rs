@@ -455,7 +455,6 @@ impl<T: Clone> Producer<T> {
     }
 
     /// What [`Producer::flush`] would return.
-    #[doc(hidden)]
     #[must_use]
     pub fn next_ticket(&self) -> u64 {
         self.shared.next_ticket()

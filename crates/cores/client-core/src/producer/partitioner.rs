@@ -38,7 +38,6 @@ pub fn partition_for_key(key: &[u8], partitions: usize) -> PartitionIndex {
 
 /// Says in an encoded batch that its records with idempotency keys were placed by hash, among `partitions` or more. That stands in
 /// the field for the leader epoch, which the checksum leaves out and every broker overwrites.
-#[doc(hidden)]
 #[must_use]
 pub fn mark_hashed(batch: Bytes, partitions: usize) -> Bytes {
     let mut batch = BytesMut::from(batch);
@@ -49,7 +48,6 @@ pub fn mark_hashed(batch: Bytes, partitions: usize) -> Bytes {
 }
 
 /// What [`mark_hashed`] has said.
-#[doc(hidden)]
 #[must_use]
 pub fn hashed_among(header: &BatchHeader) -> Option<usize> {
     usize::try_from(-1 - header.leader_epoch.0).ok().filter(|partitions| *partitions > 0)

@@ -17,7 +17,6 @@ use crate::{
 
 impl<S: LogStore, C: Codec, T> Node<S, C, T> {
     /// A node reports the peers that it cannot reach. Answered like a [`request`](Self::request), with [`Reply::Done`].
-    #[doc(hidden)]
     pub fn report_links(
         &mut self,
         moment: &Moment,
@@ -32,7 +31,6 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
     }
 
     /// Answered like a [`request`](Self::request), with [`Reply::Done`].
-    #[doc(hidden)]
     pub fn change_auto_moves(
         &mut self,
         moment: &Moment,

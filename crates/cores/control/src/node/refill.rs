@@ -14,7 +14,6 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
     }
 
     /// This controller had another log once. While it is not admitted it founds no cluster, even with others that are as empty.
-    #[doc(hidden)]
     pub fn has_lost_a_log(&mut self) {
         if self.readmission.is_some() {
             self.readmission = Some(Readmission::new(&self.raw.raft, true));
@@ -22,7 +21,6 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
     }
 
     /// The store, for upkeep that changes none of its values.
-    #[doc(hidden)]
     pub fn store_mut(&mut self) -> &mut S {
         self.raw.mut_store().store_mut()
     }

@@ -419,7 +419,6 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
 
     /// A leader records the new addresses of controllers that answer it. `confirmed` gives the address that one has named itself,
     /// if its messages are sent there.
-    #[doc(hidden)]
     pub fn note_addresses<'a>(
         &mut self,
         moment: &Moment,

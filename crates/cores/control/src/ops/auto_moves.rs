@@ -34,7 +34,6 @@ pub struct ChangeAutoMoves {
 
 impl Control {
     /// Errors: [`Error::BrokerIdNotRegistered`].
-    #[doc(hidden)]
     pub fn change_auto_moves(&self, ctx: &Ctx, request: &ChangeAutoMoves) -> Result<Outcome<Self>, Error> {
         let mut changes = Changes::on(self, ctx);
         if let Some(paused) = request.paused.filter(|paused| *paused != self.image.are_auto_moves_paused()) {

@@ -4,7 +4,6 @@ pub mod alter_acls;
 pub mod alter_configs;
 pub mod alter_partition;
 pub mod alter_reassignments;
-#[doc(hidden)]
 pub mod auto_moves;
 mod budget;
 pub mod controllers;
@@ -18,18 +17,13 @@ pub mod file_settings;
 pub mod give_up_replicas;
 pub mod grow_internal_topics;
 pub mod heartbeat;
-#[doc(hidden)]
 pub mod history;
-#[doc(hidden)]
 pub mod inventory;
-#[doc(hidden)]
 pub mod mirrors;
 pub mod producer_ids;
 pub mod register_broker;
-#[doc(hidden)]
 pub mod report_logs;
 mod set_marks;
-#[doc(hidden)]
 pub mod tiers;
 pub mod trash;
 pub mod unregister_broker;

@@ -14,7 +14,6 @@ use crate::{
 
 impl Control {
     /// Sets or clears marks, whatever they were.
-    #[doc(hidden)]
     #[must_use]
     pub fn set_marks(&self, ctx: &Ctx, marks: &[Mark]) -> Outcome<Self> {
         let mut changes = Changes::on(self, ctx);

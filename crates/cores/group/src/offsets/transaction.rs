@@ -73,7 +73,6 @@ pub struct EndTransaction {
     /// where all transactions have one epoch. `Timestamp(0)`: not known.
     pub transaction_start: Timestamp,
     /// When this epoch last aborted a transaction here, if an unclean election has followed and may have cut that marker off.
-    #[doc(hidden)]
     pub last_abort: Option<Timestamp>,
 }
 

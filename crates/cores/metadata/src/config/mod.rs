@@ -14,12 +14,10 @@ pub mod resolve;
 mod review;
 mod setting;
 mod share;
-#[doc(hidden)]
 pub mod skipped;
 mod throttled;
 pub mod topic;
 pub mod validate;
-#[doc(hidden)]
 pub mod webhooks;
 
 pub use broker::{BROKER_CONFIGS, BROKER_SETTINGS, RACK_AWARE_SELECTOR};
@@ -279,7 +277,6 @@ pub fn suggestion(what: &str, name: &str) -> String {
 }
 
 /// A topic's entry in Semel's terms, if it turns Confluent's or Redpanda's schema validation off. Infrastructure code often says that.
-#[doc(hidden)]
 #[must_use]
 pub fn validation_turned_off(name: &str, value: &str) -> Option<(&'static str, &'static str)> {
     let own = equivalent("topic", name).filter(|own| own.name.ends_with(".schema.validation"))?;

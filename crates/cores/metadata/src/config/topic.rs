@@ -12,7 +12,6 @@ const SCHEMA_VALIDATIONS: &[&str] = &["none", "id", "payload"];
 const SUBJECT_STRATEGIES: &[&str] = &["topic", "record", "topic-record"];
 
 /// Whether this entry of a topic's configuration turns schema validation on.
-#[doc(hidden)]
 #[must_use]
 pub fn enables_schema_validation(name: &str, value: &str) -> bool {
     [SEMEL_KEY_SCHEMA_VALIDATION, SEMEL_VALUE_SCHEMA_VALIDATION]

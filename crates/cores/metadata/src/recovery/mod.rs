@@ -136,7 +136,6 @@ impl PartitionRecovery {
 
 impl Partition {
     /// The replica that a reassignment leaves alone.
-    #[doc(hidden)]
     #[must_use]
     pub fn sole_survivor(&self) -> Option<BrokerId> {
         let mut staying = self.replicas.iter().filter(|broker| !self.removing_replicas.contains(broker));
@@ -147,7 +146,6 @@ impl Partition {
 
 impl ClusterImage {
     /// The replica that has to scrub its log before the reassignment in `state` removes all other copies.
-    #[doc(hidden)]
     #[must_use]
     pub fn awaited_scrub(&self, id: TopicPartition, state: &Partition) -> Option<BrokerId> {
         let is_scrubbed = |broker| self.recovery(id).is_some_and(|one| one.scrubbed == Some(broker));
@@ -157,7 +155,6 @@ impl ClusterImage {
     }
 
     /// Whether `broker` is to scrub its log now: it is [awaited](Self::awaited_scrub), and has every committed record.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_scrub_due(&self, id: TopicPartition, broker: BrokerId) -> bool {
         self.partition(id).is_some_and(|state| {
@@ -174,14 +171,12 @@ impl ClusterImage {
     }
 
     /// A topic, also if it is in the trash.
-    #[doc(hidden)]
     #[must_use]
     pub fn topic_or_trashed(&self, id: TopicId) -> Option<&crate::Topic> {
         self.topic(id).or_else(|| Some(&self.trashed(id)?.topic))
     }
 
     /// The deleted topics with a partition whose every complete copy is on one of `brokers`.
-    #[doc(hidden)]
     pub fn trashed_only_on<'a>(
         &'a self,
         brokers: &'a BTreeSet<BrokerId>,
@@ -203,7 +198,6 @@ impl ClusterImage {
     }
 
     /// Whether a replica has reported damaged batches.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_damaged(&self, id: TopicPartition, broker: BrokerId) -> bool {
         self.recovery(id).is_some_and(|recovery| recovery.damaged.contains(&broker))
@@ -211,7 +205,6 @@ impl ClusterImage {
 
     /// The replica among `leaving` that has records which none of `staying` can serve: it objects to losing them, or all those are
     /// damaged.
-    #[doc(hidden)]
     #[must_use]
     pub fn irreplaceable(
         &self,
@@ -228,7 +221,6 @@ impl ClusterImage {
     }
 
     /// Whether a replica's broker is alive, and does not have it offline.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_online(&self, id: TopicPartition, broker: BrokerId) -> bool {
         self.is_alive(broker) && !self.is_offline(id, broker)
@@ -268,7 +260,6 @@ impl ClusterImage {
     }
 
     /// The numbers of partitions that a topic has had, each with the time when more were added.
-    #[doc(hidden)]
     pub fn former_partition_counts(&self, topic: TopicId) -> impl Iterator<Item = (i32, Timestamp)> {
         let first = TopicPartition { topic, partition: semel_model::PartitionIndex(1) };
         let of_topic = self.recoveries.range(first..).take_while(move |(id, _)| id.topic == topic);

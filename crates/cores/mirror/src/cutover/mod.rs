@@ -36,8 +36,6 @@ const POLL: Duration = Duration::from_millis(250);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest that the logs are closed for the last look.
 const CLOSED_MAX: Duration = Duration::from_secs(10);
-/// Log filters select a mirror by the name of its shell.
-const LOG_TARGET: &str = "semel_broker_mirror::supervisor::cutover";
 
 /// Tries once to move the topics. `is_abandoned`: nobody waits for the outcome, so nothing is to be moved any more.
 pub async fn attempt(
@@ -224,7 +222,7 @@ async fn advance(
     let (revision, image) = (shell.change(revision, change).await?, shell.image());
     let mirror = image.mirror(shell.name()).filter(|mirror| mirror.revision == revision);
     let phase = mirror.ok_or("the mirror has changed meanwhile")?.phase.name();
-    tracing::info!(target: LOG_TARGET, mirror = shell.name(), phase, "mirror changed phase");
+    tracing::info!(mirror = shell.name(), phase, "mirror changed phase");
     Ok((image, revision))
 }
 

@@ -29,10 +29,8 @@ pub struct Marker {
     /// By which protocol.
     pub version: TransactionVersion,
     /// The last abort of its epoch in that partition.
-    #[doc(hidden)]
     pub last_abort: Option<LastAbort>,
     /// What it has to do with deleted topics.
-    #[doc(hidden)]
     pub deferral: Deferral,
 }
 
@@ -59,13 +57,10 @@ pub struct MarkerResults {
     /// Their topics are not in the metadata that the controllers have committed, so they need none.
     pub unknown_topic: Vec<Marker>,
     /// Where those of `written` stand that abort.
-    #[doc(hidden)]
     pub aborts: Vec<(Marker, LastAbort)>,
     /// To be kept for a deleted topic. They are still owed to their partitions' names.
-    #[doc(hidden)]
     pub deferred: Vec<(Marker, Address)>,
     /// As `deferred`, but the deleted topic's last leader could not be asked.
-    #[doc(hidden)]
     pub unconfirmed: Vec<(Marker, Address)>,
 }
 

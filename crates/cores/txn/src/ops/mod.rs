@@ -6,7 +6,6 @@ pub mod add_partitions;
 pub mod describe;
 pub mod end;
 mod expire;
-#[doc(hidden)]
 pub mod hold;
 pub mod init_producer;
 pub mod list;

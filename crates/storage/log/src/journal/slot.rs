@@ -123,7 +123,6 @@ impl<D: Disk> JournalTicket<D> {
     }
 
     /// True once for every `interval` bytes of a log. Logs that grow at the same rate reach their marks at different times.
-    #[doc(hidden)]
     #[must_use]
     pub fn passes_mark(&self, interval: u64) -> bool {
         self.parts.iter().flatten().any(|part| {
@@ -133,7 +132,6 @@ impl<D: Disk> JournalTicket<D> {
     }
 
     /// Whether a sync of the log would write only its segment. A new file or leader epoch takes several more syncs.
-    #[doc(hidden)]
     #[must_use]
     pub const fn needs_one_sync(&self) -> bool {
         self.needs_one_sync

@@ -27,7 +27,6 @@ pub struct HeldRun<D: Disk>(Arc<RunFile<D>>);
 
 impl<D: Disk> KeyIndex<D> {
     /// Holds what is sealed now, without any I/O.
-    #[doc(hidden)]
     #[must_use]
     pub fn hold(&self) -> HeldKeys<D> {
         HeldKeys(self.state().sealed.clone())
@@ -55,7 +54,6 @@ impl<D: Disk> HeldKeys<D> {
 }
 
 /// The offset from which the index with this manifest remembers keys at the time `now`. `None` if the manifest is damaged.
-#[doc(hidden)]
 #[must_use]
 pub fn first_remembered_offset(manifest: &[u8], now: Timestamp) -> Option<Offset> {
     let manifest = Manifest::parse(manifest)?;

@@ -46,7 +46,6 @@ use semel_env::{Disk, blocking};
 use semel_model::{LeaderEpoch, Millis, Offset, ProducerId, Regression, Timestamp};
 use semel_record::{BatchHeader, idempotency::KeyedRecord};
 
-#[doc(hidden)]
 pub use self::held::{HeldKeys, HeldRun, first_remembered_offset};
 pub use self::{
     budget::{KeyBudget, KeyLimits, KeysFull},
@@ -174,13 +173,11 @@ impl<D: Disk> KeyIndex<D> {
     }
 
     /// Whether the next writer has disk space of its own, so that its keys are admitted beyond the budget. Set under the log's lock.
-    #[doc(hidden)]
     pub fn set_has_reserve(&self, has_reserve: bool) {
         self.has_reserve.store(has_reserve, Ordering::Relaxed);
     }
 
     /// The disk space that so many keys take beyond the budget: none while that has room.
-    #[doc(hidden)]
     #[must_use]
     pub fn excess_bytes(&self, keys: u64) -> u64 {
         if self.budget.check_disk().is_ok() { 0 } else { keys * format::DISK_BYTES_PER_KEY }

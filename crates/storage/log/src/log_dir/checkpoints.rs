@@ -67,50 +67,42 @@ impl ManifestState {
 
 impl<D: Disk> LogDir<D> {
     /// From now on the directory keeps a manifest.
-    #[doc(hidden)]
     pub fn enable_manifest(&self) {
         self.manifest().is_enabled = true;
     }
 
     /// Once it has a manifest, the directory also notes each sync between two of them. The caller has to
     /// [make the notes durable](Self::sync_notes).
-    #[doc(hidden)]
     pub fn note_syncs(&self) {
         self.manifest().notes_syncs = true;
     }
 
     /// Makes the [notes of syncs](Self::note_syncs) outlast a power cut.
-    #[doc(hidden)]
     pub fn sync_notes(&self) {
         self.journal.ends.sync();
     }
 
     /// The number of the manifest that it had when it was opened. An older copy of the directory has a lower one.
-    #[doc(hidden)]
     pub fn found_sequence(&self) -> u64 {
         self.manifest().found_sequence.unwrap_or(0)
     }
 
     /// That of the last one that this process has stored in both copies. Waits while one is written.
-    #[doc(hidden)]
     pub fn stored_sequence(&self) -> Option<u64> {
         self.manifest().stored_sequence
     }
 
     /// Whether it had a manifest when it was opened, so that a log which is neither there nor listed has never been here.
-    #[doc(hidden)]
     pub fn had_manifest(&self) -> bool {
         self.manifest().found_sequence.is_some()
     }
 
     /// The logs in its manifest.
-    #[doc(hidden)]
     pub fn listed_logs(&self) -> ListedLogs {
         self.manifest().manifest.logs.clone()
     }
 
     /// Changes the logs in its manifest, and stores that if it is new. `change` returns whether it changed any.
-    #[doc(hidden)]
     pub fn update_manifest(&self, change: impl FnOnce(&mut ListedLogs) -> bool) -> Result<(), StorageError> {
         let state = &mut *self.manifest();
         state.is_stored &= !change(&mut state.manifest.logs);
@@ -134,7 +126,6 @@ impl<D: Disk> LogDir<D> {
     }
 
     /// Stores that each of its logs may have lost an unknown number of records.
-    #[doc(hidden)]
     pub fn mark_logs_incomplete(&self) -> Result<(), StorageError> {
         self.update_manifest(|logs| {
             logs.values_mut().for_each(|log| log.mark_incomplete(false));
@@ -143,7 +134,6 @@ impl<D: Disk> LogDir<D> {
     }
 
     /// Reads the manifest, so that the next checkpoint writes it again if a copy has been damaged.
-    #[doc(hidden)]
     pub fn scrub_manifest(&self) {
         let mut state = self.manifest();
         if state.is_stored && !state.manifest.is_intact(&self.disk, &self.path) {

@@ -60,20 +60,17 @@ impl Ends {
 
 impl<D: Disk> LogDir<D> {
     /// Notes what a log has that is set aside now. It is stored before the manifest drops the log.
-    #[doc(hidden)]
     pub fn note_end(&self, id: TopicPartition, end: NotedEnd) {
         let ends = &mut self.manifest().ends;
         ends.is_stored &= ends.by_partition.insert(id, end) == Some(end);
     }
 
     /// What [`note_end`](Self::note_end) was told.
-    #[doc(hidden)]
     pub fn noted_end(&self, id: TopicPartition) -> Option<NotedEnd> {
         self.manifest().ends.by_partition.get(&id).copied()
     }
 
     /// Forgets the ends of logs that were deleted for good, or that the manifest lists again.
-    #[doc(hidden)]
     pub fn forget_ends(&self, is_over: impl Fn(TopicPartition) -> bool) {
         let ends = &mut self.manifest().ends;
         let before = ends.by_partition.len();

@@ -91,7 +91,6 @@ impl<D: Disk> PartitionLog<D> {
     /// and all that is kept is synced before this returns, so that what a reader sees after a crash it also sees after
     /// the next. A cleanly closed log costs a small read of each segment, and a few of the last.
     /// Errors: [`ReadError::Storage`] only.
-    #[doc(hidden)]
     pub fn open_with(
         disk: D,
         dir: PathBuf,

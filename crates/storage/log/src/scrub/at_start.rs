@@ -50,7 +50,7 @@ pub(crate) fn recheck<D: Disk>(log: &mut PartitionLog<D>, base_offset: Offset) -
     if !found.is_some_and(|found| found.indexed.tally.next_offset == end && (is_sealed || !found.has_gaps)) {
         return Ok(());
     }
-    tracing::info!(target: "semel_log::scrub", log = %log.files.dir.display(), segment = %base_offset, "a segment that was damaged is intact again");
+    tracing::info!(log = %log.files.dir.display(), segment = %base_offset, "a segment that was damaged is intact again");
     log.segments.corrupt.remove(&log.files, start, end);
     log.repair_indexes(&scrub)
 }

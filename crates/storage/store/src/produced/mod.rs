@@ -83,7 +83,6 @@ pub struct Produced {
 }
 
 /// What applies to a batch besides its own [`Conditions`].
-#[doc(hidden)]
 pub struct ProduceOptions<'a, E> {
     /// Set if it came by Kafka's protocol.
     pub kafka: Option<KafkaClient<'a>>,
@@ -92,11 +91,9 @@ pub struct ProduceOptions<'a, E> {
 }
 
 /// May refuse a batch, given those of its records that are stored already.
-#[doc(hidden)]
 pub type Veto<'a, E> = &'a mut dyn FnMut(&[Duplicate]) -> Result<(), E>;
 
 /// The Kafka client that has sent a batch.
-#[doc(hidden)]
 #[derive(Clone, Copy)]
 pub struct KafkaClient<'a> {
     /// It must differ from that of an earlier batch whose response the client may lack.
@@ -180,7 +177,6 @@ impl<D: Disk> Store<D> {
     /// calls is the order in the log, per producer also while a transaction's coordinator is asked.
     ///
     /// Errors: [`Refusal::Partition`], [`Refusal::Rejected`], [`Refusal::TooManyWait`], and those of the options' `veto`.
-    #[doc(hidden)]
     pub fn produce_with<W, E: From<Refusal>>(
         &mut self,
         verifications: &mut Verifications<Work<W>>,
@@ -210,7 +206,6 @@ impl<D: Disk> Store<D> {
 
     /// Whether a batch is refused for now, because its producer is new to this leader and an earlier batch may be missing.
     /// `was_refused` tells whether this broker has recently given the producer a retriable error.
-    #[doc(hidden)]
     pub fn may_have_overtaken<W>(
         &self,
         verifications: &mut Verifications<Work<W>>,

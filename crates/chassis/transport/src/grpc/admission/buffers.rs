@@ -19,8 +19,6 @@ use tonic::{Status, body::Body};
 
 use crate::grpc::CONNECTION_WINDOW_BYTES;
 
-const LOG_TARGET: &str = "semel_service::grpc::admission::buffers";
-
 static UNREAD: LazyLock<Budget> = LazyLock::new(|| Budget::new("grpc_unread_bytes", buffer_bytes()));
 pub(super) static RESPONSES: LazyLock<Budget> =
     LazyLock::new(|| Budget::new("grpc_response_bytes", buffer_bytes()));
@@ -151,7 +149,6 @@ impl Buffers {
     fn cut(&self, principal: &Principal) {
         if !self.close.is_cancelled() {
             tracing::info!(
-                target: LOG_TARGET,
                 ?principal,
                 "closing a gRPC connection: its user leaves too many responses unread"
             );

@@ -32,7 +32,6 @@ pub trait LoginVerifier: Send + Sync + 'static {
     async fn verify(&self, request: VerifyLoginRequest) -> Result<VerifyLoginResponse, Status>;
 
     /// The same for calls that began with this credential `age` ago: a challenge that has expired since then ends no stream.
-    #[doc(hidden)]
     async fn review(
         &self,
         request: VerifyLoginRequest,

@@ -46,8 +46,6 @@ use self::{
 pub use self::{logins::LoginVerifier, peer::Peer};
 use super::{Delegation, admission::Method};
 
-const LOG_TARGET: &str = "semel_service::grpc::authenticate";
-
 /// How long a caller that is no node waits to hear so.
 const REFUSAL_DELAY: Duration = Duration::from_millis(100);
 
@@ -96,7 +94,6 @@ where
         let (path, shown) = (request.uri().path(), peer.shown(request.headers()));
         if shown.node.is_some() && !self.identity.is_closed() && peer.is_first_report() {
             tracing::error!(
-                target: LOG_TARGET,
                 host = %peer.address(),
                 "a caller has a node identity but this node has none, so this node's gRPC port accepts unauthenticated clients: \
                  set semel.node.secret.file"

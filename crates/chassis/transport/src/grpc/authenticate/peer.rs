@@ -73,7 +73,6 @@ impl Peer {
     }
 
     /// Counts the connection as that of a principal, unless it is another's already.
-    #[doc(hidden)]
     pub fn belongs_to(&self, principal: impl Into<Principal>) {
         self.0.owner.get_or_init(|| {
             let principal = principal.into();
@@ -84,7 +83,6 @@ impl Peer {
     }
 
     /// The subject of its certificate, if a trusted CA has issued one.
-    #[doc(hidden)]
     #[must_use]
     pub fn certificate_subject(&self) -> Option<&str> {
         self.0.handshake.get()?.subject.as_deref()
@@ -92,7 +90,6 @@ impl Peer {
 
     /// Whether a password may travel on it: it has TLS, or its listener is bound to loopback. The client's own address proves
     /// nothing, because sidecars and port forwarders relay the network's traffic from loopback.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_confidential(&self) -> bool {
         self.0.handshake.get().is_some_and(|handshake| handshake.is_confidential)

@@ -10,13 +10,10 @@ use std::{
 };
 
 use opentelemetry::trace::TraceContextExt as _;
-use semel_service::{
-    grpc::{ChannelConfig, Server, ServerConfig, channel},
-    health::Health,
-    metrics::Registry,
-    runtime,
-    telemetry::{self, TelemetryConfig, TelemetryError},
-};
+use semel_metrics::Registry;
+use semel_runtime::{self as runtime, health::Health};
+use semel_telemetry::{self as telemetry, TelemetryConfig, TelemetryError};
+use semel_transport::grpc::{ChannelConfig, Server, ServerConfig, channel};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::{
