@@ -1,4 +1,4 @@
-//! Kafka's `StandardAuthorizer` as the oracle of `semel_acl`, on random rule sets. `SEMEL_TEST_SEED` draws others.
+//! Kafka's `StandardAuthorizer` as the oracle of `semel_metadata::acl`, on random rule sets. `SEMEL_TEST_SEED` draws others.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use semel_acl::{
+use semel_metadata::acl::{
     Acl, Acls, Entry, Filter, Operation, Pattern, PatternFilter, PatternType, Permission, Policy, Resource,
     ResourceType, Subject,
 };

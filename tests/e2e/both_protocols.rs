@@ -57,8 +57,10 @@ fn a_grpc_client_is_throttled_by_its_quota() -> Result<()> {
 
 #[test]
 fn controllers_and_coordinators_are_told_who_asks() -> Result<()> {
-    let mut node =
-        Dev::start_with(&["--log", "info,semel_transport::grpc=debug,semel_coordinator_runtime=debug"])?;
+    let mut node = Dev::start_with(&[
+        "--log",
+        "info,semel_node::transport::grpc=debug,semel_coordinators::runtime=debug",
+    ])?;
     let mut kafka = Conn::open(node.kafka())?;
     kafka.create_topic("t", 1, &[])?;
     semel(&node, "topic delete t --yes", b"")?.ok()?;

@@ -1,4 +1,4 @@
-//! OpenTelemetry: real nodes, the standard variables, and a mock collector. `semel-telemetry` tests each variable and transport.
+//! OpenTelemetry: real nodes, the standard variables, and a mock collector. `semel-runtime` tests each variable and transport.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};

@@ -53,7 +53,7 @@ fn a_change_selects_what_depends_on_it() -> Result<()> {
         ),
         ("crates/storage/store/tests/tiered.rs", "-p semel-store", "semel-broker,both_protocols"),
         ("proto/semel/v1/log.proto", "protos,-p semel-client", "simulator"),
-        ("docs/reference/health.md", "manual,-p semel-broker-health", "both_protocols"),
+        ("docs/reference/health.md", "manual,-p semel-broker-ops", "both_protocols"),
         ("tests/e2e/java_eos.rs", "^java_eos::,^import::", "unit"),
         ("crates/python/semel/_leases.py", "lint,^queue_workers::", "unit"),
         ("helm/semel/values.yaml", "kube", "unit"),

@@ -10,25 +10,24 @@ use serde_json::Value;
 use crate::cargo;
 
 /// A layer may use itself and the layers before it, except as [`FORBIDDEN`] says.
-const LAYERS: &str =
-    "base schemas cores storage sim remote client sql dlq chassis services tools broker semel";
+const LAYERS: &str = "base schema cores storage sim remote client sql chassis services tools broker semel";
 
 /// Layers (with a slash) or crates, what they must not depend on, and why.
 const FORBIDDEN: &[(&str, &str, &str)] = &[
     ("*", "sim", "it turns on planted bugs"),
-    ("chassis/ services/ broker/", "client sql dlq tools/", "servers do not use what is built on them"),
+    ("chassis/ services/ broker/", "client sql tools/", "servers do not use what is built on them"),
     ("broker/", "services/", "they talk through gRPC"),
     ("env log", "cores/", "the log knows nothing of leaders and replicas"),
     ("kafka-gateway", "broker/ cores/ storage/", "it knows connections, and nothing of topics"),
     (
-        "broker-kafka broker-grpc broker-rest broker-messaging",
-        "broker-replicas broker-replication broker-membership store log",
+        "broker-kafka broker-grpc broker-messaging",
+        "broker-replicas store log",
         "an API goes through broker-ops, which checks ACLs and quotas",
     ),
     ("broker-kafka broker-grpc", "broker-kafka broker-grpc", "what both APIs need belongs in broker-ops"),
 ];
 
-/// What no crate of `base`, `schemas` and `cores` links, directly or through another crate.
+/// What no crate of `base`, `schema` and `cores` links, directly or through another crate.
 const BANNED: &[&str] = &[
     "tokio",
     "tonic",
@@ -119,7 +118,7 @@ fn cores_link_nothing_that_is_banned() -> Result<()> {
             .filter(|d| list(&d["dep_kinds"]).iter().any(|k| k["kind"].is_null()));
         links.insert(text(&node["id"]), linked.map(|d| text(&d["pkg"])).collect());
     }
-    for (core, _) in crates()?.iter().filter(|(_, one)| ["base", "schemas", "cores"].contains(&&*one.layer)) {
+    for (core, _) in crates()?.iter().filter(|(_, one)| ["base", "schema", "cores"].contains(&&*one.layer)) {
         let start = names.keys().find(|id| names[*id] == format!("semel-{core}")).context("a package")?;
         let (mut todo, mut seen) = (vec![start], BTreeSet::new());
         while let Some(id) = todo.pop() {
@@ -147,8 +146,8 @@ fn the_map_links_to_every_crate_and_to_nothing_missing() -> Result<()> {
     Ok(())
 }
 
-/// The top-level modules of a crate, each with the others that it imports from.
-fn module_imports(source: &Path) -> Result<BTreeMap<String, BTreeSet<String>>> {
+/// The modules in a folder, each with the others that it imports from. `prefix` is the folder's path in a `use`.
+fn module_imports(source: &Path, prefix: &str) -> Result<BTreeMap<String, BTreeSet<String>>> {
     let mut imports = BTreeMap::<String, BTreeSet<String>>::new();
     let mut paths = vec![source.to_owned()];
     while let Some(path) = paths.pop() {
@@ -162,30 +161,57 @@ fn module_imports(source: &Path) -> Result<BTreeMap<String, BTreeSet<String>>> {
         let text = std::fs::read_to_string(&path)?;
         let named = imports.entry(top.trim_end_matches(".rs").to_owned()).or_default();
         for statement in text.split("\nuse crate::").skip(1).filter_map(|rest| rest.split(';').next()) {
-            // The first segment of each path in `a::X` or `{a::{X, Y}, b}`.
-            let mut depth = 0;
-            for piece in statement.trim_start_matches('{').split(',') {
-                if depth == 0 {
-                    named.extend(piece.trim().split([':', '}']).next().map(str::to_owned));
-                }
-                depth = (depth + piece.matches('{').count()).saturating_sub(piece.matches('}').count());
-            }
+            let paths = expand(&statement.split_whitespace().collect::<String>());
+            named.extend(
+                paths
+                    .iter()
+                    .filter_map(|path| path.strip_prefix(prefix)?.split(':').next())
+                    .map(str::to_owned),
+            );
         }
     }
     Ok(imports)
 }
 
+/// `a::{b, c::{D, E}}`, without white space, as `a::b`, `a::c::D` and `a::c::E`.
+fn expand(tree: &str) -> Vec<String> {
+    let (mut paths, mut prefixes) = (Vec::new(), vec![String::new()]);
+    for piece in tree.split_inclusive(['{', ',', '}']) {
+        let path = prefixes.last().cloned().unwrap_or_default() + piece.trim_end_matches(['{', ',', '}']);
+        if piece.ends_with('{') { &mut prefixes } else { &mut paths }.push(path);
+        if piece.ends_with('}') {
+            prefixes.pop();
+        }
+    }
+    paths
+}
+
 #[test]
 fn the_broker_and_the_cli_have_no_circle_of_modules() -> Result<()> {
-    for (name, one) in crates()?.iter().filter(|(name, _)| name.starts_with("broker") || *name == "cli") {
-        let mut left = module_imports(&one.folder.join("src"))?;
+    /// Modules that are as large as a crate.
+    const PARTS: [(&str, &str); 4] = [
+        ("broker-messaging", "rest"),
+        ("broker-replicas", "membership replication"),
+        ("broker-ops", "authn health schemas"),
+        ("broker-object-storage", "api backup bucket tiering"),
+    ];
+    let crates = crates()?;
+    let whole =
+        crates.keys().filter(|name| name.starts_with("broker") || *name == "cli").map(|name| (&**name, ""));
+    let parts = PARTS.into_iter().flat_map(|(name, parts)| parts.split(' ').map(move |part| (name, part)));
+    for (name, part) in whole.chain(parts) {
+        let prefix = if part.is_empty() { String::new() } else { format!("{part}::") };
+        let mut left = module_imports(&crates[name].folder.join("src").join(part), &prefix)?;
         let is_free = |left: &BTreeMap<String, BTreeSet<String>>, module: &String| {
             left[module].iter().all(|other| other == module || !left.contains_key(other))
         };
         while let Some(free) = left.keys().find(|module| is_free(&left, module)).cloned() {
             left.remove(&free);
         }
-        ensure!(left.is_empty(), "in {name}, these modules are in a circle or import from one: {left:#?}");
+        ensure!(
+            left.is_empty(),
+            "in {name}/{part}, these modules are in a circle or import from one: {left:#?}"
+        );
     }
     Ok(())
 }

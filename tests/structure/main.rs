@@ -92,10 +92,10 @@ fn what_principals_share_is_a_budget_in_the_manual() -> Result<()> {
         "tools/console/src/auth/tokens.rs",
         "tools/console/src/schemas/decode.rs",
         "services/registry/src/service.rs",
-        "chassis/transport/src/grpc/authenticate/logins.rs",
-        "chassis/transport/src/grpc/authenticate/peer.rs",
-        "chassis/transport/src/grpc/linger.rs",
-        "chassis/transport/src/http/monitoring.rs",
+        "chassis/node/src/transport/grpc/authenticate/logins.rs",
+        "chassis/node/src/transport/grpc/authenticate/peer.rs",
+        "chassis/node/src/transport/grpc/linger.rs",
+        "chassis/node/src/transport/http/monitoring.rs",
     ];
     let grep = |flags, pattern| -> Result<String> {
         let found = Command::new("grep")

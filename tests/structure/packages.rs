@@ -8,8 +8,7 @@ use semel_tests::tools;
 use crate::cargo;
 
 /// Semel's crates that a user of `semel-client` and `semel-sql` builds.
-const CLIENT: &[&str] =
-    &["client", "client-core", "env", "input", "model", "proto", "record", "sasl", "sql", "tls"];
+const CLIENT: &[&str] = &["client", "client-core", "env", "model", "proto", "record", "sasl", "sql", "tls"];
 
 /// Libraries that only servers have a use for.
 const SERVER_LIBRARIES: &[&str] =

@@ -22,7 +22,8 @@ pub(crate) fn run(
     let runtime = semel_runtime::build(None, "semel-console").context("cannot start the runtime")?;
     runtime
         .block_on(async {
-            let telemetry = semel_telemetry::init(&semel_telemetry::TelemetryConfig::default())?;
+            let telemetry =
+                semel_runtime::telemetry::init(&semel_runtime::telemetry::TelemetryConfig::default())?;
             let stop = shutdown::on_signal()?;
             let console = arguments.bind(Upstream { servers, tls, is_single_node: false }).await?;
             announce(&console);

@@ -17,16 +17,19 @@ use std::{
 use anyhow::Context as _;
 use semel_broker::{Broker, FrontDoor, StartError, Surroundings};
 use semel_controller::{Controller, Environment, Stopped};
-use semel_coordinator_runtime::{Coordinator as _, process::reachable};
+use semel_coordinators::{
+    group::GroupCoordinator,
+    runtime::{Coordinator as _, process::reachable},
+    transaction::TransactionCoordinator,
+};
 use semel_env::{Disk as _, RealDisk};
-use semel_group_coordinator::GroupCoordinator;
-use semel_identity::{node::Identity, tls};
 use semel_metadata::config::{Role, broker::GROUP_INITIAL_REBALANCE_DELAY_MS, broker_setting, review};
-use semel_metrics::Registry;
 use semel_model::ControllerId;
-use semel_runtime::{critical, health::Health, shutdown};
-use semel_transaction_coordinator::TransactionCoordinator;
-use semel_transport::{grpc, http, net};
+use semel_node::{
+    identity::{node::Identity, tls},
+    transport::{grpc, http, net},
+};
+use semel_runtime::{critical, health::Health, metrics::Registry, shutdown};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::config::Arguments;
@@ -40,7 +43,7 @@ const UNBOUND: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST
 const SERVER_GRACE: Duration = Duration::from_secs(10);
 
 pub(crate) fn run(arguments: &Arguments, certificates: Option<&tls::Settings>) -> anyhow::Result<()> {
-    let (mut node, mut report) = arguments.load(certificates, semel_config::variables())?;
+    let (mut node, mut report) = arguments.load(certificates, semel_node::config::variables())?;
     // Its roles call each other at the local address, whatever is advertised.
     let own = node.grpc.listen.parse().ok().map(local);
     let usage = tls::Usage { advertised: own.as_deref(), is_client: true, is_strict: arguments.check_config };
@@ -53,7 +56,7 @@ pub(crate) fn run(arguments: &Arguments, certificates: Option<&tls::Settings>) -
         if own_secret.is_none_or(|path| path.exists()) {
             report.warn(identity()?.warnings());
         }
-        report.warn(semel_telemetry::check_as(&node.telemetry, &node.program())?);
+        report.warn(semel_runtime::telemetry::check_as(&node.telemetry, &node.program())?);
         report.print(Role::Broker, &node.settings)?;
         return check(&node);
     }
@@ -74,7 +77,7 @@ pub(crate) fn run(arguments: &Arguments, certificates: Option<&tls::Settings>) -
     let runtime = semel_runtime::build(None, "semel").context("cannot start the runtime")?;
     let telemetry = {
         let _entered = runtime.enter();
-        semel_telemetry::init_as(&node.telemetry, &node.program())?
+        semel_runtime::telemetry::init_as(&node.telemetry, &node.program())?
     };
     report.log_warnings();
     let served = runtime.block_on(serve(&node, arguments, &telemetry));
@@ -93,7 +96,11 @@ fn check(node: &Node) -> anyhow::Result<()> {
     Ok(GroupCoordinator::check(&groups)?)
 }
 
-async fn serve(node: &Node, arguments: &Arguments, telemetry: &semel_telemetry::Guard) -> anyhow::Result<()> {
+async fn serve(
+    node: &Node,
+    arguments: &Arguments,
+    telemetry: &semel_runtime::telemetry::Guard,
+) -> anyhow::Result<()> {
     let stop = shutdown::on_signal()?;
     let (registry, health) = (Registry::new(), Health::new());
     telemetry.export_metrics(&registry);
@@ -228,13 +235,15 @@ impl Coordinators {
         node: &Node,
         grpc_address: SocketAddr,
         advertised: &str,
-    ) -> anyhow::Result<[semel_coordinator_runtime::Config; 2]> {
+    ) -> anyhow::Result<[semel_coordinators::runtime::Config; 2]> {
         let mut settings = review(Role::Broker, &node.settings)?.settings;
         // Nobody else is on the way to join a developer's group; Kafka's example configuration says the same.
         settings.entry(GROUP_INITIAL_REBALANCE_DELAY_MS.name().to_owned()).or_insert_with(|| "0".to_owned());
         Ok([Role::TransactionCoordinator, Role::GroupCoordinator].map(|role| {
-            let mut config =
-                semel_coordinator_runtime::Config::new(vec![grpc_address.to_string()], advertised.to_owned());
+            let mut config = semel_coordinators::runtime::Config::new(
+                vec![grpc_address.to_string()],
+                advertised.to_owned(),
+            );
             config.settings = settings.clone();
             config
                 .settings
@@ -244,11 +253,11 @@ impl Coordinators {
     }
 
     fn start(
-        [transactions, groups]: [semel_coordinator_runtime::Config; 2],
+        [transactions, groups]: [semel_coordinators::runtime::Config; 2],
         registry: &Registry,
         health: &Health,
     ) -> anyhow::Result<Self> {
-        let surroundings = semel_coordinator_runtime::Surroundings::real(registry.clone(), health.clone());
+        let surroundings = semel_coordinators::runtime::Surroundings::real(registry.clone(), health.clone());
         Ok(Self {
             transactions: TransactionCoordinator::start(transactions, &surroundings)?,
             groups: GroupCoordinator::start(groups, &surroundings)?,

@@ -8,7 +8,7 @@ mod man;
 use std::{io::Write as _, process::ExitCode};
 
 use clap::{CommandFactory as _, Parser, Subcommand};
-use semel_signals::ProgramKind;
+use semel_runtime::signals::ProgramKind;
 
 /// The system takes a block of this size back when it is freed. mimalloc keeps it for a while, so that batches which decompress to
 /// the limit one after the other would add up.
@@ -38,10 +38,10 @@ enum Command {
     Demo(semel_demo::Demonstration),
     /// Import the log directories of a stopped Apache Kafka cluster, or rebuild metadata from Semel's logs after losing all
     /// controllers
-    Import(semel_import::Arguments),
+    Import(semel_offline::import::Arguments),
     /// List, verify and restore the backups in an object store
     #[command(subcommand)]
-    Backup(semel_restore::Command),
+    Backup(semel_offline::restore::Command),
     /// Read a partition's files without a broker
     #[command(subcommand)]
     Log(LogCommand),
@@ -54,7 +54,7 @@ enum Command {
 #[derive(Subcommand, Debug)]
 enum LogCommand {
     /// Print the records in a partition's directory, such as those that an unclean election has set aside
-    Read(semel_import::read::Arguments),
+    Read(semel_offline::import::read::Arguments),
 }
 
 /// `semel dev` alone. Declaring every other command would take a tenth of a node's start.
@@ -91,7 +91,7 @@ fn main() -> ExitCode {
 }
 
 fn run(command: Command, global: semel_cli::Global, options: semel_cli::Options) -> anyhow::Result<ExitCode> {
-    semel_signals::install(match command {
+    semel_runtime::signals::install(match command {
         Command::Dev(_) | Command::Console(_) => ProgramKind::daemon_unless_interactive(),
         _ => ProgramKind::Foreground,
     })?;
@@ -130,7 +130,7 @@ fn client(
 }
 
 fn import(
-    arguments: &semel_import::Arguments,
+    arguments: &semel_offline::import::Arguments,
     global: &semel_cli::Global,
     options: &semel_cli::Options,
 ) -> anyhow::Result<ExitCode> {
@@ -140,12 +140,12 @@ fn import(
     }
     // A reader that has gone is no reason to stop half way.
     let mut print = |text: &str| drop(std::io::stdout().write_all(text.as_bytes()));
-    semel_import::run(arguments, global.output == semel_cli::Output::Json, &mut print)
+    semel_offline::import::run(arguments, global.output == semel_cli::Output::Json, &mut print)
         .map(|()| ExitCode::SUCCESS)
 }
 
 fn backup(
-    command: &semel_restore::Command,
+    command: &semel_offline::restore::Command,
     global: semel_cli::Global,
     options: &semel_cli::Options,
 ) -> anyhow::Result<ExitCode> {
@@ -156,25 +156,30 @@ fn backup(
             .block_on(semel_cli::connect(global, options))
             .map(|cluster| (runtime.handle().clone(), cluster))
     });
-    let terminal = semel_restore::Terminal {
+    let terminal = semel_offline::restore::Terminal {
         json,
         print: &|text| drop(std::io::stdout().write_all(text.as_bytes())),
         parse_time: semel_cli::parse_time,
         cluster: cluster.transpose().map_err(anyhow::Error::msg)?,
     };
-    let result = semel_restore::run(command, &terminal);
+    let result = semel_offline::restore::run(command, &terminal);
     runtime.into_iter().for_each(tokio::runtime::Runtime::shutdown_background);
     result.map(|()| ExitCode::SUCCESS)
 }
 
 fn read_log(
-    arguments: &semel_import::read::Arguments,
+    arguments: &semel_offline::import::read::Arguments,
     global: &semel_cli::Global,
 ) -> anyhow::Result<ExitCode> {
     let mut out = std::io::BufWriter::new(std::io::stdout().lock());
     let mut note = |line| drop(writeln!(std::io::stderr(), "{line}"));
     let is_broken_pipe = |error: &std::io::Error| error.kind() == std::io::ErrorKind::BrokenPipe;
-    match semel_import::read::run(arguments, global.output == semel_cli::Output::Json, &mut out, &mut note) {
+    match semel_offline::import::read::run(
+        arguments,
+        global.output == semel_cli::Output::Json,
+        &mut out,
+        &mut note,
+    ) {
         // Whoever read the output has seen enough.
         Err(error) if !error.downcast_ref().is_some_and(is_broken_pipe) => Err(error),
         _ => Ok(ExitCode::SUCCESS),

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use anyhow::Context as _;
-use semel_coordinator_runtime::process as coordinator;
+use semel_coordinators::{
+    group::GroupCoordinator, runtime::process as coordinator, transaction::TransactionCoordinator,
+};
 use semel_env::{Disk as _, RealDisk};
-use semel_group_coordinator::GroupCoordinator;
-use semel_transaction_coordinator::TransactionCoordinator;
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = "Examples:\n  semel man /usr/local/share/man/man1")]

@@ -1,7 +1,7 @@
 //! A whole Semel cluster in one thread, from one seed: what the cores decide when everything around them fails.
 //!
 //! Controllers ([`semel_control::Node`] with its Raft log), brokers ([`semel_store::Store`] on a disk that forgets what was not
-//! synced) and coordinators ([`semel_shard::Shard`] with the machines of transactions and groups) are the real ones. The
+//! synced) and coordinators ([`semel_rsm::shard::Shard`] with the machines of transactions and groups) are the real ones. The
 //! shells around them, with their tasks, sockets and locks, are replaced by one queue of events in virtual time. `broker/` and
 //! `coordinator/` here deliver messages and time to the cores, as those shells do. A decision that both need belongs in a core.
 //!

@@ -16,9 +16,13 @@ use semel_metadata::{self as metadata, ClusterImage, probes::Peer};
 use semel_model::{
     BrokerEpoch, BrokerId, EpochEnd, LeaderEpoch, MetadataIndex, Offset, ProducerId, TopicPartition,
 };
-use semel_partition::{Isolation, Lease, feed::LeaderOffsets, fetcher::Report};
-use semel_shard::{Appended, Unavailable};
-use semel_share::{Acknowledgement, Acquired};
+use semel_partition::{
+    Isolation, Lease,
+    feed::LeaderOffsets,
+    fetcher::Report,
+    share::{Acknowledgement, Acquired},
+};
+use semel_rsm::shard::{Appended, Unavailable};
 use semel_store::{Claim, Ending, Refusal};
 
 use crate::world::NodeId;

@@ -3,9 +3,11 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use semel_control::ops::auto_moves::ChangeAutoMoves;
-use semel_metadata::{ClusterImage, Topic};
+use semel_metadata::{
+    ClusterImage, Topic,
+    planner::auto::{Disk, Usage, Watch},
+};
 use semel_model::BrokerId;
-use semel_planner::auto::{Disk, Usage, Watch};
 
 use crate::{
     cluster::{Cluster, LOOK},

@@ -10,7 +10,7 @@ use semel_client_core::{
 use semel_metadata::CoordinatorKind;
 use semel_model::{BrokerId, Millis, Regression};
 use semel_partition::Durability;
-use semel_shard::Limits;
+use semel_rsm::shard::Limits;
 
 use crate::{
     Flaw,

@@ -175,7 +175,7 @@ fn every_critical_cause_is_rehearsed() -> Result<()> {
         let code = rest.lines().take_while(|line| *line != "}").filter_map(|line| line.split("//").next());
         rehearsals.extend(code.flat_map(str::split_whitespace));
     }
-    let kinds = fs::read_to_string(tools::root().join("crates/broker/broker-health/src/kind.rs"))?;
+    let kinds = fs::read_to_string(tools::root().join("crates/broker/broker-ops/src/health/kind.rs"))?;
     let critical: Vec<_> = kinds
         .lines()
         .filter(|line| line.contains("\", Critical,"))

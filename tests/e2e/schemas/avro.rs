@@ -8,8 +8,8 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use semel_schema_avro::AvroSchema;
-use semel_schema_format::{Format, Sides, Source};
+use semel_schema::avro::AvroSchema;
+use semel_schema::format::{Format, Sides, Source};
 use semel_tests::tools;
 use serde_json::Value;
 

@@ -3,8 +3,8 @@
 use std::{process::Command, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use semel_schema_format::{Format, Sides};
-use semel_schema_protobuf::ProtobufSchema;
+use semel_schema::format::{Format, Sides};
+use semel_schema::protobuf::ProtobufSchema;
 use semel_tests::tools;
 use serde_json::Value;
 

@@ -7,25 +7,25 @@ mod acl_file;
 #[path = "../../../crates/broker/broker/src/advertised.rs"]
 mod advertised;
 #[allow(dead_code)]
-#[path = "../../../crates/tools/restore/src/flags.rs"]
+#[path = "../../../crates/tools/offline/src/restore/flags.rs"]
 mod backup_flags;
 #[allow(dead_code, unreachable_pub, unused_imports)]
-#[path = "../../../crates/chassis/config/src/lib.rs"]
+#[path = "../../../crates/chassis/node/src/config/mod.rs"]
 mod config;
 #[allow(dead_code)]
-#[path = "../../../crates/chassis/telemetry/src/directives.rs"]
+#[path = "../../../crates/chassis/runtime/src/telemetry/directives.rs"]
 mod directives;
 #[allow(dead_code)]
 #[path = "../../../crates/tools/cli/src/flags.rs"]
 mod flags;
 #[allow(dead_code)]
-#[path = "../../../crates/broker/broker-authn/src/jwks/source.rs"]
+#[path = "../../../crates/broker/broker-ops/src/authn/jwks/source.rs"]
 mod jwks;
 #[allow(dead_code)]
-#[path = "../../../crates/tools/restore/src/plan/layout.rs"]
+#[path = "../../../crates/tools/offline/src/restore/plan/layout.rs"]
 pub(crate) mod layout;
 #[allow(dead_code)]
-#[path = "../../../crates/remote/kafka-client/src/credentials/pem.rs"]
+#[path = "../../../crates/broker/broker-mirror/src/kafka_client/credentials/pem.rs"]
 mod pem;
 #[allow(dead_code, unreachable_pub)]
 #[path = "../../../crates/tools/cli/src/position/syntax.rs"]

@@ -15,12 +15,9 @@
 
 // Those files find their imports at this crate's root.
 extern crate self as axum;
-extern crate self as semel_budget;
 extern crate self as semel_client;
-extern crate self as semel_explain;
-extern crate self as semel_identity;
 extern crate self as semel_runtime;
-extern crate self as semel_telemetry;
+extern crate self as semel_troubleshoot;
 extern crate self as sqlx;
 
 mod configuration;
@@ -56,12 +53,10 @@ use semel_proto::v1;
 use tonic::codegen::http;
 
 use self::{
-    requests::{json_input, parameters},
     stand_ins::{
-        Budget, Error, GroupPosition, Permit, Principal, RestoreArgs, Result, TelemetryConfig, caller, error,
-        failure, grpc, output, part, problem, quoted, schemas,
+        Error, GroupPosition, Result, budget, error, explain, failure, identity, import, output, part, rest,
+        restore, schemas, telemetry, transport,
     },
-    state::batches,
     user_input::time,
 };
 

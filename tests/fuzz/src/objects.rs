@@ -4,11 +4,11 @@
 #[path = "../../../crates/remote/bucket/src/location.rs"]
 mod location;
 #[allow(dead_code)]
-#[path = "../../../crates/broker/broker-bucket/src/claim/marker.rs"]
+#[path = "../../../crates/broker/broker-object-storage/src/bucket/claim/marker.rs"]
 mod marker;
 
 use bytes::Bytes;
-use semel_backup::{
+use semel_bucket::backup::{
     CutManifest, CutName, Extent, KeyFile, ObjectId, PartitionCopy, decode_copies, decode_cut, encode_copies,
     encode_cut,
 };
@@ -17,11 +17,11 @@ use semel_model::{
     LeaderEpoch, MetadataIndex, Millis, Offset, OffsetRange, PartitionIndex, Timestamp, TopicId,
     TopicPartition,
 };
-use semel_record::{BatchHeaders, Codec};
-use semel_tier::{
+use semel_object_storage::tier::{
     Entry, List, LocalLog, Retention, Stamp,
     object::{self, Index},
 };
+use semel_record::{BatchHeaders, Codec};
 
 use self::{location::Location, marker::Marker};
 use crate::{
@@ -94,14 +94,19 @@ fn tier_listing(data: &[u8]) -> Option<()> {
     let found: Vec<_> = text(data)?.lines().filter_map(Entry::parse).collect();
     let stale = TierPointer::empty(Offset::ZERO, MetadataIndex(1));
     let log = LocalLog { start: Offset(4), last_epoch: LeaderEpoch(1), forced_epoch: None };
-    if let Ok(adopted) =
-        semel_tier::adopt(&found, None, (LeaderEpoch(2), MetadataIndex(2)), log, true, |_, _| true)
-    {
+    if let Ok(adopted) = semel_object_storage::tier::adopt(
+        &found,
+        None,
+        (LeaderEpoch(2), MetadataIndex(2)),
+        log,
+        true,
+        |_, _| true,
+    ) {
         assert!(adopted.pointer.sequence < u64::MAX, "no number is left for the next upload");
         rewrite_list(adopted.list, &adopted.pointer);
     }
-    let pointer = semel_tier::last_upload(&found, &stale, LeaderEpoch(0))?;
-    let list = semel_tier::rebuild(&found, &pointer).ok()?;
+    let pointer = semel_object_storage::tier::last_upload(&found, &stale, LeaderEpoch(0))?;
+    let list = semel_object_storage::tier::rebuild(&found, &pointer).ok()?;
     assert!(list.0.windows(2).all(|pair| pair[0].end == pair[1].start), "a rebuilt list has a gap");
     rewrite_list(list, &pointer);
     Some(())

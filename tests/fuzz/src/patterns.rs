@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use regex::bytes::{Regex, RegexBuilder};
-use semel_input::whole_re2;
+use semel_model::input::whole_re2;
 use semel_schema::{Schema, SchemaType, json::Quoted};
 
 use crate::{Check, input::texts};

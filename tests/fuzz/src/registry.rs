@@ -5,7 +5,9 @@ mod dump;
 
 use std::collections::BTreeMap;
 
-use semel_subjects::{Context, HttpRequest, Record, Request, State, Unrestricted, content_type, decide};
+use semel_schema::subjects::{
+    Context, HttpRequest, Record, Request, State, Unrestricted, content_type, decide,
+};
 use serde::de::IgnoredAny;
 
 use crate::{

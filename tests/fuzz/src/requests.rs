@@ -1,24 +1,24 @@
 //! What peers send besides Kafka's messages: HTTP requests, headers, certificates and challenges.
 
 #[allow(dead_code)]
-#[path = "../../../crates/broker/broker-rest/src/batch.rs"]
+#[path = "../../../crates/broker/broker-messaging/src/rest/batch.rs"]
 mod batch;
-#[path = "../../../crates/broker/broker-rest/src/json_input.rs"]
+#[path = "../../../crates/broker/broker-messaging/src/rest/json_input.rs"]
 pub(crate) mod json_input;
 #[allow(dead_code, unreachable_pub)]
-#[path = "../../../crates/chassis/transport/src/grpc/admission/messages.rs"]
+#[path = "../../../crates/chassis/node/src/transport/grpc/admission/messages.rs"]
 pub(crate) mod messages;
 #[allow(dead_code, unreachable_pub)]
-#[path = "../../../crates/chassis/transport/src/http/origin.rs"]
+#[path = "../../../crates/chassis/node/src/transport/http/origin.rs"]
 mod origin;
 #[allow(dead_code)]
-#[path = "../../../crates/broker/broker-rest/src/parameters.rs"]
+#[path = "../../../crates/broker/broker-messaging/src/rest/parameters.rs"]
 pub(crate) mod parameters;
 #[allow(dead_code)]
-#[path = "../../../crates/broker/broker-rest/src/route.rs"]
+#[path = "../../../crates/broker/broker-messaging/src/rest/route.rs"]
 mod route;
 #[allow(dead_code, unreachable_pub)]
-#[path = "../../../crates/chassis/transport/src/grpc/timeout.rs"]
+#[path = "../../../crates/chassis/node/src/transport/grpc/timeout.rs"]
 mod timeout;
 #[allow(dead_code, unreachable_pub)]
 #[path = "../../../crates/cores/client-core/src/consumer/trace.rs"]

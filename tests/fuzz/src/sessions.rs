@@ -1,7 +1,7 @@
 //! What starts or resumes an exchange: headers, cookies, cursors, logins, compressed calls and saved progress.
 
 #[allow(dead_code)]
-#[path = "../../../crates/services/coordinator-runtime/src/checkpoint_header.rs"]
+#[path = "../../../crates/services/coordinators/src/runtime/checkpoint_header.rs"]
 mod checkpoint_header;
 #[allow(dead_code)]
 #[path = "../../../crates/tools/console/src/cookies.rs"]
@@ -9,16 +9,16 @@ mod cookies;
 #[allow(dead_code)]
 #[path = "../../../crates/tools/console/src/records/cursor.rs"]
 mod cursor;
-#[path = "../../../crates/broker/broker-rest/src/event_id.rs"]
+#[path = "../../../crates/broker/broker-messaging/src/rest/event_id.rs"]
 mod event_id;
 #[allow(dead_code)]
-#[path = "../../../crates/chassis/transport/src/grpc/admission/gzip.rs"]
+#[path = "../../../crates/chassis/node/src/transport/grpc/admission/gzip.rs"]
 mod gzip;
 #[allow(dead_code)]
-#[path = "../../../crates/broker/broker-rest/src/headers.rs"]
+#[path = "../../../crates/broker/broker-messaging/src/rest/headers.rs"]
 mod headers;
 #[allow(dead_code, unreachable_pub)]
-#[path = "../../../crates/dlq/src/progress.rs"]
+#[path = "../../../crates/tools/troubleshoot/src/dlq/progress.rs"]
 mod progress;
 
 use std::io::Write as _;
@@ -76,7 +76,7 @@ fn accept(data: &[u8]) -> Option<()> {
 }
 
 fn last_event_id(data: &[u8]) -> Option<()> {
-    let none = crate::parameters::Parameters::parse("", &[]).ok()?;
+    let none = crate::rest::parameters::Parameters::parse("", &[]).ok()?;
     let resume =
         |id: &[u8]| event_id::EventId::of_request(&header_map(&[("last-event-id", id)])?, &none).ok()?;
     let id = resume(data)?;

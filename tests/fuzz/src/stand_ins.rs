@@ -163,7 +163,7 @@ pub(crate) struct TelemetryConfig {
     pub(crate) trace_sample_ratio: f64,
 }
 
-/// The process's environment. `semel-config` exports it again, so it must be `pub`.
+/// The process's environment. `config` exports it again, so it must be `pub`.
 #[must_use]
 pub const fn variables() -> Vec<(String, String)> {
     Vec::new()
@@ -274,4 +274,38 @@ impl Permit {
         self.0 += bytes;
         true
     }
+}
+
+// The modules in which those files look for the items above.
+pub(crate) mod budget {
+    pub(crate) use super::{Budget, Permit, Principal};
+}
+
+pub(crate) mod explain {
+    pub(crate) use super::quoted;
+}
+
+pub(crate) mod identity {
+    pub(crate) use super::caller;
+}
+
+pub(crate) mod import {
+    pub(crate) use crate::state::batches;
+}
+
+pub(crate) mod rest {
+    pub(crate) use super::problem;
+    pub(crate) use crate::requests::{json_input, parameters};
+}
+
+pub(crate) mod restore {
+    pub(crate) use super::RestoreArgs;
+}
+
+pub(crate) mod telemetry {
+    pub(crate) use super::TelemetryConfig;
+}
+
+pub(crate) mod transport {
+    pub(crate) use super::grpc;
 }

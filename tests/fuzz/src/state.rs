@@ -1,13 +1,13 @@
 //! The stored state of coordinators and controllers.
 
 #[allow(dead_code)]
-#[path = "../../../crates/tools/import/src/batches.rs"]
+#[path = "../../../crates/tools/offline/src/import/batches.rs"]
 pub(crate) mod batches;
 #[allow(dead_code)]
 #[path = "../../../crates/cores/messaging/src/queue/failures.rs"]
 mod failures;
 #[allow(dead_code)]
-#[path = "../../../crates/tools/import/src/kraft.rs"]
+#[path = "../../../crates/tools/offline/src/import/kraft.rs"]
 mod kraft;
 
 use std::{path::Path, sync::Arc};

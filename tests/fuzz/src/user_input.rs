@@ -1,7 +1,7 @@
 //! What people type and save: settings, files, and the formats of the CLI and the console.
 
 #[allow(dead_code)]
-#[path = "../../../crates/chassis/telemetry/src/endpoint.rs"]
+#[path = "../../../crates/chassis/runtime/src/telemetry/endpoint.rs"]
 mod endpoint;
 #[allow(dead_code)]
 #[path = "../../../crates/tools/console/src/records/field.rs"]
@@ -10,7 +10,7 @@ mod field;
 #[path = "../../../crates/tools/cli/src/format.rs"]
 mod format;
 #[allow(dead_code)]
-#[path = "../../../crates/remote/kafka-client/src/credentials/jaas.rs"]
+#[path = "../../../crates/broker/broker-mirror/src/kafka_client/credentials/jaas.rs"]
 mod jaas;
 #[allow(dead_code)]
 #[path = "../../../crates/tools/console/src/records/json.rs"]
@@ -25,7 +25,7 @@ pub(crate) mod splitter;
 #[path = "../../../crates/tools/cli/src/time.rs"]
 pub(crate) mod time;
 #[allow(dead_code)]
-#[path = "../../../crates/chassis/telemetry/src/variables.rs"]
+#[path = "../../../crates/chassis/runtime/src/telemetry/variables.rs"]
 mod variables;
 
 use std::{
@@ -65,9 +65,9 @@ pub(crate) const CHECKS: &[Check] = &[
 
 fn quantity(data: &[u8]) -> Option<()> {
     let source = text(data)?;
-    let size = round_trip(source, |text| semel_input::size(text).ok());
-    let integer = round_trip(source, |text| semel_input::integer(text).ok());
-    let duration = |text: &str| semel_input::duration(text, Duration::from_millis(1)).ok();
+    let size = round_trip(source, |text| semel_model::input::size(text).ok());
+    let integer = round_trip(source, |text| semel_model::input::integer(text).ok());
+    let duration = |text: &str| semel_model::input::duration(text, Duration::from_millis(1)).ok();
     // humantime takes larger counts of years than of seconds.
     let Some(read) = duration(source).filter(|read| read.as_secs() < 1 << 33) else {
         return size.or(integer);
@@ -77,24 +77,30 @@ fn quantity(data: &[u8]) -> Option<()> {
 }
 
 fn address(data: &[u8]) -> Option<()> {
-    semel_input::list(text(data)?)
-        .try_for_each(|entry| round_trip(entry, |text| semel_input::address(text, 9092).ok()))
+    semel_model::input::list(text(data)?)
+        .try_for_each(|entry| round_trip(entry, |text| semel_model::input::address(text, 9092).ok()))
 }
 
 fn text_file(data: &[u8]) -> Option<()> {
-    let read = semel_input::decode(data).ok()?;
+    let read = semel_model::input::decode(data).ok()?;
     assert!(!read.contains('\0'));
-    assert!(!semel_input::escaped(&read).contains(char::is_control));
-    assert!(!semel_input::password(&read).ends_with(['\r', '\n']));
+    assert!(!semel_model::input::escaped(&read).contains(char::is_control));
+    assert!(!semel_model::input::password(&read).ends_with(['\r', '\n']));
     let marked = format!("\u{feff}{read}");
     let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    assert_eq!(semel_input::decode(&utf16).ok(), semel_input::decode(marked.as_bytes()).ok());
+    assert_eq!(semel_model::input::decode(&utf16).ok(), semel_model::input::decode(marked.as_bytes()).ok());
     Some(())
 }
 
 fn properties(data: &[u8]) -> Option<()> {
     let parse = |bytes: &[u8]| -> Option<Vec<_>> {
-        Some(semel_input::properties(bytes).ok()?.into_iter().map(|one| (one.name, one.value)).collect())
+        Some(
+            semel_model::input::properties(bytes)
+                .ok()?
+                .into_iter()
+                .map(|one| (one.name, one.value))
+                .collect(),
+        )
     };
     let escape =
         |text: &str| text.encode_utf16().map(|unit| format!("\\u{unit:04x}")).collect::<Vec<_>>().concat();

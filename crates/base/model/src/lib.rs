@@ -8,12 +8,15 @@
 //! [`cluster`] (brokers, topics, partitions) and [`units`] (time and sizes). Cores and shells also share the seeded
 //! generator in [`random`], the retry delays of [`backoff`], the walk of an error's [`causes`], and the check of an
 //! [`invariant`].
+//!
+//! [`input`] reads these values as people type them.
 
 pub mod backoff;
 pub mod causes;
 pub mod cluster;
 mod completeness;
 pub mod epoch;
+pub mod input;
 pub mod invariant;
 pub mod offset;
 pub mod producer;
@@ -21,8 +24,7 @@ pub mod random;
 pub mod regression;
 pub mod units;
 
-pub use backoff::Backoff;
-pub use backoff::Retries;
+pub use backoff::{Backoff, Retries};
 pub use cluster::{
     ANONYMOUS, BrokerId, ControllerId, PartitionIndex, TopicId, TopicName, TopicNameError, TopicPartition,
 };

@@ -69,7 +69,7 @@ impl Secrets {
     /// Parses one secret per line, in UTF-8, UTF-16 with a byte order mark, or binary. Blank lines and surrounding white space
     /// are ignored.
     pub fn parse(file: &[u8]) -> Result<Self, InvalidSecrets> {
-        let text = semel_input::decode(file);
+        let text = semel_model::input::decode(file);
         let decoded = text.as_ref().map_or(file, String::as_bytes);
         // Earlier releases did not decode UTF-16. If they accepted this file, sign as they do, so that a rolling upgrade works.
         let mut secrets = lines(file).or_else(|_| lines(decoded))?;

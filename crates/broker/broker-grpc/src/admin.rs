@@ -1,11 +1,15 @@
 //! `AdminService`: topics, configurations, the cluster.
 
-use semel_acl::{Operation, Resource};
 use std::time::Duration;
 
 use semel_broker_ops::{Failure, Named, VoterChange, ids, offline};
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::{ClusterImage, Topic, config::Source, feature::FEATURES};
+use semel_metadata::{
+    ClusterImage, Topic,
+    acl::{Operation, Resource},
+    config::Source,
+    feature::FEATURES,
+};
 use semel_model::{BrokerId, Offset, ProducerId};
 use semel_proto::{
     internal::v1 as internal,

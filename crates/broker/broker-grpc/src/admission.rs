@@ -7,9 +7,9 @@ use std::{
 
 use futures::FutureExt as _;
 use semel_broker_ops::{Operations, QuotaKind, RequestContext};
-use semel_budget::Budget;
+use semel_node::transport::grpc::{MESSAGE_BYTES_MAX, admit_messages};
 use semel_proto::v1::log_service_server::LogServiceServer;
-use semel_transport::grpc::{MESSAGE_BYTES_MAX, admit_messages};
+use semel_runtime::budget::Budget;
 use tonic::{
     body::Body,
     codegen::{Service, http},

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use semel_broker_ops::Operations;
-use semel_budget::Budget;
+use semel_node::transport::grpc::Server;
 use semel_proto::{
     availability_v1::disk_service_server::DiskServiceServer,
     diagnosis_v1::diagnosis_service_server::DiagnosisServiceServer,
@@ -21,7 +21,7 @@ use semel_proto::{
         log_service_server::LogServiceServer,
     },
 };
-use semel_transport::grpc::Server;
+use semel_runtime::budget::Budget;
 
 use crate::{
     acls::AclApi,

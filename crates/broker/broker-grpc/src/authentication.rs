@@ -5,10 +5,13 @@ use std::{
     time::Duration,
 };
 
-use semel_broker_authn::{Authenticator, Refused};
-use semel_identity::caller::Caller;
+use semel_broker_ops::authn::{Authenticator, Refused};
 use semel_metadata::listeners::GRPC;
 use semel_model::ANONYMOUS;
+use semel_node::{
+    identity::caller::Caller,
+    transport::grpc::{LoginVerifier, Server},
+};
 use semel_proto::{
     internal::v1::{
         VerifyLoginRequest, VerifyLoginResponse,
@@ -22,7 +25,6 @@ use semel_proto::{
     },
 };
 use semel_runtime::audit;
-use semel_transport::grpc::{LoginVerifier, Server};
 use tonic::{Request, Response, Status};
 
 /// Of a message that anybody may send.

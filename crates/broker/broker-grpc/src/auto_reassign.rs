@@ -1,10 +1,10 @@
 //! `semel.reassign.v1.AutoReassignService`, and the `DiskService` that its planner calls.
 
-use semel_budget::Budget;
 use semel_proto::{
     availability_v1::{DescribeDisksRequest, DescribeDisksResponse, disk_service_server::DiskService},
     reassign_v1::{self as pb, auto_reassign_service_server::AutoReassignService},
 };
+use semel_runtime::budget::Budget;
 use tonic::{Request, Response, Status};
 
 use crate::{context, gate::OperationsGate, service::service};

@@ -1,12 +1,15 @@
 //! `ClusterService`: the cluster as gRPC clients need it, kept up to date.
 
-use semel_access::Rights;
-use semel_acl::{Operation, Resource};
 use std::pin::Pin;
 
 use semel_broker_ops::{Failure, Operations};
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::{Change, ClusterImage, CoordinatorKind, Topic, changes_between};
+use semel_metadata::{
+    Change, ClusterImage, CoordinatorKind, Topic,
+    acl::{Operation, Resource},
+    changes_between,
+};
+use semel_node::access::Rights;
 use semel_proto::v1::{self, cluster_service_server::ClusterService};
 use tokio_stream::Stream;
 use tonic::{Request, Response, Status};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::FutureExt as _;
-use semel_transport::grpc::{Grants, admit_messages};
+use semel_node::transport::grpc::{Grants, admit_messages};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{body::Body, codegen::http};
 

@@ -3,8 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use semel_broker_ops::{Origin, RequestContext};
-use semel_identity::caller::Caller;
-use semel_transport::grpc::Delegation;
+use semel_node::{identity::caller::Caller, transport::grpc::Delegation};
 use tonic::{Request, body::Body, codegen::http, metadata::MetadataMap};
 
 /// The header in which a caller may name itself, as a Kafka client does by `client.id`.

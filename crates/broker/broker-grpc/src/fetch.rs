@@ -14,13 +14,13 @@ use semel_broker_ops::{
     CLIENT_THREADS, Failure, Fetch, FetchOptions, FetchPosition, Fetched, Isolation, Operations, Origin,
     QuotaKind, Quotas, RequestContext, ServedBy, TopicRef, Visible, VisibleRecords, storage_failure,
 };
-use semel_budget::{Budget, Permit};
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::CoordinatorKind;
 use semel_model::{Offset, OffsetRange};
+use semel_node::transport::grpc::ResponseShare;
 use semel_proto::v1;
 use semel_record::{BatchError, DecodeLimits};
-use semel_transport::grpc::ResponseShare;
+use semel_runtime::budget::{Budget, Permit};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;

@@ -15,10 +15,10 @@ use futures::{
     stream::{BoxStream, FuturesUnordered},
 };
 use semel_broker_ops::{CLIENT_THREADS, Failure, RequestContext};
-use semel_budget::{Budget, Permit};
 use semel_kafka_wire::ErrorCode;
+use semel_node::transport::grpc::ResponseShare;
 use semel_proto::v1::{self, fetch_many_response::Outcome};
-use semel_transport::grpc::ResponseShare;
+use semel_runtime::budget::{Budget, Permit};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;

@@ -1,9 +1,11 @@
 //! `BrokerInspectionService` and `DiagnosisService`.
 
 use semel_broker_ops::{Failure, Operations, QuotaKind, RequestContext};
-use semel_budget::Budget;
-use semel_proto::diagnosis_v1::{self as diagnosis, diagnosis_service_server::DiagnosisService};
-use semel_proto::v1::{self, broker_inspection_service_server::BrokerInspectionService};
+use semel_proto::{
+    diagnosis_v1::{self as diagnosis, diagnosis_service_server::DiagnosisService},
+    v1::{self, broker_inspection_service_server::BrokerInspectionService},
+};
+use semel_runtime::budget::Budget;
 use tonic::{Request, Response, Status};
 
 use crate::{

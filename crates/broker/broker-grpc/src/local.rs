@@ -3,9 +3,9 @@
 use bytes::{Bytes, BytesMut};
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::BoxStream};
 use semel_broker_ops::{Failure, RequestContext};
-use semel_budget::Budget;
+use semel_node::transport::grpc::ResponseShare;
 use semel_proto::v1::{self, fetch_many_response::Outcome};
-use semel_transport::grpc::ResponseShare;
+use semel_runtime::budget::Budget;
 use tonic::Status;
 
 use crate::{admission::grant, fetch_many::Fetches, gate::OperationsGate, produce::produce};

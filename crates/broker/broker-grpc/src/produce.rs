@@ -8,12 +8,12 @@ use semel_broker_ops::{
     Acks, Announced, CLIENT_THREADS, Claim, Demands, Duplicate, Failure, Operations, PendingAppend, Protocol,
     QuotaKind, Refused, RequestContext, TopicRef,
 };
-use semel_budget::Permit;
 use semel_kafka_wire::ErrorCode;
 use semel_model::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use semel_node::transport::grpc::Grants;
 use semel_proto::v1::{self, produce_stream_response::Outcome};
 use semel_record::{BatchBuilder, Codec, Compression, RecordHeader};
-use semel_transport::grpc::Grants;
+use semel_runtime::budget::Permit;
 use tokio::time::Instant;
 use tonic::{Status, Streaming};
 

@@ -1,7 +1,7 @@
 //! `semel.recovery.v1.RecoveryService`.
 
-use semel_budget::Budget;
 use semel_proto::recovery_v1::{self as pb, recovery_service_server::RecoveryService};
+use semel_runtime::budget::Budget;
 use tonic::{Request, Response, Status};
 
 use crate::{gate::OperationsGate, service::service};

@@ -8,13 +8,13 @@ use semel_model::{
     CoordinatorEpoch, EpochEnd, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp,
     TopicPartition,
 };
+use semel_node::transport::grpc::answer_calls;
 use semel_partition::{Lease, TransactionVersion};
 use semel_proto::{
     internal::v1::{self as pb, shard_log_service_server::ShardLogService},
     metadata::{coordinator_kind, topic_id},
 };
 use semel_record::{EndTransactionMarker, Outcome};
-use semel_transport::grpc::answer_calls;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::{context::split, gate::OperationsGate, service::service};

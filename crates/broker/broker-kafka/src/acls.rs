@@ -1,6 +1,5 @@
 //! DescribeAcls, CreateAcls, DeleteAcls.
 
-use semel_acl::{Acl, Filter};
 use semel_broker_ops::{Access, Admin, Failure, within};
 use semel_kafka_wire::{
     ErrorCode,
@@ -13,6 +12,7 @@ use semel_kafka_wire::{
         describe_acls::{AclDescription, DescribeAclsRequest, DescribeAclsResource, DescribeAclsResponse},
     },
 };
+use semel_metadata::acl::{Acl, Filter};
 use semel_proto::v1;
 
 use crate::{
@@ -133,7 +133,7 @@ pub(crate) async fn delete(admin: &Admin, call: &Call, request: DeleteAclsReques
     } else {
         admin.alter_acls(&call.context, change, within(TIMEOUT_MS)).await
     };
-    let mut deleted = semel_acl::Acls::default();
+    let mut deleted = semel_metadata::acl::Acls::default();
     done.iter().flat_map(|done| &done.deleted).flat_map(Acl::try_from).for_each(|acl| deleted.insert(&acl));
     let results = read.into_iter().map(|read| {
         let matching =

@@ -7,7 +7,6 @@ use std::{
 };
 
 use semel_broker_ops::{CLIENT_THREADS, ClientMetrics, Operations, QuotaKind, RequestContext};
-use semel_budget::{Acquire, Principal};
 use semel_env::Clock;
 use semel_kafka_gateway::{
     ApiRange, Backend, Client, ConnectionInfo, FeatureLevel, FeatureRange, NodeInfo, Reply,
@@ -15,6 +14,7 @@ use semel_kafka_gateway::{
 };
 use semel_kafka_wire::{ApiKey, Request};
 use semel_metadata::feature::{FEATURES, KRAFT_LEVEL, KRAFT_VERSION};
+use semel_runtime::budget::{Acquire, Principal};
 
 use crate::{
     call::Call,

@@ -1,12 +1,12 @@
 //! A request without its body.
 
-use semel_access::Rights;
-use semel_acl::{Operation, Resource};
-use semel_kafka_wire::ErrorCode;
 use std::sync::Arc;
 
 use semel_broker_ops::{Access, Origin, RequestContext};
 use semel_kafka_gateway::{self as gateway, ClientSoftware};
+use semel_kafka_wire::ErrorCode;
+use semel_metadata::acl::{Operation, Resource};
+use semel_node::access::Rights;
 use tokio::time::Instant;
 
 /// Who sent a request, and what its header says.

@@ -1,12 +1,15 @@
 //! What requests for groups and transactions have in common: finding the broker that answers a key, splitting a
 //! request about several keys by shard, and telling topics that exist from others.
 
-use semel_acl::{Operation, Resource};
 use std::collections::{BTreeMap, BTreeSet};
 
 use semel_broker_ops::{Cluster, Coordinators, Failure};
 use semel_kafka_wire::{ApiRequest, ErrorCode, KString};
-use semel_metadata::{Broker, ClusterImage, CoordinatorKind, Topic, shard_of};
+use semel_metadata::{
+    Broker, ClusterImage, CoordinatorKind, Topic,
+    acl::{Operation, Resource},
+    shard_of,
+};
 use semel_model::{PartitionIndex, TopicId};
 
 use crate::call::Call;

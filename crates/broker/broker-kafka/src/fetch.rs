@@ -3,7 +3,6 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use semel_acl::{CLUSTER, Operation};
 use semel_broker_ops::{
     AtHoles, Cluster, Failure, Fetch, FetchOptions, FetchPosition, Fetched, Isolation, Records, ServedBy,
     Splice, TopicRef,
@@ -20,6 +19,7 @@ use semel_kafka_wire::{
         LeaderIdAndEpoch, NodeEndpoint, PartitionData,
     },
 };
+use semel_metadata::acl::{CLUSTER, Operation};
 use semel_model::Offset;
 use tokio::time::Instant;
 

@@ -1,13 +1,12 @@
 //! FindCoordinator: which broker a client asks about a group or a transactional id. Any could answer; see
 //! [`broker_of`].
 
-use semel_acl::Operation;
 use semel_broker_ops::{Cluster, Coordinators, Failure};
 use semel_kafka_wire::{
     ErrorCode, KString,
     messages::find_coordinator::{Coordinator, FindCoordinatorRequest, FindCoordinatorResponse},
 };
-use semel_metadata::{ClusterImage, CoordinatorKind};
+use semel_metadata::{ClusterImage, CoordinatorKind, acl::Operation};
 
 use crate::{
     call::Call,

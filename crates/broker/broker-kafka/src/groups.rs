@@ -3,7 +3,6 @@
 //! Coordinators know topics by name only. What names them by id is turned around here, and partitions that don't exist
 //! are answered here, as Kafka's brokers do.
 
-use semel_acl::{CLUSTER, Operation, Resource};
 use std::collections::BTreeMap;
 
 use semel_broker_ops::{Cluster, Coordinators, GroupProtocol};
@@ -33,7 +32,10 @@ use semel_kafka_wire::{
         },
     },
 };
-use semel_metadata::CoordinatorKind::Group;
+use semel_metadata::{
+    CoordinatorKind::Group,
+    acl::{CLUSTER, Operation, Resource},
+};
 
 use crate::{
     call::Call,

@@ -9,9 +9,9 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use semel_broker_ops::Coordinators;
-use semel_budget::{Budget, Permit};
 use semel_kafka_gateway::{Answer, Reply};
 use semel_kafka_wire::messages::HeartbeatRequest;
+use semel_runtime::budget::{Budget, Permit};
 use tokio::sync::watch;
 
 use crate::{call::Call, groups, range::Range};

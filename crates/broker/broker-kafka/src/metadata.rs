@@ -1,6 +1,5 @@
 //! Metadata, DescribeCluster, DescribeTopicPartitions: the cluster as this broker last heard of it.
 
-use semel_acl::{CLUSTER, Operation, Resource};
 use std::{collections::BTreeSet, sync::Arc};
 
 use semel_broker_ops::{Admin, Cluster, ids, offline};
@@ -19,7 +18,10 @@ use semel_kafka_wire::{
         },
     },
 };
-use semel_metadata::{Broker, ClusterImage, Partition, Topic};
+use semel_metadata::{
+    Broker, ClusterImage, Partition, Topic,
+    acl::{CLUSTER, Operation, Resource},
+};
 use semel_model::{BrokerId, TopicId, TopicName};
 
 use crate::{call::Call, errors::code_for_name, range::Range, topics::auto_create};

@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use semel_acl::Operation;
 use semel_broker_ops::{Cluster, Coordinators, Records};
 use semel_kafka_wire::{
     ErrorCode, KString,
@@ -13,7 +12,7 @@ use semel_kafka_wire::{
         OffsetFetchResponseTopic, OffsetFetchResponseTopics,
     },
 };
-use semel_metadata::{ClusterImage, CoordinatorKind};
+use semel_metadata::{ClusterImage, CoordinatorKind, acl::Operation};
 use semel_model::TopicId;
 
 use crate::{call::Call, coordinated::each_shard};

@@ -3,10 +3,10 @@
 //! What a request needs as a whole is checked here, before its handler sees it. What it needs for each resource that it names is
 //! checked before anything is done about that one: by the operation where gRPC has it too, else by the handler.
 
-use semel_acl::{CLUSTER, Operation, Operation::*, Resource};
 use semel_broker_ops::{Failure, require_transaction};
 use semel_kafka_gateway::Reply;
 use semel_kafka_wire::{KString, Request, Response, messages as m};
+use semel_metadata::acl::{CLUSTER, Operation, Operation::*, Resource};
 use semel_record::BatchHeader;
 
 use crate::{call::Call, groups, produce, range::Range, transactions, users};

@@ -2,15 +2,17 @@
 
 use std::sync::Arc;
 
-use semel_broker_authn::{Authenticator, Login, Refused};
-use semel_broker_ops::{Cluster, RequestContext};
+use semel_broker_ops::{
+    Cluster, RequestContext,
+    authn::{Authenticator, Login, Refused},
+};
 use semel_env::{Entropy, RealEntropy};
-use semel_identity::tls::{self, Speaks, Tls};
 use semel_kafka_gateway::{Identity, LoginPolicy, Rejection, Security, Users, Verification};
 use semel_metadata::config::{
     Effective,
     broker::{SASL_ENABLED_MECHANISMS, SSL_CLIENT_AUTH},
 };
+use semel_node::identity::tls::{self, Speaks, Tls};
 use semel_sasl::{Bearer, Credential, Mechanism, Plain};
 
 use crate::users::credential;

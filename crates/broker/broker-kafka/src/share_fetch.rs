@@ -18,7 +18,7 @@ use semel_kafka_wire::{
     },
 };
 use semel_model::{Offset, PartitionIndex, TopicId, TopicPartition};
-use semel_share::{Acknowledgement, Acquired, Limits, Member, Verdict, Wanted};
+use semel_partition::share::{Acknowledgement, Acquired, Limits, Member, Verdict, Wanted};
 
 use crate::{
     call::Call,

@@ -1,8 +1,5 @@
 //! Requests for a share group's coordinator (KIP-932). What its members read is in [`share_fetch`](super::share_fetch).
 
-use semel_acl::Operation;
-use semel_metadata::CoordinatorKind;
-use semel_model::TopicId;
 use std::collections::BTreeMap;
 
 use semel_broker_ops::{Coordinators, GroupProtocol::Share};
@@ -21,6 +18,8 @@ use semel_kafka_wire::{
         },
     },
 };
+use semel_metadata::{CoordinatorKind, acl::Operation};
+use semel_model::TopicId;
 
 use crate::{call::Call, coordinated::each_key, groups::in_protocol};
 

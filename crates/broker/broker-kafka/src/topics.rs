@@ -1,6 +1,5 @@
 //! CreateTopics, DeleteTopics, CreatePartitions: read here, decided by the controller.
 
-use semel_acl::{Operation, Resource};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -20,6 +19,7 @@ use semel_kafka_wire::{
         delete_topics::{DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse},
     },
 };
+use semel_metadata::acl::{Operation, Resource};
 use semel_model::{TopicId, TopicName};
 use semel_proto::{internal::v1 as internal, v1};
 

@@ -1,7 +1,6 @@
 //! Requests for transactions: carried to the coordinator that holds the transactional id; markers that an administrator
 //! writes.
 
-use semel_acl::{Operation, Resource};
 use semel_broker_ops::{Cluster, Coordinators, Ending, Records};
 use semel_kafka_wire::{
     ErrorCode, KString,
@@ -24,7 +23,10 @@ use semel_kafka_wire::{
         },
     },
 };
-use semel_metadata::{ClusterImage, CoordinatorKind};
+use semel_metadata::{
+    ClusterImage, CoordinatorKind,
+    acl::{Operation, Resource},
+};
 use semel_model::{CoordinatorEpoch, ProducerEpoch, ProducerId};
 use semel_partition::TransactionVersion;
 use semel_record::{EndTransactionMarker, Outcome};

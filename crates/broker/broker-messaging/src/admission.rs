@@ -7,9 +7,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use semel_broker_ops::{QuotaKind, Quotas, RequestContext};
-use semel_budget::{Budget, Permit, Share};
+use semel_node::transport::grpc::{Grants, admit_messages};
 use semel_proto::v1::Error;
-use semel_transport::grpc::{Grants, admit_messages};
+use semel_runtime::budget::{Budget, Permit, Share};
 use tonic::{Status, body::Body, codegen::http};
 
 use crate::{

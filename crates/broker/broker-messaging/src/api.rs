@@ -18,15 +18,13 @@ use futures::{
 use opentelemetry::context::FutureExt as _;
 use semel_broker_grpc::{Gate, LocalLog, context_of_head};
 use semel_broker_ops::{Operations, RequestContext};
-use semel_budget::Budget;
+use semel_node::transport::grpc::Server;
 use semel_proto::{
     jobs_v1::job_service_server,
     queue_v1::queue_service_server,
     v1::{self, ErrorCode, messaging_service_server},
 };
-use semel_runtime::critical;
-use semel_telemetry::trace_context;
-use semel_transport::grpc::Server;
+use semel_runtime::{budget::Budget, critical, telemetry::trace_context};
 use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -95,7 +93,7 @@ impl MessagingApi {
         &self,
         operations: Operations,
         log: Option<LocalLog>,
-        registry: &semel_metrics::Registry,
+        registry: &semel_runtime::metrics::Registry,
     ) {
         let node = Arc::new(Node::new(operations, log));
         let queues = own_queues(node.clone(), self.owners.clone(), QueueMetrics::new(registry));

@@ -4,21 +4,22 @@ use std::{sync::Arc, time::Duration};
 
 use opentelemetry::context::FutureExt as _;
 use prost::Message as _;
-use semel_access::Rights;
 use semel_broker_grpc::CLIENT_ID;
 use semel_broker_ops::RequestContext;
-use semel_budget::Share;
 use semel_env::{Entropy as _, RealEntropy};
 use semel_metadata::{ClusterImage, CoordinatorKind};
 use semel_model::{Backoff, TopicPartition};
+use semel_node::{
+    access::Rights,
+    transport::grpc::{Channel, Delegation, ResponseShare, StreamBuffers},
+};
 use semel_proto::v1::{
     self, Error, ErrorCode, Isolation,
     list_offsets_request::{Position, Query, query::At},
     list_offsets_response::Answer,
     log_service_client::LogServiceClient,
 };
-use semel_telemetry::trace_context;
-use semel_transport::grpc::{Channel, Delegation, ResponseShare, StreamBuffers};
+use semel_runtime::{budget::Share, telemetry::trace_context};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status};

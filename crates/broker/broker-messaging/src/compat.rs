@@ -7,6 +7,6 @@ use crate::MessagingApi;
 impl MessagingApi {
     /// Begins to serve. Must be called once, within a runtime.
     pub fn open(&self, operations: Operations) {
-        self.open_with(operations, None, &semel_metrics::Registry::new());
+        self.open_with(operations, None, &semel_runtime::metrics::Registry::new());
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use semel_transport::grpc::call_timeout;
+use semel_node::transport::grpc::call_timeout;
 use tokio::time::Instant;
 use tonic::codegen::http::HeaderMap;
 

@@ -2,18 +2,18 @@
 
 use std::{sync::Arc, time::Duration};
 
-use semel_acl::{Operation, Resource};
 use semel_broker_grpc::Gate;
 use semel_broker_ops::{Quotas, RequestContext};
-use semel_budget::{Principal, Share};
 use semel_metadata::{
     ClusterImage, Topic,
+    acl::{Operation, Resource},
     config::topic::{SEMEL_HTTP_HEADERS, SEMEL_HTTP_IDEMPOTENCY_KEY},
     version,
 };
 use semel_model::{PartitionIndex, TopicId, TopicPartition};
+use semel_node::transport::grpc::ResponseShare;
 use semel_proto::v1::{self, Error, ErrorCode, list_offsets_request::Position};
-use semel_transport::grpc::ResponseShare;
+use semel_runtime::budget::{Principal, Share};
 use tokio::time::Instant;
 
 use crate::{

@@ -1,8 +1,8 @@
 //! Errors between gRPC and the core, which decides what they mean, and the status that the caller gets.
 
 use semel_messaging::error::{Effects, RequestError, RetryCause};
+use semel_node::transport::grpc::was_not_sent;
 use semel_proto::v1::{Error, ErrorCode};
-use semel_transport::grpc::was_not_sent;
 use tonic::{Code, Status};
 
 /// A request that the caller must change.

@@ -13,6 +13,8 @@
 //! - a stream commits nothing after a commit whose outcome is unknown.
 //!
 //! Start with [`MessagingApi`], then `publish.rs`, `jobs/mod.rs` and `subscribe/mod.rs`.
+//!
+//! [`rest`] is the HTTP API on top of these services.
 
 mod admission;
 mod api;
@@ -32,14 +34,13 @@ mod producer;
 mod publish;
 mod queue_state;
 mod request_key;
+pub mod rest;
 mod shares;
 mod subscribe;
 mod transaction;
 mod weak_map;
 
 pub use api::MessagingApi;
-pub use {
-    direct::{DirectCall, PartitionReader, WebhookSettings},
-    jobs::Jobs,
-    publish::{Conditions, PublishError},
-};
+pub use direct::{DirectCall, PartitionReader, WebhookSettings};
+pub use jobs::Jobs;
+pub use publish::{Conditions, PublishError};

@@ -4,14 +4,14 @@ use std::sync::{Arc, atomic::AtomicU64};
 
 use semel_broker_grpc::LocalLog;
 use semel_broker_ops::{Operations, RequestContext};
-use semel_budget::Budget;
 use semel_env::RealClock;
 use semel_messaging::{
     incarnation::Incarnation, producer::IdempotentProducer, transaction::TransactionalProducer,
 };
 use semel_metadata::{ClusterImage, config::quota::Entity};
+use semel_node::transport::grpc::{Channel, ChannelPool};
 use semel_proto::v1::{Error, ErrorCode};
-use semel_transport::grpc::{Channel, ChannelPool};
+use semel_runtime::budget::Budget;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 

@@ -3,11 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use semel_acl::{Operation, Resource};
 use semel_broker_ops::{Refused, TopicRef};
 use semel_client_core::producer::{Sticky, murmur2, partition_for_key};
 use semel_env::{Clock as _, Entropy as _, RealEntropy};
-use semel_metadata::{ClusterImage, Topic, version};
+use semel_metadata::{
+    ClusterImage, Topic,
+    acl::{Operation, Resource},
+    version,
+};
 use semel_model::{PartitionIndex, Timestamp, TopicName, TopicPartition};
 use semel_proto::{
     error::reason,

@@ -4,7 +4,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use parking_lot::Mutex;
 use semel_broker_ops::RequestContext;
-use semel_budget::{Budget, Permit};
+use semel_runtime::budget::{Budget, Permit};
 
 use crate::shares::principal;
 

@@ -1,12 +1,12 @@
 //! Whose share a call takes.
 
 use semel_broker_ops::RequestContext;
-use semel_budget::Principal;
 use semel_model::ANONYMOUS;
+use semel_runtime::budget::Principal;
 
 /// In an open cluster only client ids tell callers apart, and one that waits for its quota must leave room for the others.
 pub(crate) fn principal(context: &RequestContext) -> Principal {
-    if *context.principal == *ANONYMOUS && !semel_identity::node::own().is_closed() {
+    if *context.principal == *ANONYMOUS && !semel_node::identity::node::own().is_closed() {
         return Principal::User(format!("{ANONYMOUS}/{}", context.client_id).into());
     }
     context.into()

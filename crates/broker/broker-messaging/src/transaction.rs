@@ -2,7 +2,6 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use semel_budget::Permit;
 use semel_messaging::{
     producer::ProducerIdAndEpoch,
     publish::Batching,
@@ -14,6 +13,7 @@ use semel_proto::v1::{
     self, Error, ErrorCode, group_service_client::GroupServiceClient,
     transaction_service_client::TransactionServiceClient,
 };
+use semel_runtime::budget::Permit;
 use tokio::time::Instant;
 
 use crate::{

@@ -3,15 +3,16 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
-use semel_acl::Operation;
 use semel_broker_grpc::{Gate, context, service};
 use semel_broker_ops::{Failure, RequestContext};
-use semel_budget::Budget;
-use semel_kafka_client::Cluster;
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::mirror::{ChangeMirror, MirrorChange, MirrorSpec, Phase};
+use semel_metadata::{
+    acl::Operation,
+    mirror::{ChangeMirror, MirrorChange, MirrorSpec, Phase},
+};
 use semel_mirror::catalog::groups::CopyMode;
 use semel_model::MetadataIndex;
+use semel_node::transport::grpc::Server;
 use semel_proto::{
     internal::v1::{
         self as internal,
@@ -27,13 +28,13 @@ use semel_proto::{
         wave_service_server::{WaveService, WaveServiceServer},
     },
 };
-use semel_runtime::audit;
-use semel_transport::grpc::Server;
+use semel_runtime::{audit, budget::Budget};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
 use crate::{
     catalog::{self, Coordinators, Doomed, Side},
+    kafka_client::Cluster,
     mirrors::Mirrors,
     node::{Node, invalid},
     reports, schemas, status,

@@ -4,10 +4,11 @@ use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use semel_broker_replicas::{Failure, Isolation, Partition, ReadSpec, ServedBy};
-use semel_kafka_client::Target;
 use semel_metadata::mirror::MirroredTopic;
 use semel_mirror::{Bounds, Fault, Local, OpenTransaction, PartitionMirror, Read, Report};
 use semel_model::{LeaderEpoch, Offset};
+
+use crate::kafka_client::Target;
 
 pub(crate) struct Lane {
     pub(crate) partition: Arc<Partition>,

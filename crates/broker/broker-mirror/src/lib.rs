@@ -5,9 +5,12 @@
 //! metadata, so either can be replaced at any time.
 //!
 //! Start with [`Mirrors`].
+//!
+//! [`kafka_client`] has the connections to the source.
 
 mod api;
 mod catalog;
+pub mod kafka_client;
 mod lane;
 mod link;
 mod metrics;

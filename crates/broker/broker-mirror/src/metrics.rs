@@ -1,7 +1,7 @@
 //! The metrics of mirrors.
 
 use semel_metadata::ClusterImage;
-use semel_metrics::{IntCounter, IntGaugeVec, Registry};
+use semel_runtime::metrics::{IntCounter, IntGaugeVec, Registry};
 
 /// Of the partitions that one broker leads.
 #[derive(Clone, Copy, Debug, Default)]

@@ -3,19 +3,17 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
-use semel_broker_membership::Membership;
 use semel_broker_ops::Operations;
-use semel_broker_replicas::Partitions;
+use semel_broker_replicas::{Partitions, membership::Membership};
 use semel_env::Clock;
-use semel_kafka_client::Cluster;
-use semel_metrics::Registry;
 use semel_mirror::catalog::groups::CopyMode;
 use semel_model::TopicName;
-use semel_runtime::critical;
+use semel_runtime::{critical, metrics::Registry};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
     catalog::{Doomed, keep_positions},
+    kafka_client::Cluster,
     metrics::Metrics,
     node::Node,
     supervisor::{self, Handle, Turns},

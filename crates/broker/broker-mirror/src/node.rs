@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use semel_broker_membership::Membership;
 use semel_broker_ops::{Failure, Operations, RequestContext};
-use semel_broker_replicas::Partitions;
+use semel_broker_replicas::{Partitions, membership::Membership};
 use semel_env::Clock;
-use semel_kafka_client::Endpoint;
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{
     ClusterImage,
@@ -15,10 +13,10 @@ use semel_metadata::{
 };
 use semel_mirror::Now;
 use semel_model::{BrokerId, LeaderEpoch, MetadataIndex, TopicPartition};
+use semel_node::transport::grpc::{Channel, ChannelPool};
 use semel_proto::internal::v1::{ChangeMirrorResponse, mirror_peer_service_client::MirrorPeerServiceClient};
-use semel_transport::grpc::{Channel, ChannelPool};
 
-use crate::metrics::Metrics;
+use crate::{kafka_client::Endpoint, metrics::Metrics};
 
 const REPORT_BYTES_MAX: usize = 64 << 20;
 

@@ -9,7 +9,6 @@ use std::{
 use parking_lot::Mutex;
 use semel_broker_replicas::MirroredLog;
 use semel_env::blocking;
-use semel_kafka_client::{Cluster, Metadata, Target};
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{
     ClusterImage,
@@ -25,6 +24,7 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
+    kafka_client::{Cluster, Metadata, Target},
     lane::Lane,
     link::{self, Key, Shared},
     metrics::Totals,

@@ -4,17 +4,19 @@ mod writers;
 
 use std::{net::IpAddr, sync::Arc};
 
-use semel_access::{Authorizer, ClientRules, Rights, Verdict};
-use semel_acl::{
-    ANY, Acl, CLUSTER, Entry, Filter, Operation, Pattern, PatternType, Permission, Resource, ResourceType,
-    Subject, USER,
-};
-use semel_broker_membership::Membership;
-use semel_broker_replicas::Failure;
+use semel_broker_replicas::{Failure, membership::Membership};
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::{ClusterImage, access::AccessControl};
-use semel_metrics::Registry;
+use semel_metadata::{
+    ClusterImage,
+    access::AccessControl,
+    acl::{
+        ANY, Acl, CLUSTER, Entry, Filter, Operation, Pattern, PatternType, Permission, Resource,
+        ResourceType, Subject, USER,
+    },
+};
+use semel_node::access::{Authorizer, ClientRules, Rights, Verdict};
 use semel_proto::v1;
+use semel_runtime::metrics::Registry;
 
 use crate::context::RequestContext;
 

@@ -12,11 +12,10 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use semel_access::Rights;
-use semel_acl::{CLUSTER, Operation, Resource};
-use semel_broker_health::HealthCheck;
-use semel_broker_membership::Membership;
+use semel_broker_replicas::membership::Membership;
+use semel_metadata::acl::{CLUSTER, Operation, Resource};
 use semel_model::{TopicId, TopicName};
+use semel_node::access::Rights;
 use semel_proto::{
     diagnosis_v1 as pb,
     v1::{self, ErrorCode},
@@ -24,7 +23,10 @@ use semel_proto::{
 use semel_runtime::recent::{Recent, millis};
 use tokio::time::Instant;
 
-use crate::context::{Origin, RequestContext};
+use crate::{
+    context::{Origin, RequestContext},
+    health::HealthCheck,
+};
 
 const REFUSALS_MAX: usize = 4096;
 const READERS_MAX: usize = 16_384;

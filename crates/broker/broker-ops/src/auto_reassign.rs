@@ -1,22 +1,24 @@
-//! Automatic reassignment as clients and other brokers see it. [`planning`] runs it, and [`semel_planner::auto`] decides.
+//! Automatic reassignment as clients and other brokers see it. [`planning`] runs it, and [`semel_metadata::planner::auto`] decides.
 
 mod planning;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use semel_acl::Operation;
-use semel_broker_membership::Membership;
-use semel_broker_replicas::{DirectoryInfo, Failure};
-use semel_controller_client::Repeat;
+use semel_broker_replicas::{DirectoryInfo, Failure, membership::Membership};
 use semel_env::Clock;
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{
     ClusterImage,
+    acl::Operation,
     config::{FOLLOWER_RATE, LEADER_RATE, throttled_rate},
+    planner::auto::{Plan, Policy, Usage, Watch},
 };
 use semel_model::{MetadataIndex, TopicPartition};
-use semel_planner::auto::{Plan, Policy, Usage, Watch};
+use semel_node::{
+    controller_client::Repeat,
+    transport::grpc::{ChannelPool, forwarded},
+};
 use semel_proto::{
     availability_v1::{
         ChangeAutoMovesRequest, DescribeDisksResponse,
@@ -24,7 +26,6 @@ use semel_proto::{
     },
     reassign_v1 as pb,
 };
-use semel_transport::grpc::{ChannelPool, forwarded};
 
 use crate::{context::RequestContext, log_dirs::LogDirAdmin, peers::BRIEF};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use semel_broker_membership::Membership;
+use semel_broker_replicas::membership::Membership;
 use semel_metadata::{
     ClusterImage, Partition, Topic,
     config::{Effective, broker::SEMEL_TRANSACTION_VERSION, resolve_topic, topic::SEMEL_IDEMPOTENCY_KEYS},

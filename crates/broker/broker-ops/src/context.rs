@@ -6,8 +6,8 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use semel_budget::Principal;
 use semel_proto::internal::v1 as internal;
+use semel_runtime::budget::Principal;
 
 /// The sender of a request. Cheap to clone.
 #[derive(Clone, Debug)]

@@ -12,8 +12,7 @@ mod order;
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use semel_broker_membership::Membership;
-use semel_broker_replicas::Failure;
+use semel_broker_replicas::{Failure, membership::Membership};
 use semel_kafka_wire::{ApiKey, ApiRequest, ErrorCode, decode_body, encode_body, messages::HeartbeatRequest};
 use semel_metadata::{
     CoordinatorKind, Shard,
@@ -21,6 +20,7 @@ use semel_metadata::{
     shard_of,
 };
 use semel_model::{PartitionIndex, TopicPartition};
+use semel_node::transport::grpc::forwarded;
 use semel_proto::{
     internal::v1::{
         ClientConnection, CoordinatorCallRequest, PartitionLeadership, WriteMarkersRequest,
@@ -28,11 +28,10 @@ use semel_proto::{
     },
     v1,
 };
-use semel_shard::{
+use semel_rsm::shard::{
     route::{Ended, Next, Owner, PATIENCE, Route, Rules, client_error},
     sent::Connections,
 };
-use semel_transport::grpc::forwarded;
 use tokio::time::Instant;
 
 use self::{

@@ -2,13 +2,12 @@
 
 use std::sync::{Arc, LazyLock};
 
-use semel_broker_health::HealthCheck;
 use semel_broker_replicas::Failure;
-use semel_budget::Budget;
 use semel_kafka_wire::ErrorCode;
 use semel_proto::{diagnosis_v1::ListenerCheck, internal::v1::ProbeBrokerResponse, v1};
+use semel_runtime::budget::Budget;
 
-use crate::{access::Access, context::RequestContext};
+use crate::{access::Access, context::RequestContext, health::HealthCheck};
 
 /// A check connects to every node.
 static CHECKS: LazyLock<Budget> = LazyLock::new(|| Budget::new("health_checks", 4));
@@ -26,7 +25,7 @@ impl Diagnostics {
         context: &RequestContext,
         request: v1::CheckHealthRequest,
     ) -> Result<v1::CheckHealthResponse, Failure> {
-        self.access.require_on_cluster(context, semel_acl::Operation::Describe)?;
+        self.access.require_on_cluster(context, semel_metadata::acl::Operation::Describe)?;
         if request.min_free_disk_percent() > 100 {
             return Err(Failure::new(ErrorCode::InvalidRequest, "min_free_disk_percent must be 0 to 100"));
         }
@@ -37,7 +36,7 @@ impl Diagnostics {
 
     /// Connects to this broker's advertised Kafka addresses. Errors: CLUSTER_AUTHORIZATION_FAILED.
     pub async fn listeners(&self, context: &RequestContext) -> Result<Vec<ListenerCheck>, Failure> {
-        self.access.require_on_cluster(context, semel_acl::Operation::Describe)?;
+        self.access.require_on_cluster(context, semel_metadata::acl::Operation::Describe)?;
         let _permit = CHECKS.of(context).acquire(1).await;
         Ok(self.check.check_listeners().await)
     }

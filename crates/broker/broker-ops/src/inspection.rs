@@ -2,19 +2,22 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use semel_acl::{Operation, Resource};
-use semel_broker_health::describe_recoveries;
-use semel_broker_membership::Membership;
-use semel_broker_replicas::{Failure, Isolation, PartitionMetrics};
-use semel_metadata::{CoordinatorId, CoordinatorKind};
-use semel_metrics::cumulative_buckets;
+use semel_broker_replicas::{Failure, Isolation, PartitionMetrics, membership::Membership};
+use semel_metadata::{
+    CoordinatorId, CoordinatorKind,
+    acl::{Operation, Resource},
+};
 use semel_proto::{
     diagnosis_v1::{DescribeActivityRequest, DescribeActivityResponse},
     recovery_v1::PartitionRecovery,
     v1::{self, list_shards_response as shards},
 };
+use semel_runtime::metrics::cumulative_buckets;
 
-use crate::{access::Access, context::RequestContext, quotas::Quotas, records::Records, shares::Shares};
+use crate::{
+    access::Access, context::RequestContext, health::describe_recoveries, quotas::Quotas, records::Records,
+    shares::Shares,
+};
 
 /// Tells operators what the broker has seen.
 pub struct Inspection {

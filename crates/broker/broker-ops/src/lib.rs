@@ -4,17 +4,20 @@
 //! controllers. Rights, limits, quotas and errors are decided here or below, so they are the same by both protocols. Nothing here knows how
 //! a client's request is encoded; what goes to a coordinator is in Kafka's messages because that is how coordinators are asked.
 //!
-//! Start with [`Operations`], which lists the services.
+//! Start with [`Operations`], which lists the services. [`authn`] logs clients in, [`schemas`] validates their records, and [`health`]
+//! checks the cluster.
 
 mod access;
 mod activity;
 mod admin;
+pub mod authn;
 mod auto_reassign;
 mod client_metrics;
 mod cluster;
 mod context;
 mod coordinators;
 mod diagnostics;
+pub mod health;
 mod inspection;
 mod log_dirs;
 mod operations;
@@ -23,6 +26,7 @@ mod producer_ids;
 mod quotas;
 mod rates;
 mod records;
+pub mod schemas;
 mod searches;
 mod shares;
 mod threads;
@@ -34,6 +38,7 @@ pub use admin::{
     Admin,
     cluster::VoterChange,
     configs::Entry,
+    queues::QueueChange,
     replicas::{Named, Outcome},
     within,
 };
@@ -53,18 +58,16 @@ pub use records::{
     markers::Unreplicated,
     offsets::Deletion,
     produce::{PendingAck, PendingAppend, Produce, Receipt, require_transaction},
+    queue_log::QueueLog,
     visible::{Visible, VisibleRecords},
 };
 pub use searches::Searches;
-pub use semel_broker_replicas::Aborted;
 pub use semel_broker_replicas::{
-    Acks, Claim, Demands, Duplicate, Ending, Failure, Found, Isolation, Position, Protocol, ServedBy, Slice,
-    appended, storage_failure,
+    Aborted, Acks, AtHoles, Claim, DeferredWakeups, Demands, Duplicate, Ending, Failure, Found, Isolation,
+    Position, Protocol, ServedBy, Slice, Splice, appended, storage_failure,
 };
-pub use semel_broker_replicas::{AtHoles, DeferredWakeups, Splice};
 pub use shares::{
     Shares, Taken,
     fetch::{SHARE_PARTITIONS_MAX, ShareBounds, ShareFetch, ShareRequest, ShareResult},
 };
 pub use threads::{CLIENT_THREADS, ClientThreads, ThreadPermit};
-pub use {admin::queues::QueueChange, records::queue_log::QueueLog};

@@ -1,12 +1,12 @@
 //! This broker's log directories, and moves between them.
 
-use semel_acl::Operation;
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use semel_broker_replicas::{DirectoryInfo, Failure, Partitions, Relocations, ReplicaInfo};
+use semel_metadata::acl::Operation;
 
 use crate::{access::Access, context::RequestContext};
 

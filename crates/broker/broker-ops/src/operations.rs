@@ -1,12 +1,10 @@
 //! The services of a broker, wired.
 
-use semel_metrics::Registry;
 use std::sync::Arc;
 
-use semel_broker_health::HealthCheck;
-use semel_broker_membership::Membership;
-use semel_broker_replicas::{Partitions, Relocations};
+use semel_broker_replicas::{Partitions, Relocations, membership::Membership};
 use semel_env::Clock;
+use semel_runtime::metrics::Registry;
 
 use crate::{
     access::Access,
@@ -16,6 +14,7 @@ use crate::{
     cluster::Cluster,
     coordinators::Coordinators,
     diagnostics::Diagnostics,
+    health::HealthCheck,
     inspection::Inspection,
     log_dirs::LogDirAdmin,
     quotas::Quotas,

@@ -3,12 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
-use semel_broker_membership::Membership;
-use semel_broker_replicas::Failure;
+use semel_broker_replicas::{Failure, membership::Membership};
 use semel_kafka_wire::ErrorCode;
 use semel_model::BrokerId;
+use semel_node::transport::grpc::{Channel, ChannelPool};
 use semel_proto::internal::v1::once_service_client::OnceServiceClient;
-use semel_transport::grpc::{Channel, ChannelPool};
 use tonic::{Response, Status};
 
 type Client = OnceServiceClient<Channel>;

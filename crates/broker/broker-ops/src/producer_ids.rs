@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use semel_broker_membership::Membership;
-use semel_broker_replicas::Failure;
-use semel_controller_client::{ProducerIdError, ProducerIds};
+use semel_broker_replicas::{Failure, membership::Membership};
 use semel_kafka_wire::ErrorCode;
 use semel_model::causes::one_line;
+use semel_node::controller_client::{ProducerIdError, ProducerIds};
 use semel_proto::internal::v1::AllocateProducerIdsRequest;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -33,7 +32,7 @@ mod tests {
     #[tokio::test]
     async fn without_a_controller_clients_are_told_to_come_back_in_time() {
         // Nothing listens on port 1.
-        let controller = semel_controller_client::ControllerClient::new(vec!["127.0.0.1:1".to_owned()]);
+        let controller = semel_node::controller_client::ControllerClient::new(vec!["127.0.0.1:1".to_owned()]);
         let ids = ProducerIds::new(controller, Duration::from_millis(100), Default::default);
         let both = async { tokio::join!(ids.next(), ids.next()) };
         let (one, other) = tokio::time::timeout(Duration::from_secs(60), both).await.unwrap();

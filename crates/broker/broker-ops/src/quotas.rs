@@ -3,9 +3,7 @@
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use semel_access::Rights;
-use semel_broker_membership::Membership;
-use semel_broker_replicas::Failure;
+use semel_broker_replicas::{Failure, membership::Membership};
 use semel_env::Clock;
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::config::{
@@ -16,6 +14,7 @@ use semel_metadata::config::{
     },
 };
 use semel_model::{ProducerId, TopicName};
+use semel_node::access::Rights;
 use semel_partition::throttle::Quota;
 use semel_proto::v1;
 
@@ -122,7 +121,7 @@ impl Quotas {
     /// that a caller who gives up meanwhile has neither written nor been charged.
     pub async fn throttle(&self, context: &RequestContext, kind: QuotaKind) {
         let owed = || self.charge(context, kind, 0).max(self.charge(context, QuotaKind::RequestTime, 0));
-        semel_budget::rest(owed).await;
+        semel_runtime::budget::rest(owed).await;
     }
 
     /// Counts the bytes of a produce request from before they arrive until they are charged, so that others wait for them too.

@@ -6,8 +6,8 @@ use std::{
 };
 
 use semel_broker_replicas::{Failure, Found, Position};
-use semel_budget::Permit;
 use semel_kafka_wire::ErrorCode;
+use semel_runtime::budget::Permit;
 use tokio::task::{JoinError, spawn_blocking};
 
 /// Searches of one request in partitions that it has searched already.
@@ -87,7 +87,7 @@ mod tests {
     #[tokio::test]
     async fn searches_end_when_their_caller_leaves() {
         use futures::FutureExt as _;
-        use semel_budget::{Budget, Principal};
+        use semel_runtime::budget::{Budget, Principal};
         let (sender, received) = std::sync::mpsc::channel();
         let permit = Budget::new("searches", 1).of(Principal::Node).charge(1);
         let (_end, ended) = std::sync::mpsc::channel::<()>();

@@ -14,8 +14,8 @@ use std::{
 };
 
 use semel_broker_replicas::Failure;
-use semel_budget::{Acquire, Budget, Permit, Principal};
 use semel_kafka_wire::ErrorCode;
+use semel_runtime::budget::{Acquire, Budget, Permit, Principal};
 use tokio::{sync::oneshot, task::spawn_blocking};
 
 /// So many threads are only counted. While nothing waits for a disk just the workers run, and they need not meet at the budget's lock.

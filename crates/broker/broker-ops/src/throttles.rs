@@ -10,10 +10,12 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use semel_access::Rights;
-use semel_acl::{CLUSTER, Operation, Resource};
-use semel_metadata::config::quota::Entity;
+use semel_metadata::{
+    acl::{CLUSTER, Operation, Resource},
+    config::quota::Entity,
+};
 use semel_model::TopicName;
+use semel_node::access::Rights;
 use semel_proto::v1;
 use semel_runtime::recent::{Recent, millis};
 use tokio::time::Instant;

@@ -98,8 +98,8 @@ impl From<v1::Error> for Failure {
     }
 }
 
-impl From<semel_access::Denied> for Failure {
-    fn from(denied: semel_access::Denied) -> Self {
+impl From<semel_node::access::Denied> for Failure {
+    fn from(denied: semel_node::access::Denied) -> Self {
         v1::Error::from(denied).into()
     }
 }

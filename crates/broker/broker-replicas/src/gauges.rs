@@ -1,13 +1,12 @@
 //! The gauges of partitions and log directories.
 
-use semel_env::DescriptorUse;
 use std::sync::Arc;
 
-use semel_broker_membership::Membership;
+use semel_env::DescriptorUse;
 use semel_metadata::config::broker::SEMEL_IDEMPOTENCY_DISK_BYTES;
-use semel_metrics::Registry;
+use semel_runtime::metrics::Registry;
 
-use crate::{partition::Upkeep, partitions::Partitions};
+use crate::{membership::Membership, partition::Upkeep, partitions::Partitions};
 
 /// Values that are cheaper to read when somebody asks than to keep current.
 pub fn register_gauges(registry: &Registry, membership: &Membership, replicas: &Arc<Partitions>) {

@@ -1,7 +1,7 @@
 //! A broker's replicas and log directories: opened, recovered, appended to, read, synced, cleaned, retained and moved.
 //!
-//! It joins the [`semel_store`] of each partition to locks, threads and real disks, and knows nothing of the network: replication
-//! reaches it through [`Partition`], and is told whom to follow through [`ReplicaFetchers`].
+//! It joins the [`semel_store`] of each partition to locks, threads and real disks. Only two modules use the network:
+//! [`membership`] registers the broker and follows the metadata, and [`replication`] copies batches between leaders and followers.
 //!
 //! Invariants:
 //! - an append is acknowledged only when the high watermark has passed it (acks=all), and under `semel.durability=fsync` that is only
@@ -23,6 +23,7 @@ mod gauges;
 mod given_up;
 mod housekeeping;
 mod key_upkeep;
+pub mod membership;
 mod metrics;
 mod news;
 mod partition;
@@ -33,6 +34,7 @@ mod read_checks;
 mod recent;
 mod refused_producers;
 mod relocations;
+pub mod replication;
 mod reserve;
 pub mod schemas;
 mod scrubber;
@@ -47,31 +49,25 @@ pub use directory::Directory;
 pub use disk_monitor::{DiskMonitor, DiskStatus, SLOW_OPERATION};
 pub use failure::Failure;
 pub use gauges::register_gauges;
-pub use given_up::GivenUp;
-pub use given_up::LogReports;
+pub use given_up::{GivenUp, LogReports};
 pub use housekeeping::Housekeeping;
 pub use metrics::PartitionMetrics;
 pub use news::{Inbox, Subscription, Update};
 pub use partition::{
-    Aborted, Acks, Append, Appended, Asked, Claim, Coordinated, Demands, Duplicate, Ending, Fed, Found,
-    Isolation, KeyExport, KeyImport, Partition, Position, Protocol, Read, ReadSpec, ReadableRecords,
-    ServedBy, Slice, Stored, Watermarks, Written, appended, storage_failure,
+    Aborted, Acks, Append, AppendOptions, Appended, Appender, Asked, AtHoles, Claim, Coordinated, Demands,
+    Duplicate, Ending, Fed, Found, Holes, Integrity, Isolation, KeyExport, KeyFence, KeyImport, LogStart,
+    Markers, MirroredLog, Partition, Position, ProducerTransfer, Protocol, Read, ReadSpec, ReadableRecords,
+    RecordCounter, ReplicaFaults, Resync, ServedBy, Slice, Splice, Stored, TierCatchUp, TierStatus,
+    TieredLog, TieredPartition, TieredReads, TieredScanner, Watermarks, Written, appended, storage_failure,
 };
 pub use partitions::{DirectoryInfo, Partitions, Parts, ReplicaFetchers, ReplicaInfo, UnusableDir};
 pub use patience::lock_patiently;
+pub use refused_producers::RefusedProducers;
 pub use relocations::Relocations;
 pub use scrubber::Scrubber;
+pub use semel_log::TimestampOffset;
+pub use semel_partition::tiered::TierMode;
+pub use tier_settings::TierSettings;
 pub use topic_settings::TopicSettings;
 pub use waiters::{AckWait, Waiters};
 pub use wakeups::DeferredWakeups;
-pub use {
-    partition::{
-        AppendOptions, Appender, AtHoles, Holes, Integrity, KeyFence, LogStart, Markers, MirroredLog,
-        ProducerTransfer, RecordCounter, ReplicaFaults, Resync, Splice, TierCatchUp, TierStatus, TieredLog,
-        TieredPartition, TieredReads, TieredScanner,
-    },
-    refused_producers::RefusedProducers,
-    semel_log::TimestampOffset,
-    semel_partition::tiered::TierMode,
-    tier_settings::TierSettings,
-};

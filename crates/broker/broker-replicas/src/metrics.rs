@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
-use semel_budget::Budget;
-use semel_metrics::{Histogram, IntCounter, LATENCY_BUCKETS, Registry};
+use semel_runtime::{
+    budget::Budget,
+    metrics::{Histogram, IntCounter, LATENCY_BUCKETS, Registry},
+};
 
 use crate::{
     producer_budget::ProducerBudget,

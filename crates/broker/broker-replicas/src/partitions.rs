@@ -15,9 +15,6 @@ mod open;
 mod removal;
 mod retention;
 
-pub use self::describe::{DirectoryInfo, ReplicaInfo};
-
-use semel_store::{Checkpoints, ClosedLog};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
@@ -30,21 +27,22 @@ use std::{
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
-use semel_broker_membership::{LiveSettings, Membership, MetadataCache, Registration};
 use semel_env::{Clock, Entropy, RealDisk};
 use semel_kafka_wire::ErrorCode;
 use semel_log::{LogDir, LogDirError, Opened, PartitionName};
 use semel_metadata::{ClusterImage, Topic, recovery::ForcedElections, retention::Retentions};
 use semel_model::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
+use semel_store::{Checkpoints, ClosedLog};
 
-use self::backup_settings::BackupSettings;
-use self::{hosted::Hosted, keys::KeyIndexes};
+pub use self::describe::{DirectoryInfo, ReplicaInfo};
+use self::{backup_settings::BackupSettings, hosted::Hosted, keys::KeyIndexes};
 use crate::{
     directory::{Attention, Directory},
     disk_monitor::DiskMonitor,
     failure::Failure,
     flusher::Flusher,
     given_up::GivenUp,
+    membership::{LiveSettings, Membership, MetadataCache, Registration},
     metrics::PartitionMetrics,
     partition::Partition,
 };

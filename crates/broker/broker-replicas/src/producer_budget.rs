@@ -7,10 +7,12 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use semel_budget::Principal;
 use semel_kafka_wire::ErrorCode;
-use semel_metrics::{IntCounter, IntGauge, Registry};
 use semel_model::TopicId;
+use semel_runtime::{
+    budget::Principal,
+    metrics::{IntCounter, IntGauge, Registry},
+};
 
 use crate::{
     failure::Failure,

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use parking_lot::Mutex;
-use semel_budget::Principal;
 use semel_model::ProducerId;
+use semel_runtime::budget::Principal;
 
 use crate::{recent::Recent, reserve::anonymous};
 

@@ -4,8 +4,8 @@
 //! table is anybody's up to its limit. What a leader stores while it is full is charged to the writer, until the table has room again or the
 //! partition no longer has that much.
 
-use semel_budget::{Budget, Permit, Principal};
 use semel_model::ANONYMOUS;
+use semel_runtime::budget::{Budget, Permit, Principal};
 
 /// A third of its table's limit for one user, and so half of it for all.
 pub(crate) struct Reserve(Budget);

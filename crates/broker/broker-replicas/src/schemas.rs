@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use semel_budget::Principal;
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::config::{
     Effective, Key,
@@ -13,6 +12,7 @@ use semel_metadata::config::{
     },
 };
 use semel_record::{Payload, RecordView};
+use semel_runtime::budget::Principal;
 use tokio::time::Instant;
 
 use crate::{Duplicate, Failure};

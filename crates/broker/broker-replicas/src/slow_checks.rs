@@ -10,8 +10,8 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use semel_budget::{Budget, Principal};
 use semel_kafka_wire::ErrorCode;
+use semel_runtime::budget::{Budget, Principal};
 use tokio::sync::Semaphore;
 
 use crate::{failure::Failure, wakeups::blocking};

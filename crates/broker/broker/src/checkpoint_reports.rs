@@ -2,10 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use semel_broker_membership::Membership;
-use semel_broker_replicas::Partitions;
-use semel_controller_client::RECONNECT_PAUSE;
+use semel_broker_replicas::{Partitions, membership::Membership};
 use semel_metadata::{DirectoryId, history::Checkpoints};
+use semel_node::controller_client::RECONNECT_PAUSE;
 
 /// Between two reports, for each broker of the cluster: every node applies each of them.
 const PAUSE: Duration = Duration::from_secs(1);

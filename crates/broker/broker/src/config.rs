@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeMap, net::IpAddr, path::PathBuf, time::Duration};
 
-use semel_broker_schemas::SchemaSource;
+use semel_broker_ops::schemas::SchemaSource;
 use semel_kafka_gateway::ListenerConfig;
 use semel_metadata::{
     config::{Effective, InvalidConfig, Reviewed, Role, StaticConfigs, broker, review, suggestion},
     listeners::entries,
 };
 use semel_model::BrokerId;
-use semel_telemetry::TelemetryConfig;
+use semel_runtime::telemetry::TelemetryConfig;
 use serde::{Deserialize, Deserializer};
 
 use crate::advertised::addressed;
@@ -114,10 +114,12 @@ impl Config {
         self.review().map(drop)
     }
 
-    pub(crate) fn object_store(&self) -> Result<Option<semel_broker_bucket::Bucket>, ConfigError> {
+    pub(crate) fn object_store(
+        &self,
+    ) -> Result<Option<semel_broker_object_storage::bucket::Bucket>, ConfigError> {
         let settings = self.review()?.settings;
-        let bucket =
-            semel_broker_bucket::open(&settings, &self.log_dirs).map_err(ConfigError::InvalidSetting)?;
+        let bucket = semel_broker_object_storage::bucket::open(&settings, &self.log_dirs)
+            .map_err(ConfigError::InvalidSetting)?;
         let interval = semel_metadata::config::broker::SEMEL_BACKUP_INTERVAL_MS.name();
         if bucket.is_none() && settings.get(interval).is_some_and(|ms| ms != "0") {
             return Err(ConfigError::InvalidSetting(format!("{interval} needs semel.object.store.url")));
@@ -129,7 +131,7 @@ impl Config {
     #[must_use]
     pub fn new_object_store_dir(&self) -> Option<PathBuf> {
         let is_new = self.log_dirs.iter().all(|dir| crate::stored_broker_id(dir).is_none());
-        semel_broker_bucket::directory(&self.settings).filter(|_| is_new)
+        semel_broker_object_storage::bucket::directory(&self.settings).filter(|_| is_new)
     }
 
     /// Those of [`settings`](Self::settings) that act, and a warning for the others.
@@ -177,7 +179,7 @@ pub struct File {
     #[serde(default)]
     pub settings: BTreeMap<String, String>,
     /// Certificates: with them gRPC is TLS, and so is the Kafka listener unless listeners are named.
-    pub tls: Option<semel_identity::tls::Settings>,
+    pub tls: Option<semel_node::identity::tls::Settings>,
     /// Logs and traces.
     #[serde(default)]
     pub telemetry: TelemetryConfig,
@@ -215,7 +217,7 @@ pub fn security_protocol(has_tls: bool, settings: &StaticConfigs) -> &'static st
     match (
         settings
             .get(broker::SASL_ENABLED_MECHANISMS.name())
-            .is_some_and(|list| semel_input::list(list).next().is_some()),
+            .is_some_and(|list| semel_model::input::list(list).next().is_some()),
         has_tls,
     ) {
         (false, false) => "PLAINTEXT",
@@ -340,7 +342,7 @@ pub(crate) mod tests {
         let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../deploy/broker.toml");
         let load = |pairs: &[(&str, &str)]| {
             let variables = pairs.iter().map(|(name, value)| (format!("SEMEL_{name}"), (*value).to_owned()));
-            let file: File = semel_config::load_with(Some(&path), "SEMEL_", variables).unwrap();
+            let file: File = semel_node::config::load_with(Some(&path), "SEMEL_", variables).unwrap();
             file.broker()
         };
         let second = load(&[
@@ -362,7 +364,7 @@ pub(crate) mod tests {
     #[test]
     fn the_example_in_deploy_is_valid() {
         let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../deploy/broker.toml");
-        let file: File = semel_config::load_with(Some(&path), "NONE_", []).unwrap();
+        let file: File = semel_node::config::load_with(Some(&path), "NONE_", []).unwrap();
         assert_eq!(file.broker().validate(), Ok(()));
         assert_eq!(file.node_id, 1);
     }

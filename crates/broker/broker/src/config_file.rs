@@ -2,9 +2,11 @@
 
 use std::path::Path;
 
-use semel_config::{Key, Kind, Origin, Report, Sources, Topology, host_of};
-use semel_identity::tls;
 use semel_metadata::{ClusterImage, config::resolve_broker};
+use semel_node::{
+    config::{Key, Kind, Origin, Report, Sources, Topology, host_of},
+    identity::tls,
+};
 
 use crate::{
     config::{Config, File},
@@ -21,7 +23,7 @@ impl File {
     pub fn load(
         path: &Path,
         variables: impl IntoIterator<Item = (String, String)>,
-    ) -> Result<(Self, Report), semel_config::ConfigError> {
+    ) -> Result<(Self, Report), semel_node::config::ConfigError> {
         WholeFile::load(path, variables, None).map(|(whole, report)| (whole.file, report))
     }
 }
@@ -39,7 +41,7 @@ impl WholeFile {
         path: &Path,
         variables: impl IntoIterator<Item = (String, String)>,
         rest_flag: Option<&str>,
-    ) -> Result<(Self, Report), semel_config::ConfigError> {
+    ) -> Result<(Self, Report), semel_node::config::ConfigError> {
         let mut keys = vec![
             Key::new("node-id", Kind::Integer).required("node.id"),
             Key::new("log-dirs", Kind::Paths).required("log.dirs"),
@@ -118,6 +120,7 @@ impl Config {
 /// The broker that a log directory belongs to; `None` if it is new or cannot be read.
 #[must_use]
 pub fn stored_broker_id(log_dir: &Path) -> Option<i32> {
-    let entries = semel_input::properties(&std::fs::read(log_dir.join("meta.properties")).ok()?).ok()?;
+    let entries =
+        semel_model::input::properties(&std::fs::read(log_dir.join("meta.properties")).ok()?).ok()?;
     entries.iter().find(|entry| ["node.id", "broker.id"].contains(&entry.name.as_str()))?.value.parse().ok()
 }

@@ -5,14 +5,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use semel_broker_membership::Membership;
+use semel_broker_replicas::membership::Membership;
 use semel_metadata::{
     ClusterImage,
     probes::{Peer, Serving},
 };
 use semel_model::{BrokerId, MetadataIndex};
+use semel_node::transport::grpc::{ChannelConfig, channel};
 use semel_proto::v1::{DescribeClusterRequest, admin_service_client::AdminServiceClient};
-use semel_transport::grpc::{ChannelConfig, channel};
 use tokio::{
     sync::{Notify, watch},
     time::{sleep, timeout},

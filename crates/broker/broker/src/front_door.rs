@@ -2,14 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use semel_broker_authn::Authenticator;
-use semel_broker_backup::BackupApi;
 use semel_broker_grpc::{AuthenticationApi, ENVELOPE_BYTES, Gate, GrpcApi};
 use semel_broker_messaging::MessagingApi;
 use semel_broker_mirror::MirrorApi;
-use semel_broker_ops::Operations;
-use semel_broker_replication::{Leader, Replication, Uncopied};
-use semel_broker_storage_api::StorageApi;
+use semel_broker_object_storage::{api::StorageApi, backup::BackupApi};
+use semel_broker_ops::{Operations, authn::Authenticator};
+use semel_broker_replicas::replication::{Leader, Replication, Uncopied};
 use semel_metadata::{
     ClusterImage,
     config::{
@@ -17,7 +15,7 @@ use semel_metadata::{
         resolve_broker,
     },
 };
-use semel_transport::grpc::Server;
+use semel_node::transport::grpc::Server;
 use tokio::sync::Notify;
 
 use crate::config::Config;
@@ -119,7 +117,7 @@ impl FrontDoor {
         &self,
         operations: Operations,
         leader: Arc<Leader>,
-        registry: &semel_metrics::Registry,
+        registry: &semel_runtime::metrics::Registry,
     ) {
         self.leader.open(leader);
         self.api.gate.open(Arc::new(operations.clone()));

@@ -3,11 +3,10 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use semel_broker_bucket::ObjectStorage;
-use semel_broker_membership::Membership;
-use semel_broker_replicas::Partitions;
-use semel_controller_client::RECONNECT_PAUSE;
+use semel_broker_object_storage::bucket::ObjectStorage;
+use semel_broker_replicas::{Partitions, membership::Membership};
 use semel_metadata::{ClusterImage, CoordinatorKind};
+use semel_node::controller_client::RECONNECT_PAUSE;
 use semel_proto::{
     internal::v1::{
         ReportInventoryRequest,
@@ -54,7 +53,7 @@ async fn send(
         image.history().restore().and_then(|restore| restore.inventoried.len().try_into().ok());
     let mut stored = BTreeSet::new();
     if partitions.has_forgotten_tiering(&image) {
-        match semel_broker_tiering::stored_topics(storage).await {
+        match semel_broker_object_storage::tiering::stored_topics(storage).await {
             Ok(topics) => stored = topics,
             Err(error) => {
                 tracing::warn!(

@@ -1,6 +1,6 @@
 //! Joining the cluster: the log directories are locked, and the broker registers as their owner.
 
-use semel_broker_membership::{Identity, Membership, NotRegistered};
+use semel_broker_replicas::membership::{Identity, Membership, NotRegistered};
 use semel_env::{Entropy as _, RealEntropy};
 use semel_metadata::{
     config::broker::{BROKER_HEARTBEAT_INTERVAL_MS, SEMEL_DURABILITY},

@@ -2,18 +2,16 @@
 
 use std::{error::Error, net::SocketAddr, sync::Arc};
 
-use semel_broker_authn::Authenticator;
-use semel_broker_health::AdvertisedListener;
 use semel_broker_kafka::{KafkaBackend, listener_security};
-use semel_broker_membership::Membership;
-use semel_broker_ops::Operations;
+use semel_broker_ops::{Operations, authn::Authenticator, health::AdvertisedListener};
+use semel_broker_replicas::membership::Membership;
 use semel_env::{Clock, Entropy as _, RealEntropy};
-use semel_identity::tls;
 use semel_kafka_gateway::{
     Config as GatewayConfig, ConnectionLimits, Gateway, Listening, bind, fetch_session::SessionCache,
 };
 use semel_metadata::{config::Effective, listeners::GRPC};
-use semel_metrics::Registry;
+use semel_node::identity::tls;
+use semel_runtime::metrics::Registry;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 

@@ -2,19 +2,19 @@
 
 use std::{sync::Arc, time::Duration};
 
-use semel_broker_bucket::{Bucket, ObjectStorage};
-use semel_broker_membership::{Identity, Membership};
+use semel_broker_object_storage::bucket::{Bucket, ObjectStorage};
+use semel_broker_ops::schemas::{SchemaSource, Validator, ValidatorMetrics};
 use semel_broker_replicas::{
-    Cleaner, Housekeeping, PartitionMetrics, Partitions, Parts, Relocations, Scrubber, register_gauges,
+    Cleaner, Housekeeping, PartitionMetrics, Partitions, Parts, Relocations, Scrubber,
+    membership::{Identity, Membership},
+    register_gauges,
+    replication::{Fetchers, Leader, report_offline_replicas},
 };
-use semel_broker_replication::{Fetchers, Leader, report_offline_replicas};
-use semel_broker_schemas::{SchemaSource, Validator, ValidatorMetrics};
-use semel_controller_client::probe_peers;
 use semel_env::{Clock, RealClock, RealEntropy};
 use semel_metadata::{ClusterImage, config::broker::SEMEL_PRODUCER_STATE_MAX_ENTRIES, probes::Peer};
-use semel_metrics::Registry;
 use semel_model::BrokerEpoch;
-use semel_runtime::shutdown::ShutdownTracker;
+use semel_node::controller_client::probe_peers;
+use semel_runtime::{metrics::Registry, shutdown::ShutdownTracker};
 use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 

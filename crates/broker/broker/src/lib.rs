@@ -28,17 +28,21 @@ mod startup;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use semel_broker_backup::Backups;
-use semel_broker_health::{HealthCheck, monitor};
-use semel_broker_membership::Membership;
+pub use config::{Config, ConfigError, File, Listener, security_protocol};
+pub use config_file::stored_broker_id;
+pub use error::StartError;
+pub use front_door::{FrontDoor, Limits};
 use semel_broker_mirror::Mirrors;
-use semel_broker_ops::Operations;
-use semel_broker_storage_api::StorageSources;
-use semel_controller_client::ControllerClient;
-use semel_identity::tls;
+use semel_broker_object_storage::{api::StorageSources, backup::Backups};
+use semel_broker_ops::{
+    Operations,
+    health::{HealthCheck, monitor},
+};
+use semel_broker_replicas::membership::Membership;
+pub use semel_kafka_gateway::ListenerConfig;
 use semel_metadata::config::broker::{CONNECTION_FAILED_AUTHENTICATION_DELAY_MS, CONTROLLED_SHUTDOWN_ENABLE};
-use semel_metrics::Registry;
-use semel_runtime::{critical, health::Health};
+use semel_node::{controller_client::ControllerClient, identity::tls};
+use semel_runtime::{critical, health::Health, metrics::Registry};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -48,12 +52,6 @@ use crate::{
     layers::{Layers, Maintenance},
     listeners::ListenerPlans,
 };
-
-pub use config::{Config, ConfigError, File, Listener, security_protocol};
-pub use config_file::stored_broker_id;
-pub use error::StartError;
-pub use front_door::{FrontDoor, Limits};
-pub use semel_kafka_gateway::ListenerConfig;
 
 /// A broker that serves. Dropping it without [`Broker::stop`] is a crash as far as its logs are concerned.
 pub struct Broker {
@@ -66,7 +64,7 @@ pub struct Broker {
     stop_patience: Option<Duration>,
     stop_listeners: CancellationToken,
     kafka_task: JoinHandle<()>,
-    rest: semel_broker_rest::Backend,
+    rest: semel_broker_messaging::rest::Backend,
     rest_task: Option<JoinHandle<()>>,
 }
 
@@ -160,7 +158,7 @@ impl Broker {
             clock,
             &registry,
         );
-        let tiering = semel_broker_tiering::start(
+        let tiering = semel_broker_object_storage::tiering::start(
             membership.clone(),
             partitions.clone(),
             layers.storage.clone(),
@@ -231,11 +229,11 @@ impl Broker {
             readiness::report(membership.clone(), partitions.clone(), ready, is_heard, layers.stop.clone()),
         );
         let stop_patience = own.value(CONTROLLED_SHUTDOWN_ENABLE).then_some(config.stop_patience);
-        let rest = semel_broker_rest::Backend {
+        let rest = semel_broker_messaging::rest::Backend {
             messaging: door.messaging.clone(),
             authenticator: logins,
             failure_delay,
-            metrics: semel_broker_rest::RestMetrics::new(&registry),
+            metrics: semel_broker_messaging::rest::RestMetrics::new(&registry),
         };
         Ok(Self {
             layers,

@@ -2,16 +2,16 @@
 
 use std::path::PathBuf;
 
-use semel_broker_health::ListenerLogins;
-use semel_identity::{
-    node,
-    tls::{self, Speaks, Tls},
-};
+use semel_broker_ops::health::ListenerLogins;
 use semel_kafka_gateway::ListenerConfig;
 use semel_metadata::{
     ClusterImage,
     config::{Effective, StaticConfigs, broker::*, resolve_broker},
     listeners::{GRPC, Override, TLS_DIR, token_settings},
+};
+use semel_node::identity::{
+    node,
+    tls::{self, Speaks, Tls},
 };
 
 use crate::config::{Config, ConfigError, are_named};
@@ -178,7 +178,7 @@ impl Planner<'_> {
             return Ok(None);
         };
         let mut protocols =
-            semel_input::list(map).filter_map(|entry| entry.strip_prefix(listener)?.strip_prefix(':'));
+            semel_model::input::list(map).filter_map(|entry| entry.strip_prefix(listener)?.strip_prefix(':'));
         let known =
             protocols.find(|protocol| ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"].contains(protocol));
         known
@@ -241,7 +241,7 @@ impl Planner<'_> {
         const STEPS: &str = "see docs/how-to/security.md";
         let mut warnings = Vec::new();
         let is_intended = |name: &str| {
-            semel_input::list(self.value(SEMEL_OPEN_LISTENERS.name()))
+            semel_model::input::list(self.value(SEMEL_OPEN_LISTENERS.name()))
                 .any(|one| one.eq_ignore_ascii_case(name))
         };
         let open: Vec<_> = logins.open.iter().map(String::as_str).filter(|name| !is_intended(name)).collect();

@@ -3,8 +3,7 @@
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use semel_broker_membership::Registration;
-use semel_broker_replicas::UnusableDir;
+use semel_broker_replicas::{UnusableDir, membership::Registration};
 use semel_env::{Entropy, RealDisk, Reserve};
 use semel_log::{DirectoryId, Identity, LogDir, LogDirError, Opened, survey::KAFKA_METADATA};
 use semel_metadata::ClusterImage;

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use semel_broker_membership::Membership;
-use semel_broker_replicas::{Partitions, Relocations};
-use semel_controller_client::MetadataWatcher;
+use semel_broker_replicas::{Partitions, Relocations, membership::Membership};
 use semel_kafka_gateway::ConnectionLimits;
 use semel_metadata::{
     ClusterImage,
     config::{Effective, broker::*},
 };
+use semel_node::controller_client::MetadataWatcher;
 use semel_runtime::critical;
 use tokio_util::sync::CancellationToken;
 

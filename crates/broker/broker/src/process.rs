@@ -4,11 +4,12 @@ use std::{io::Write as _, path::PathBuf, process::ExitCode, time::Duration};
 
 use anyhow::Context as _;
 use clap::{CommandFactory as _, Parser};
-use semel_identity::{node::Identity, tls};
 use semel_metadata::config::Role;
-use semel_metrics::Registry;
-use semel_runtime::{critical, health::Health, shutdown};
-use semel_transport::{grpc, http, net};
+use semel_node::{
+    identity::{node::Identity, tls},
+    transport::{grpc, http, net},
+};
+use semel_runtime::{critical, health::Health, metrics::Registry, shutdown};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -53,7 +54,7 @@ pub fn main() -> ExitCode {
 fn run(arguments: &Arguments) -> anyhow::Result<()> {
     shutdown::handle_signals()?;
     let (WholeFile { file, rest }, mut report) =
-        WholeFile::load(&arguments.config, semel_config::variables(), arguments.rest.as_deref())?;
+        WholeFile::load(&arguments.config, semel_node::config::variables(), arguments.rest.as_deref())?;
     let broker = file.broker();
     let advertised = broker.grpc_advertised.as_deref();
     let usage = tls::Usage { advertised, is_client: true, is_strict: arguments.check_config };
@@ -61,9 +62,10 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let identity = Identity::load(Role::Broker, &broker.settings, file.tls.as_ref())?;
     report.warn(identity.warnings());
     report.warn(broker.inspect(file.tls.is_some(), arguments.check_config)?);
-    let program = semel_telemetry::Program::node("semel-broker", "broker").with_node_id(file.node_id);
+    let program =
+        semel_runtime::telemetry::Program::node("semel-broker", "broker").with_node_id(file.node_id);
     if arguments.check_config {
-        report.warn(semel_telemetry::check_as(&file.telemetry, &program)?);
+        report.warn(semel_runtime::telemetry::check_as(&file.telemetry, &program)?);
         report.print(Role::Broker, &broker.settings)?;
         return Ok(broker.check(file.tls.is_some())?);
     }
@@ -71,7 +73,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     identity.install(usage)?;
     let runtime = semel_runtime::build(None, "semel-broker").context("cannot start the runtime")?;
     let entered = runtime.enter();
-    let telemetry = semel_telemetry::init_as(&file.telemetry, &program)?;
+    let telemetry = semel_runtime::telemetry::init_as(&file.telemetry, &program)?;
     report.log_warnings();
     let served = runtime.block_on(serve(&file, &rest, &telemetry));
     telemetry.shutdown();
@@ -81,7 +83,11 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     served
 }
 
-async fn serve(file: &File, rest: &RestConfig, telemetry: &semel_telemetry::Guard) -> anyhow::Result<()> {
+async fn serve(
+    file: &File,
+    rest: &RestConfig,
+    telemetry: &semel_runtime::telemetry::Guard,
+) -> anyhow::Result<()> {
     let stop = shutdown::on_signal()?;
     let (registry, health) = (Registry::new(), Health::new());
     telemetry.export_metrics(&registry);

@@ -2,10 +2,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use semel_broker_membership::{Membership, Registration};
-use semel_broker_replicas::Partitions;
-use semel_metrics::IntGauge;
-use semel_runtime::health::{Component, Reporter};
+use semel_broker_replicas::{
+    Partitions,
+    membership::{Membership, Registration},
+};
+use semel_runtime::{
+    health::{Component, Reporter},
+    metrics::IntGauge,
+};
 use tokio_util::sync::CancellationToken;
 
 use crate::rollout;

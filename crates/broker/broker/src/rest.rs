@@ -1,7 +1,7 @@
 //! The configuration of the HTTP API, which a broker serves only if it is given a listener.
 
-pub use semel_broker_rest::{DEFAULT_PORT, RestConfig, RestListener};
-use semel_config::{Key, Kind, Sources};
+pub use semel_broker_messaging::rest::{DEFAULT_PORT, RestConfig, RestListener};
+use semel_node::config::{Key, Kind, Sources};
 
 const LISTEN: &str = "rest.listen";
 const ALLOWED_HOSTS: &str = "rest.allowed-hosts";
@@ -29,7 +29,7 @@ pub fn settle_address(sources: &mut Sources, flag: Option<&str>, host: &str) {
         port if port.rfind(':') == Some(0) => format!("0.0.0.0{port}"),
         address => address.to_owned(),
     };
-    match semel_input::address(&text, DEFAULT_PORT) {
+    match semel_model::input::address(&text, DEFAULT_PORT) {
         Ok(address) => sources.set(LISTEN, &address, origin),
         Err(error) => sources.refuse(&origin, LISTEN, error.to_string()),
     }

@@ -5,8 +5,7 @@
 
 use std::time::Duration;
 
-use semel_broker_membership::Membership;
-use semel_broker_replicas::Partitions;
+use semel_broker_replicas::{Partitions, membership::Membership};
 use semel_metadata::{ClusterImage, Partition};
 use semel_model::{BrokerId, TopicPartition};
 use semel_runtime::health::Component;

@@ -2,12 +2,12 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use semel_config::redacted_url;
 use semel_kafka_gateway::{Config as GatewayConfig, ListenerConfig, fetch_session::SessionConfig};
 use semel_metadata::{
     config::{Effective, StaticConfigs, broker::*},
     listeners::Override,
 };
+use semel_node::config::redacted_url;
 
 use crate::{
     config::{Config, are_named},

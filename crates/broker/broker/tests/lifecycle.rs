@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use semel_broker::{Broker, Config, FrontDoor, Limits, StartError, Surroundings};
-use semel_metrics::Registry;
+use semel_node::transport::grpc::{ChannelConfig, channel};
 use semel_proto::v1::{
     self, ErrorCode, admin_service_client::AdminServiceClient, log_service_client::LogServiceClient,
     produce_request::Payload,
 };
-use semel_runtime::health::Health;
-use semel_transport::grpc::{ChannelConfig, channel};
+use semel_runtime::{health::Health, metrics::Registry};
 use tokio_util::sync::CancellationToken;
 
 use crate::fake::{Fake, TOPIC, config, serve_door};

@@ -16,8 +16,8 @@ use semel_kafka_wire::{
     },
 };
 use semel_metadata::CoordinatorKind;
-use semel_metrics::Registry;
 use semel_model::{CoordinatorEpoch, ProducerEpoch, ProducerId, Sequence};
+use semel_node::transport::grpc::{Channel, ChannelConfig, channel};
 use semel_proto::{
     internal::v1::{
         self as pb,
@@ -27,8 +27,7 @@ use semel_proto::{
     v1::{self, log_service_client::LogServiceClient, produce_request::Payload},
 };
 use semel_record::{BatchBuilder, Batches, EndTransactionMarker, Outcome, control::end_txn_marker};
-use semel_runtime::health::Health;
-use semel_transport::grpc::{Channel, ChannelConfig, channel};
+use semel_runtime::{health::Health, metrics::Registry};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,

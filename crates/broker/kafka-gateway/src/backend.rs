@@ -11,8 +11,8 @@ use std::{
     time::Duration,
 };
 
-use semel_budget::Acquire;
 use semel_kafka_wire::{ApiKey, KString, Request, Response};
+use semel_runtime::budget::Acquire;
 use tokio::time::Instant;
 
 /// Answers Kafka requests: the broker.

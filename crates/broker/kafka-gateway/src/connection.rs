@@ -15,10 +15,13 @@ use std::{
 };
 
 use bytes::Bytes;
-use semel_budget::{Acquire, Permit, Principal, Seat};
 use semel_kafka_wire::{ApiKey, Frame, encode_response};
 use semel_model::ANONYMOUS;
-use semel_runtime::{off_worker_if, shutdown::Watcher};
+use semel_runtime::{
+    budget::{Acquire, Permit, Principal, Seat},
+    off_worker_if,
+    shutdown::Watcher,
+};
 use semel_tls::Socket;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},

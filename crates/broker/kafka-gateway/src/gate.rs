@@ -17,9 +17,8 @@ use semel_kafka_wire::{
     ApiKey, ErrorCode, KString, Response,
     messages::{SaslAuthenticateResponse, SaslHandshakeResponse},
 };
-use semel_metrics::IntCounterVec;
 use semel_model::ANONYMOUS;
-use semel_runtime::audit;
+use semel_runtime::{audit, metrics::IntCounterVec};
 use semel_sasl::{Bearer, Challenge, Denied, Greeting, Mechanism, Plain};
 use tokio::time::{Instant, Sleep};
 

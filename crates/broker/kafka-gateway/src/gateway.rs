@@ -11,10 +11,9 @@ use std::{
 };
 
 use semel_kafka_wire::ApiKey;
-use semel_metrics::Registry;
-use semel_runtime::critical;
+use semel_node::transport::net::{accept_backoff, is_connection_error};
+use semel_runtime::{critical, metrics::Registry};
 use semel_tls::{Socket, Speaks, Tls};
-use semel_transport::net::{accept_backoff, is_connection_error};
 use tokio::{net::TcpListener, sync::watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -79,7 +78,7 @@ impl Listening {
 ///
 /// Errors: the address is in use or isn't one of this host; the message names it.
 pub async fn bind(config: &ListenerConfig) -> io::Result<Listening> {
-    Ok(Listening::new(&config.name, semel_transport::net::bind(&config.bind).await?))
+    Ok(Listening::new(&config.name, semel_node::transport::net::bind(&config.bind).await?))
 }
 
 /// The Kafka front door of one node.

@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use semel_budget::{Connections, Seat};
+use semel_runtime::budget::{Connections, Seat};
 use tokio_util::sync::CancellationToken;
 
 /// `max.connections` and `max.connections.per.ip`, with the connections that count against them. All clones are one.

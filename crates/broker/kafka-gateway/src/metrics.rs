@@ -1,7 +1,7 @@
 //! What the gateway counts. Handles are resolved when it is made: a request costs atomic adds.
 
 use semel_kafka_wire::{ApiKey, ErrorCode};
-use semel_metrics::{Histogram, IntCounter, IntCounterVec, IntGauge, LATENCY_BUCKETS, Registry};
+use semel_runtime::metrics::{Histogram, IntCounter, IntCounterVec, IntGauge, LATENCY_BUCKETS, Registry};
 
 use crate::backend::ApiRange;
 

@@ -6,7 +6,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use semel_budget::{Acquire, Budget, Permit, Principal, REQUEST_ENTRIES_MAX, buffer_bytes};
+use semel_runtime::budget::{Acquire, Budget, Permit, Principal, REQUEST_ENTRIES_MAX, buffer_bytes};
 
 use crate::large_buffers::LargeBuffers;
 

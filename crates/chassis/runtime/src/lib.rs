@@ -1,12 +1,16 @@
-//! Internal to Semel.
-//! The async runtime of a Semel process, kept small.
+//! What every process of Semel runs on: the async runtime, [`signals`] and [`shutdown`], each principal's [`budget`], [`metrics`] and
+//! [`telemetry`].
 
 pub mod audit;
+pub mod budget;
 pub mod changes;
 pub mod critical;
 pub mod health;
+pub mod metrics;
 pub mod recent;
 pub mod shutdown;
+pub mod signals;
+pub mod telemetry;
 
 use std::{io, num::NonZeroUsize, pin::Pin, time::Duration};
 

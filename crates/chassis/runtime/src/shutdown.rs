@@ -10,12 +10,11 @@ use std::{
     time::Duration,
 };
 
-use semel_signals::ProgramKind;
 use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tracing::Instrument as _;
 
-use crate::critical;
+use crate::{critical, signals::ProgramKind};
 
 /// A token that is cancelled by the first SIGTERM or SIGINT. A second signal ends the process at once with 128 plus
 /// the signal's number, as a shell would report it: whoever sends two doesn't want to wait.
@@ -23,7 +22,7 @@ use crate::critical;
 /// Must be called within a runtime. Errors: the signal handlers can't be installed.
 pub fn on_signal() -> io::Result<CancellationToken> {
     handle_signals()?;
-    let requested = semel_signals::stop_requested(None);
+    let requested = crate::signals::stop_requested(None);
     let token = CancellationToken::new();
     let stop = token.clone();
     tokio::spawn(critical::task("signals", async move {
@@ -35,7 +34,7 @@ pub fn on_signal() -> io::Result<CancellationToken> {
 
 /// Installs a node's signal handlers. Call it before reading the configuration, so that they also cover startup.
 pub fn handle_signals() -> io::Result<()> {
-    semel_signals::install(ProgramKind::Daemon)
+    crate::signals::install(ProgramKind::Daemon)
 }
 
 /// A cancellation as a task polls it: cheap enough to be asked at every poll of a connection.

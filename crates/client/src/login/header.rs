@@ -129,8 +129,8 @@ async fn read_token(path: &Path) -> Result<String, String> {
     let path = path.to_owned();
     let read = move || {
         // UTF-16 takes two bytes for each character, and two for its byte order mark.
-        let text =
-            File::open(path).and_then(|file| semel_input::read_text(file, 2 * TOKEN_BYTES_MAX as u64 + 2));
+        let text = File::open(path)
+            .and_then(|file| semel_model::input::read_text(file, 2 * TOKEN_BYTES_MAX as u64 + 2));
         bearer(&text.map_err(|error| error.to_string())?).map_err(str::to_owned)
     };
     tokio::task::spawn_blocking(read).await.map_err(|error| error.to_string())?

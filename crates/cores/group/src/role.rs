@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use semel_metadata::{Change, ClusterImage, CoordinatorKind, config::Derived};
 use semel_model::PartitionIndex;
-use semel_shard::{Answer, CallError, Role};
+use semel_rsm::shard::{Answer, CallError, Role};
 
 use crate::{
     config::Config,

@@ -2,10 +2,9 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use semel_acl::{Acls, Operation, Policy, Resource, Subject};
-
 use crate::{
     ClusterImage,
+    acl::{Acls, Operation, Policy, Resource, Subject},
     config::{
         FileOwner, StaticConfigs,
         broker::{ALLOW_EVERYONE_IF_NO_ACL_FOUND, AUTHORIZER_CLASS_NAME, SEMEL_ACL_MODE, SUPER_USERS},

@@ -1,6 +1,5 @@
 //! The cluster at one index.
 
-use semel_acl::Acls;
 use std::sync::{Arc, LazyLock};
 
 use imbl::{OrdMap, OrdSet, Vector};
@@ -11,6 +10,7 @@ use semel_model::{
 
 use crate::{
     access::AccessControl,
+    acl::Acls,
     config::{
         FileOwner,
         quota::{Address, Entity},

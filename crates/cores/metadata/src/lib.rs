@@ -3,7 +3,7 @@
 //!
 //! Controllers decide; their decisions are [`Record`]s in one Raft log. Every node applies the same [`Delta`]s
 //! in the same order to a [`ClusterImage`], so two nodes at one index hold equal images. This crate must never
-//! decide anything about the cluster, read a clock, or know how records are stored or sent.
+//! change the cluster, read a clock, or know how records are stored or sent.
 //!
 //! Invariants:
 //! - [`ClusterImage::apply`] is total and deterministic: any sequence of records gives some image, the same one
@@ -14,8 +14,11 @@
 //!
 //! Start with [`record`], then [`image`]; a node follows the controllers with [`session`]; [`config`] is the
 //! table of Kafka's topic and broker configurations.
+//!
+//! Two modules answer questions about an image: [`acl`] whether an operation is allowed, and [`planner`] where replicas should move.
 
 pub mod access;
+pub mod acl;
 pub mod change;
 pub mod config;
 pub mod coordinator;
@@ -27,6 +30,7 @@ pub mod listeners;
 pub mod marks;
 pub mod min_isr;
 pub mod mirror;
+pub mod planner;
 pub mod probes;
 pub mod queue;
 pub mod read_index;

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use semel_acl::Acl;
 use semel_model::{
     BrokerId, LeaderEpoch, MetadataIndex, Millis, Offset, PartitionIndex, Timestamp, TopicId, TopicPartition,
 };
 
-use crate::{ClusterImage, Configs, Record, Topic};
+use crate::{ClusterImage, Configs, Record, Topic, acl::Acl};
 
 /// The client id with which a mirror connects. A broker sends it batches exactly as they are stored.
 pub const CLIENT_ID: &str = "semel-mirror";

@@ -146,7 +146,7 @@ pub enum Record {
     /// An ACL is created or deleted. From [`crate::version::ACLS`] on.
     AclChange {
         /// The ACL.
-        acl: semel_acl::Acl,
+        acl: crate::acl::Acl,
         /// Whether it is deleted.
         deleted: bool,
     },

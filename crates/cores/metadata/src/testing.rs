@@ -1,6 +1,5 @@
 //! Metadata for the tests of this crate and of those that use it. A test overrides the fields that it is about.
 
-use semel_acl::{Acl, Entry, Operation, Pattern, PatternType, Permission, ResourceType};
 use semel_model::{
     BrokerId, CoordinatorEpoch, LeaderEpoch, MetadataIndex, Offset, PartitionEpoch, PartitionIndex,
     ProducerEpoch, ProducerId, TopicId, TopicName, TopicPartition,
@@ -9,6 +8,7 @@ use semel_model::{
 use crate::{
     ClusterImage, Configs, CoordinatorKind, IncarnationId, Partition, PartitionState, Record, RegisterBroker,
     Shard, ShardLease,
+    acl::{Acl, Entry, Operation, Pattern, PatternType, Permission, ResourceType},
     mirror::{Mirror, MirrorSpec, MirroredTopic, Phase},
 };
 

@@ -23,6 +23,8 @@
 //! [`assignment`] (which to host), [`role`], [`acks`], [`alter_partition`] (changes of the ISR), [`fetcher`] and [`feed`] (the two ends
 //! of a replication stream), [`FailedLogs`] (offline replicas) and [`invariants`]. `transactions` holds the last stable offset back,
 //! `idempotency` decides on idempotency keys, and `tiered` keeps local records until they are uploaded.
+//!
+//! [`share`] has a share group's state of the partition.
 
 pub mod acks;
 pub mod alter_partition;
@@ -45,6 +47,7 @@ pub mod producers;
 pub mod replica;
 mod reports;
 pub mod role;
+pub mod share;
 pub mod throttle;
 pub mod tiered;
 mod transactions;
@@ -73,8 +76,7 @@ pub use failed::{FailedLogs, OfflineReport, steps_aside};
 pub use flow::FlowStart;
 pub use leader::{FollowerPosition, FollowerState, IsrChange, LeaderState};
 pub use lease::{Lease, LeaseVerdict, is_retry};
-pub use producers::BATCHES_REMEMBERED;
-pub use producers::resends::Unanswered;
+pub use producers::{BATCHES_REMEMBERED, resends::Unanswered};
 pub use replica::{Isolation, RecoveredLog, Replica, RoleKind, ServedBy};
 pub use reports::{DueReports, LogReporter};
 pub use truncation::{Truncation, TruncationRules};

@@ -11,8 +11,12 @@
 //! - A refused batch takes every later one with it; a batch of unknown fate is never taken back.
 //! - Batches in flight and parked requests are bounded; at the bound the caller gets [`Busy`].
 //!
-//! Start with [`machine`], then [`driver`].
+//! Start with [`machine`], then [`driver`]. [`shard`] runs a machine over a partition of a coordinator's internal topic.
 
+pub mod shard;
+// The coordinators' tests include `shard/testing.rs` too.
+#[cfg(test)]
+extern crate self as semel_rsm;
 pub mod driver;
 pub mod machine;
 pub mod stored;

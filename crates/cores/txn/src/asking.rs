@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use semel_kafka_wire::ErrorCode;
-use semel_shard::CallError;
+use semel_rsm::shard::CallError;
 
 use crate::{Error, Reply, Request};
 

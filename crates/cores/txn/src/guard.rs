@@ -31,7 +31,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use semel_rsm::Outcome;
-pub use semel_shard::sent::{Connection, Sent};
+pub use semel_rsm::shard::sent::{Connection, Sent};
 
 use crate::{
     machine::{Reply, Transactions},

@@ -1,11 +1,12 @@
 //! Who writes a marker: the leader of its partition, or the group coordinator that holds the shard where the partition is one
 //! of committed offsets. And what the writer's answer means.
 
+use std::time::Duration;
+
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{ClusterImage, CoordinatorKind, Shard};
 use semel_model::{BrokerId, LeaderEpoch, PartitionIndex, TopicPartition};
-use semel_shard::route::Owner;
-use std::time::Duration;
+use semel_rsm::shard::route::Owner;
 
 use crate::transaction::Partition;
 

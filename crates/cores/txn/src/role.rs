@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use semel_metadata::{Change, ClusterImage, CoordinatorKind, config::Derived};
 use semel_model::PartitionIndex;
-use semel_shard::{CallError, Role};
+use semel_rsm::shard::{CallError, Role};
 
 use crate::{
     config::Config,

@@ -89,7 +89,7 @@ impl BucketConfig {
             ("authentication", "instance-metadata") => self.authentication = Authentication::InstanceMetadata,
             ("authentication", _) => return Err(expected("keys, workload-identity or instance-metadata")),
             ("request.timeout.ms", _) => {
-                self.request_timeout = semel_input::duration(value, Duration::from_millis(1))
+                self.request_timeout = semel_model::input::duration(value, Duration::from_millis(1))
                     .ok()
                     .filter(|timeout| (100..1 << 31).contains(&timeout.as_millis()))
                     .ok_or_else(|| expected("a duration between 100ms and 24d"))?;

@@ -51,7 +51,7 @@ impl Error {
     }
 
     pub(crate) fn of(kind: Kind, message: impl Display) -> Self {
-        Self { message: semel_input::escaped(&message.to_string()).into_owned(), kind }
+        Self { message: semel_model::input::escaped(&message.to_string()).into_owned(), kind }
     }
 
     pub(crate) fn setting(name: &str, problem: impl Display) -> Self {
@@ -71,6 +71,6 @@ impl Error {
     }
 
     pub(crate) fn context(self, action: &str) -> Self {
-        Self { message: format!("{}: {}", semel_input::escaped(action), self.message), ..self }
+        Self { message: format!("{}: {}", semel_model::input::escaped(action), self.message), ..self }
     }
 }

@@ -6,7 +6,10 @@
 //! - a missing bucket or root directory is an error, and is never mistaken for an empty one or created;
 //! - a cloud's metadata service is used only if the configuration selects it;
 //! - no error contains a secret.
+//!
+//! [`backup`] has the format and the retention of a backup's objects.
 
+pub mod backup;
 mod bucket;
 mod cloud;
 mod config;

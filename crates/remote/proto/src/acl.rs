@@ -1,6 +1,6 @@
 //! ACLs and their filters. Numbers that Kafka's protocol has for "any" are unspecified here.
 
-use semel_acl::{
+use semel_metadata::acl::{
     ANY, Acl, Entry, Filter, Operation, Pattern, PatternFilter, PatternType, Permission, ResourceType,
 };
 

@@ -4,7 +4,6 @@
 //! [`encode_batch`] and [`decode_batch`] are one Raft entry, [`encode_image`] and [`decode_image`] one snapshot;
 //! [`delta_message`], [`image_message`] and [`watch_message`] are the watch stream's.
 
-use semel_metadata::config::quota::{Address, Entity};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,6 +11,7 @@ use prost::Message as _;
 use semel_metadata::{
     ClusterImage, ConfigResource, CoordinatorId, CoordinatorKind, Delta, DirectoryId, IncarnationId, Message,
     PartitionState, Record, RegisterBroker, Shard, ShardLease,
+    config::quota::{Address, Entity},
 };
 use semel_model::{
     BrokerEpoch, BrokerId, ControllerEpoch, ControllerId, CoordinatorEpoch, LeaderEpoch, MetadataIndex,
@@ -540,8 +540,9 @@ fn not_negative(field: &'static str, value: i32) -> Result<i32, MalformedMetadat
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use semel_metadata::config::FileOwner;
+
+    use super::*;
 
     fn samples() -> Vec<Record> {
         let topic = TopicId::from_bytes([0xab; 16]);
@@ -701,7 +702,7 @@ mod tests {
     }
 
     fn acl(deleted: bool) -> Record {
-        use semel_acl::{Acl, Entry, Operation, Pattern, PatternType, Permission, ResourceType};
+        use semel_metadata::acl::{Acl, Entry, Operation, Pattern, PatternType, Permission, ResourceType};
         let pattern =
             Pattern { kind: ResourceType::Topic, pattern_type: PatternType::Prefixed, name: "t".into() };
         let entry = Entry {

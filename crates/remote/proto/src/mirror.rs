@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use semel_acl::Acl;
 use semel_metadata::{
     Configs, Record,
+    acl::Acl,
     mirror::{
         ChangeMirror, Mirror, MirrorChange, MirrorSpec, MirroredTopic, Phase, Position, Progress, SourceTopic,
     },

@@ -100,7 +100,8 @@ impl Registry {
             let url = endpoint.to_string().trim_end_matches('/').to_owned();
             Ok(Instance { endpoint, url, options: None, pool: Mutex::default() })
         };
-        let instances: Arc<[_]> = semel_input::list(urls).map(instance).collect::<Result<_, Error>>()?;
+        let instances: Arc<[_]> =
+            semel_model::input::list(urls).map(instance).collect::<Result<_, Error>>()?;
         if instances.is_empty() {
             return Err(invalid(&"it is empty"));
         }

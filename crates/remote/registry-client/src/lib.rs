@@ -27,5 +27,5 @@ pub use http::{Authorization, Registry};
 pub use migrate::StoredVersion;
 pub use resolve::Resolved;
 pub use retry::retry;
-pub use semel_subjects::split_context;
+pub use semel_schema::subjects::split_context;
 pub use text::{Change, DiffLine, diff, pretty};

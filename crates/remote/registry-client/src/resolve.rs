@@ -31,7 +31,7 @@ impl Definition {
     fn qualify_references(&mut self, parent: &str) {
         self.references
             .iter_mut()
-            .for_each(|one| one.subject = semel_subjects::qualify(&one.subject, parent));
+            .for_each(|one| one.subject = semel_schema::subjects::qualify(&one.subject, parent));
     }
 }
 

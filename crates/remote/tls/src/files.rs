@@ -26,9 +26,9 @@ pub struct PemFile {
 impl PemFile {
     /// Reads it, and so blocks. Errors: the disk's, or it has more than 16 MiB. They don't name the path.
     pub fn read(path: &Path) -> io::Result<Self> {
-        let saved = semel_input::read_bytes(File::open(path)?, FILE_BYTES_MAX)?;
+        let saved = semel_model::input::read_bytes(File::open(path)?, FILE_BYTES_MAX)?;
         // Comments around the sections may be in any encoding.
-        let Ok(text) = semel_input::decode(&saved) else {
+        let Ok(text) = semel_model::input::decode(&saved) else {
             return Ok(Self { bytes: saved, is_mended: false });
         };
         // Files that were concatenated bring their byte order marks, and may lack the last newline. Either would hide a certificate.

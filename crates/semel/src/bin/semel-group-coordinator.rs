@@ -2,11 +2,11 @@
 
 use std::process::ExitCode;
 
-use semel_group_coordinator::GroupCoordinator;
+use semel_coordinators::group::GroupCoordinator;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    semel_coordinator_runtime::process::main::<GroupCoordinator>()
+    semel_coordinators::runtime::process::main::<GroupCoordinator>()
 }

@@ -2,11 +2,11 @@
 
 use std::process::ExitCode;
 
-use semel_transaction_coordinator::TransactionCoordinator;
+use semel_coordinators::transaction::TransactionCoordinator;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    semel_coordinator_runtime::process::main::<TransactionCoordinator>()
+    semel_coordinators::runtime::process::main::<TransactionCoordinator>()
 }

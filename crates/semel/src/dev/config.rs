@@ -13,10 +13,12 @@ use semel_broker::{
     rest::{self, RestConfig},
     stored_broker_id,
 };
-use semel_config::{Key, Kind, Origin, Report, Setting, Sources, Topology, host_of};
-use semel_identity::{node, tls};
 use semel_metadata::config::{Role, broker::SEMEL_NODE_SECRET_FILE};
-use semel_telemetry::{Program, TelemetryConfig};
+use semel_node::{
+    config::{Key, Kind, Origin, Report, Setting, Sources, Topology, host_of},
+    identity::{node, tls},
+};
+use semel_runtime::telemetry::{Program, TelemetryConfig};
 use serde::Deserialize;
 
 const DEFAULT_DATA: &str = "semel-data";
@@ -43,13 +45,13 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "HOST:PORT")]
     http: Option<String>,
     /// The listen address of the web console [default: 127.0.0.1:9390, or a free port if that is in use]
-    #[arg(long, value_name = "HOST:PORT", value_parser = |text: &str| semel_input::address(text, semel_console::DEFAULT_PORT))]
+    #[arg(long, value_name = "HOST:PORT", value_parser = |text: &str| semel_model::input::address(text, semel_console::DEFAULT_PORT))]
     pub(crate) console: Option<String>,
     /// Do not start the web console
     #[arg(long, conflicts_with = "console")]
     pub(crate) no_console: bool,
     /// The listen address of the schema registry [default: 127.0.0.1:8081, or a free port if that is in use]
-    #[arg(long, value_name = "HOST:PORT", value_parser = |text: &str| semel_input::address(text, semel_registry::DEFAULT_PORT))]
+    #[arg(long, value_name = "HOST:PORT", value_parser = |text: &str| semel_model::input::address(text, semel_registry::DEFAULT_PORT))]
     pub(crate) registry: Option<String>,
     /// Do not start the schema registry
     #[arg(long, conflicts_with = "registry")]

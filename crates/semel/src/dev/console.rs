@@ -2,9 +2,8 @@
 
 use std::net::SocketAddr;
 
-use semel_config::host_of;
 use semel_console::{Config, Console, DEFAULT_PORT, Logins, StartError, Upstream};
-use semel_identity::node;
+use semel_node::{config::host_of, identity::node};
 
 use super::{Node, local};
 

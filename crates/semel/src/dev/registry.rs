@@ -3,10 +3,9 @@
 use std::{io, net::SocketAddr};
 
 use anyhow::Context as _;
-use semel_config::host_of;
 use semel_metadata::config::broker::SEMEL_SCHEMA_REGISTRY_URL;
+use semel_node::{config::host_of, transport::net};
 use semel_registry::{Config, DEFAULT_PORT, SchemaRegistry};
-use semel_transport::net;
 use tokio::net::TcpListener;
 
 use super::{Arguments, Node, local};

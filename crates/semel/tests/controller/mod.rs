@@ -11,10 +11,10 @@ use std::{
     time::Duration,
 };
 
-use semel_controller_client::{ControllerClient, MetadataWatcher, Repeat};
 use semel_env::Clock as _;
 use semel_metadata::{ClusterImage, CoordinatorId, CoordinatorKind, Session};
 use semel_model::BrokerId;
+use semel_node::controller_client::{ControllerClient, MetadataWatcher, Repeat};
 use semel_proto::{internal::v1 as pb, v1::ErrorCode};
 use support::{
     Cluster, FakeBroker, FakeCoordinator, Finder, PATIENCE, connect, follow, image_at, pause, ready_line,

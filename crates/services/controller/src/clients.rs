@@ -1,7 +1,7 @@
 //! Users' shares of the loop. Their requests wait before the inbox, so that a node's finds only few of them ahead of it.
 
-use semel_budget::{Budget, Permit, Principal};
-use semel_transport::grpc::forwarded;
+use semel_node::transport::grpc::forwarded;
+use semel_runtime::budget::{Budget, Permit, Principal};
 use tonic::metadata::MetadataMap;
 
 /// A user's requests that the loop has yet to answer, from all brokers together.

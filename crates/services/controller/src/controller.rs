@@ -9,18 +9,20 @@ use std::{
 use semel_control::{Node, NodeError, node::Leadership};
 use semel_env::{Clock, Entropy, RealClock, RealEntropy};
 use semel_metadata::config::StaticConfigs;
-use semel_metrics::Registry;
 use semel_model::{ControllerEpoch, ControllerId, MetadataIndex, causes};
-use semel_proto::availability_v1::availability_service_server::AvailabilityServiceServer;
-use semel_proto::internal::v1::{
-    controller_service_server::ControllerServiceServer, history_service_server::HistoryServiceServer,
-    raft_service_server::RaftServiceServer,
+use semel_node::transport::grpc;
+use semel_proto::{
+    availability_v1::availability_service_server::AvailabilityServiceServer,
+    internal::v1::{
+        controller_service_server::ControllerServiceServer, history_service_server::HistoryServiceServer,
+        raft_service_server::RaftServiceServer,
+    },
 };
 use semel_runtime::{
     critical,
     health::{Component, Health},
+    metrics::Registry,
 };
-use semel_transport::grpc;
 use tokio::{runtime::Handle, sync::watch, time::Instant};
 
 use crate::{

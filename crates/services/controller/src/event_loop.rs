@@ -6,7 +6,6 @@ use std::{
 };
 
 use bytes::Bytes;
-use semel_budget::Permit;
 use semel_control::{
     Codec, Error, Node, NodeError, Output, Reply, Request,
     node::{Leadership, Member, Moment, Replica, Status, VoterChange},
@@ -16,6 +15,7 @@ use semel_env::{Clock, Entropy};
 use semel_metadata::{ClusterImage, Configs, Message, NodeVersion, Record, probes::Peer};
 use semel_model::{ControllerEpoch, ControllerId, MetadataIndex};
 use semel_proto::metadata::{MalformedMetadata, decode_batch, decode_image, encode_batch, encode_image};
+use semel_runtime::budget::Permit;
 use tokio::sync::{oneshot, watch};
 
 use crate::{

@@ -5,8 +5,8 @@ use std::{
     time::Duration,
 };
 
-use semel_controller_client::{Client, ControllerClient, Repeat};
 use semel_model::ControllerId;
+use semel_node::controller_client::{Client, ControllerClient, Repeat};
 use semel_proto::internal::v1 as pb;
 use tokio::sync::watch;
 use tonic::{Response, Status};

@@ -2,7 +2,7 @@
 
 use semel_control::node::{Leadership, Status};
 use semel_metadata::ClusterImage;
-use semel_metrics::{Histogram, IntCounter, IntGauge, LATENCY_BUCKETS, Registry};
+use semel_runtime::metrics::{Histogram, IntCounter, IntGauge, LATENCY_BUCKETS, Registry};
 
 #[derive(Clone)]
 pub(crate) struct Metrics {

@@ -11,12 +11,12 @@ use std::{
 
 use semel_control::node::Outgoing;
 use semel_model::ControllerId;
+use semel_node::transport::grpc::{self, ChannelConfig};
 use semel_proto::{
     internal::v1::{ExchangeRequest, raft_service_client::RaftServiceClient},
     version::own_build,
 };
 use semel_runtime::critical;
-use semel_transport::grpc::{self, ChannelConfig};
 use tokio::{
     runtime::Handle,
     sync::{mpsc, watch},

@@ -9,12 +9,13 @@ use std::{
 
 use anyhow::Context as _;
 use clap::{CommandFactory as _, Parser as _};
-use semel_config::Report;
-use semel_identity::{node::Identity, tls};
 use semel_metadata::config::Role;
-use semel_metrics::Registry;
-use semel_runtime::{critical, health::Health, shutdown};
-use semel_transport::{grpc, http, net};
+use semel_node::{
+    config::Report,
+    identity::{node::Identity, tls},
+    transport::{grpc, http, net},
+};
+use semel_runtime::{critical, health::Health, metrics::Registry, shutdown};
 
 use crate::{Controller, Environment, Stopped, settings};
 
@@ -50,7 +51,7 @@ fn run() -> anyhow::Result<ExitCode> {
     let identity = Identity::load(Role::Controller, &settings.given(), settings.tls.as_ref())?;
     report.warn(identity.warnings());
     if checks {
-        report.warn(semel_telemetry::check_as(&settings.telemetry(), &settings.program())?);
+        report.warn(semel_runtime::telemetry::check_as(&settings.telemetry(), &settings.program())?);
         report.print(Role::Controller, &settings.given())?;
         // The listener's name may resolve only where the controller will run.
         settings.controller(SocketAddr::from(([127, 0, 0, 1], 1)))?;
@@ -101,7 +102,7 @@ fn recover(settings: &settings::Settings, accepts_loss: bool) -> anyhow::Result<
 }
 
 async fn serve(settings: settings::Settings, report: &Report) -> anyhow::Result<ExitCode> {
-    let telemetry = semel_telemetry::init_as(&settings.telemetry(), &settings.program())?;
+    let telemetry = semel_runtime::telemetry::init_as(&settings.telemetry(), &settings.program())?;
     report.log_warnings();
     let (registry, health) = (Registry::new(), Health::new());
     telemetry.export_metrics(&registry);

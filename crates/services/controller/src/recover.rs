@@ -5,8 +5,8 @@ use std::{path::Path, sync::Arc};
 use semel_control::recovery::Recovery;
 use semel_env::{Clock as _, RealClock};
 use semel_metadata::ClusterImage;
-use semel_metrics::Registry;
 use semel_model::{ControllerId, Timestamp};
+use semel_runtime::metrics::Registry;
 
 use crate::{
     Config, StartError, StoreError,

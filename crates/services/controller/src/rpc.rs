@@ -5,7 +5,6 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use semel_budget::Permit;
 use semel_control::{
     Error, Reply, Request,
     node::{Member, VoterChange},
@@ -21,6 +20,7 @@ use semel_proto::{
     v1::{self, ErrorCode},
     version,
 };
+use semel_runtime::budget::Permit;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request as Rpc, Response, Status, Streaming};

@@ -4,10 +4,12 @@ use std::{collections::BTreeMap, net::SocketAddr, num::NonZeroUsize, path::PathB
 
 use anyhow::{Context as _, bail};
 use clap::Parser;
-use semel_config::{Key, Kind, Origin, Report, Sources, Topology, host_of};
 use semel_model::ControllerId;
-use semel_telemetry::{Program, TelemetryConfig};
-use semel_transport::net;
+use semel_node::{
+    config::{Key, Kind, Origin, Report, Sources, Topology, host_of},
+    transport::net,
+};
+use semel_runtime::telemetry::{Program, TelemetryConfig};
 use serde::Deserialize;
 
 use crate::Config;
@@ -93,7 +95,7 @@ pub(crate) struct Settings {
     /// Kafka's settings, by Kafka's names; after loading, with those of [`KAFKA_NAMES`] that were given.
     settings: BTreeMap<String, String>,
     /// Certificates: with them gRPC is mutual TLS.
-    pub(crate) tls: Option<semel_identity::tls::Settings>,
+    pub(crate) tls: Option<semel_node::identity::tls::Settings>,
     /// Logs and traces.
     telemetry: TelemetryConfig,
 }
@@ -186,7 +188,7 @@ fn keys() -> Vec<Key> {
 impl Flags {
     /// The file, the environment, and over them the flags.
     pub(crate) fn load(self) -> anyhow::Result<(Settings, Report)> {
-        let mut sources = Sources::read(keys(), self.config.as_deref(), semel_config::variables())?;
+        let mut sources = Sources::read(keys(), self.config.as_deref(), semel_node::config::variables())?;
         sources.set_default("telemetry.service-name", "semel-controller", Origin::Default);
         sources.set_flag("node-id", "--node-id", self.node_id);
         sources.set_flag("data", "--data", self.data.as_ref().map(|data| data.display()));
@@ -372,7 +374,7 @@ fn is_unspecified(address: &str) -> bool {
 mod tests {
     use std::io::Write as _;
 
-    use semel_telemetry::LogFormat;
+    use semel_runtime::telemetry::LogFormat;
 
     use super::*;
 

@@ -22,9 +22,9 @@ use std::{
 use bytes::Bytes;
 use semel_control::log_store::{Batch, Key, LogStore};
 use semel_env::{Clock, Disk, RealDisk, Reserve};
-use semel_metrics::Histogram;
 use semel_model::causes;
 use semel_raft_store::RaftStore;
+use semel_runtime::metrics::Histogram;
 
 const LOCK: &str = ".lock";
 const MARK: &str = "conf";
@@ -274,7 +274,7 @@ mod tests {
     use std::fs;
 
     use semel_env::{RealClock, sim::SimDisk};
-    use semel_metrics::{LATENCY_BUCKETS, Registry};
+    use semel_runtime::metrics::{LATENCY_BUCKETS, Registry};
 
     use super::*;
 

@@ -5,10 +5,10 @@ use std::{
     time::Duration,
 };
 
-use semel_controller_client::{ControllerClient, MetadataWatcher, Repeat};
-use semel_coordinator_runtime::Nodes;
+use semel_coordinators::runtime::Nodes;
 use semel_metadata::ClusterImage;
 use semel_model::MetadataIndex;
+use semel_node::controller_client::{ControllerClient, MetadataWatcher, Repeat};
 use semel_proto::{
     internal::v1::{CreateTopicsRequest, CreateTopicsResponse},
     v1::{Error, ErrorCode, NewTopic},

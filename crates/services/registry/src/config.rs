@@ -3,11 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
-use semel_config::{ConfigError, Key, Kind, Origin, Report, Sources, Topology};
-use semel_identity::{node, tls};
 use semel_metadata::config::StaticConfigs;
 use semel_model::TopicName;
-use semel_telemetry::TelemetryConfig;
+use semel_node::{
+    config::{ConfigError, Key, Kind, Origin, Report, Sources, Topology},
+    identity::{node, tls},
+};
+use semel_runtime::telemetry::TelemetryConfig;
 use semel_tls::{Speaks, Tls};
 use serde::Deserialize;
 
@@ -113,7 +115,7 @@ impl File {
             Key::new("rest.allowed-hosts", Kind::Addresses(DEFAULT_PORT)),
             Key::new("http.listen", Kind::Listen).or("0.0.0.0:9294"),
         ];
-        let mut sources = Sources::read(keys, Some(path), semel_config::variables())?;
+        let mut sources = Sources::read(keys, Some(path), semel_node::config::variables())?;
         sources.set_default("telemetry.service-name", crate::process::NAME, Origin::Default);
         if sources.setting("listeners").is_some() {
             sources.warn("listeners is ignored: the registry listens on rest.listen".to_owned());
@@ -152,7 +154,8 @@ impl File {
             "with TLS and without a node identity, clients must present a certificate: remove rest.plaintext, add ca.crt to \
              rest.tls-dir, or set semel.node.secret.file on every node"
         );
-        let hosts = self.rest.allowed_hosts.iter().map(|address| semel_config::host_of(address).to_owned());
+        let hosts =
+            self.rest.allowed_hosts.iter().map(|address| semel_node::config::host_of(address).to_owned());
         Ok(Config {
             topic: self.topic.clone(),
             replication_factor: self.replication_factor,

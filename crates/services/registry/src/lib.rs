@@ -1,4 +1,4 @@
-//! The schema registry as a service: it stores what `semel-subjects` decides in one compacted partition.
+//! The schema registry as a service: it stores what [`semel_schema::subjects`] decides in one compacted partition.
 //!
 //! A registry is a node, like a coordinator. It follows the metadata, which has the users and the ACLs. Its instances have no leader
 //! and do not know of each other.

@@ -1,6 +1,6 @@
 //! The registry's metrics.
 
-use semel_metrics::{HistogramVec, IntCounter, IntCounterVec, IntGauge, LATENCY_BUCKETS, Registry};
+use semel_runtime::metrics::{HistogramVec, IntCounter, IntCounterVec, IntGauge, LATENCY_BUCKETS, Registry};
 
 #[derive(Clone)]
 pub(crate) struct Metrics {

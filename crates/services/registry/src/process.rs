@@ -4,15 +4,17 @@ use std::{io::Write as _, path::PathBuf, process::ExitCode, time::Duration};
 
 use anyhow::Context as _;
 use clap::{CommandFactory as _, Parser};
-use semel_identity::{node::Identity, tls};
 use semel_metadata::config::{Role, broker, review};
-use semel_metrics::Registry;
+use semel_node::{
+    identity::{node::Identity, tls},
+    transport::{http, net},
+};
 use semel_runtime::{
     critical,
     health::{Health, Snapshot},
+    metrics::Registry,
     shutdown,
 };
-use semel_transport::{http, net};
 use tokio_util::sync::CancellationToken;
 
 use crate::{Config, SchemaRegistry, config::File};
@@ -60,12 +62,12 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     report.warn(identity.warnings());
     review(ROLE, &file.settings)?;
     let config = file.config()?;
-    let program = semel_telemetry::Program::node(NAME, "registry");
+    let program = semel_runtime::telemetry::Program::node(NAME, "registry");
     if arguments.check_config {
-        report.warn(semel_telemetry::check_as(&file.telemetry, &program)?);
+        report.warn(semel_runtime::telemetry::check_as(&file.telemetry, &program)?);
         let _ = write!(std::io::stdout(), "{}", report.describe(&file.settings));
         for warning in report.warnings() {
-            let _ = writeln!(std::io::stderr(), "warning: {}", semel_input::escaped(warning));
+            let _ = writeln!(std::io::stderr(), "warning: {}", semel_model::input::escaped(warning));
         }
         return Ok(());
     }
@@ -74,7 +76,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     semel_runtime::raise_open_files();
     let runtime = semel_runtime::build(None, NAME).context("cannot start the runtime")?;
     let entered = runtime.enter();
-    let telemetry = semel_telemetry::init_as(&file.telemetry, &program)?;
+    let telemetry = semel_runtime::telemetry::init_as(&file.telemetry, &program)?;
     report.log_warnings();
     let served = runtime.block_on(serve(&file, config, &telemetry));
     telemetry.shutdown();
@@ -100,7 +102,11 @@ fn drop_foreign_settings(file: &mut File) -> Option<String> {
     (!names.is_empty()).then(|| format!("the registry ignores these settings: {}", names.join(", ")))
 }
 
-async fn serve(file: &File, config: Config, telemetry: &semel_telemetry::Guard) -> anyhow::Result<()> {
+async fn serve(
+    file: &File,
+    config: Config,
+    telemetry: &semel_runtime::telemetry::Guard,
+) -> anyhow::Result<()> {
     let stop = shutdown::on_signal()?;
     let (metrics, health) = (Registry::new(), Health::new());
     telemetry.export_metrics(&metrics);

@@ -1,9 +1,11 @@
 //! The ACL operations that the registry's kinds of access need.
 
-use semel_access::{Authorizer, Rights};
-use semel_acl::{CLUSTER, Operation};
-use semel_metadata::ClusterImage;
-use semel_subjects::{Access, Denial, Resource};
+use semel_metadata::{
+    ClusterImage,
+    acl::{CLUSTER, Operation},
+};
+use semel_node::access::{Authorizer, Rights};
+use semel_schema::subjects::{Access, Denial, Resource};
 
 use crate::logins::{Caller, Login};
 
@@ -42,7 +44,7 @@ impl CallerRights {
     }
 }
 
-impl semel_subjects::Rights for CallerRights {
+impl semel_schema::subjects::Rights for CallerRights {
     fn allows(&self, access: Access, resource: Resource<'_>) -> bool {
         let (operation, resource) = needed(access, resource);
         if self.is_read_only {
@@ -56,7 +58,7 @@ impl semel_subjects::Rights for CallerRights {
     }
 }
 
-fn needed(access: Access, resource: Resource<'_>) -> (Operation, semel_acl::Resource<'_>) {
+fn needed(access: Access, resource: Resource<'_>) -> (Operation, semel_metadata::acl::Resource<'_>) {
     let operation = match (access, resource) {
         (Access::Read | Access::ReadConfig, _) => Operation::Describe,
         (Access::WriteConfig, _) => Operation::AlterConfigs,
@@ -65,7 +67,7 @@ fn needed(access: Access, resource: Resource<'_>) -> (Operation, semel_acl::Reso
         (Access::Delete, Resource::Topic(_)) => Operation::Delete,
     };
     match resource {
-        Resource::Topic(name) => (operation, semel_acl::Resource::topic(name)),
+        Resource::Topic(name) => (operation, semel_metadata::acl::Resource::topic(name)),
         Resource::Cluster => (operation, CLUSTER),
     }
 }

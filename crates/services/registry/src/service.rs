@@ -2,11 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use semel_access::Authorizer;
-use semel_budget::{Budget, buffer_bytes};
 use semel_env::{Clock as _, RealClock};
-use semel_runtime::audit;
-use semel_subjects::{Context, Decision, Request, Response, decide};
+use semel_node::access::Authorizer;
+use semel_runtime::{
+    audit,
+    budget::{Budget, buffer_bytes},
+};
+use semel_schema::subjects::{Context, Decision, Request, Response, decide};
 use tokio::{
     sync::Semaphore,
     time::{Instant, timeout},
@@ -102,7 +104,7 @@ impl Service {
                 audit::change(
                     &call.caller,
                     &action,
-                    format_args!("{}: {}", call.summary, semel_input::escaped(result)),
+                    format_args!("{}: {}", call.summary, semel_model::input::escaped(result)),
                 );
                 // The next change builds on this one, and the new id must be served if the cluster fails now.
                 self.refresh().await;

@@ -2,8 +2,8 @@
 
 use std::sync::LazyLock;
 
-use semel_budget::{Budget, Principal};
-use semel_subjects::Response;
+use semel_runtime::budget::{Budget, Principal};
+use semel_schema::subjects::Response;
 
 static THREADS: LazyLock<Budget> = LazyLock::new(|| {
     Budget::new("registry_threads", std::thread::available_parallelism().map_or(1, usize::from).max(4))

@@ -9,12 +9,12 @@ use std::{
     time::Duration,
 };
 
-use semel_cut::{
+use semel_metadata::{ClusterImage, read_index::READ_INDEX_TIMEOUT, shard_of};
+use semel_model::{BrokerId, MetadataIndex, Millis, PartitionIndex, Timestamp, TopicId};
+use semel_object_storage::cut::{
     AttemptHost, Call, CoordinatorCall, Copies, CutName, CutStore, Damage, End, LeaderCall, LeaderUpload,
     Prepared, TakerEvent, TakerHost, take_cuts, taker,
 };
-use semel_metadata::{ClusterImage, read_index::READ_INDEX_TIMEOUT, shard_of};
-use semel_model::{BrokerId, MetadataIndex, Millis, PartitionIndex, Timestamp, TopicId};
 use semel_txn::{DrainCommits, Reply, Request};
 
 use super::{Simulation, Witness, leader::position};

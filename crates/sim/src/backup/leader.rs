@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use semel_cut::{Copies, End, LeaderCall, LeaderUpload, Prepared};
 use semel_model::{BrokerId, LeaderEpoch, TopicPartition};
+use semel_object_storage::cut::{Copies, End, LeaderCall, LeaderUpload, Prepared};
 
 use super::{Simulation, store::extent};
 use crate::{

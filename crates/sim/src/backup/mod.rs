@@ -1,6 +1,6 @@
 //! A cluster that backs itself up under faults. Every cut that reaches the bucket is restored from there and checked (invariant 22).
 //!
-//! Each broker is a `host` of [`semel_cut::take_cuts`], and a `leader`. Workers make the sink of the source exactly once, by both transaction
+//! Each broker is a `host` of [`semel_object_storage::cut::take_cuts`], and a `leader`. Workers make the sink of the source exactly once, by both transaction
 //! versions, and two plain `stages` follow them. `restore` compares the result with the reference in `truth`.
 
 mod host;
@@ -17,9 +17,9 @@ use std::{
     time::Duration,
 };
 
-use semel_cut::{CutManifest, CutName, ObjectId};
 use semel_metadata::ClusterImage;
 use semel_model::{BrokerId, Offset, ProducerId};
+use semel_object_storage::cut::{CutManifest, CutName, ObjectId};
 use semel_txn::Transaction;
 
 use self::leader::HeldLogs;

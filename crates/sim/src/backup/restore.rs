@@ -5,9 +5,9 @@ use std::{
     time::Duration,
 };
 
-use semel_cut::{CutManifest, ObjectId, PartitionCopy};
 use semel_group::{Group, Record};
 use semel_model::{Offset, ProducerEpoch, ProducerId, TopicPartition};
+use semel_object_storage::cut::{CutManifest, ObjectId, PartitionCopy};
 use semel_record::{Batches, Outcome};
 use semel_rsm::Stored as _;
 use semel_txn::TransactionVersion;

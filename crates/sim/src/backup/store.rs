@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use semel_cut::{CUTS, Call, CutManifest, CutName, CutStore, Extent, ObjectId, StoreError};
 use semel_metadata::ClusterImage;
+use semel_object_storage::cut::{CUTS, Call, CutManifest, CutName, CutStore, Extent, ObjectId, StoreError};
 
 use super::{Manifest, Simulation, host::BrokerHost};
 use crate::bucket::BucketRequest;

@@ -1,13 +1,13 @@
 //! What a backup asks of a broker (the shell's `held` and `reader`).
 
-use semel_cut::{
-    End, PartitionCopy,
-    copy::{LeaderLog, is_dense},
-};
 use semel_env::sim::SimDisk;
 use semel_log::{HeldSlice, LogHold};
 use semel_metadata::{ClusterImage, ReadIndexRequest};
 use semel_model::{LeaderEpoch, Offset, TopicPartition};
+use semel_object_storage::cut::{
+    End, PartitionCopy,
+    copy::{LeaderLog, is_dense},
+};
 use semel_partition::Isolation;
 use semel_record::Batches;
 use semel_store::Store;
@@ -66,7 +66,7 @@ impl Broker {
             bytes: log.size_in_bytes(),
         };
         copy.follow(&state);
-        copy.repack(&state, 0, repack_below, semel_cut::OWN_BYTES_MIN);
+        copy.repack(&state, 0, repack_below, semel_object_storage::cut::OWN_BYTES_MIN);
         (copy.leader_epoch, copy.last_epoch) = (state.leader_epoch, log.epoch_at(copy.end.plus(-1)));
         let hold = Some(log.hold(copy.end).map_err(|error| error.to_string())?);
         let must_be_dense = is_compacted && !copy.is_of(&state);

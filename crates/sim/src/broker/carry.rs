@@ -1,11 +1,11 @@
-//! The way of requests to coordinators (the shell's `coordinators`): what to do next is `semel_shard::route`'s to say.
+//! The way of requests to coordinators (the shell's `coordinators`): what to do next is `semel_rsm::shard::route`'s to say.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{Shard, shard_of};
 use semel_model::{Regression, TopicPartition};
-use semel_shard::{
+use semel_rsm::shard::{
     route::{Ended, Next, Owner, PATIENCE, Route, Rules, client_error},
     sent::Connections,
 };

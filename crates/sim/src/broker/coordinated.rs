@@ -2,7 +2,7 @@
 
 use semel_model::{Offset, ProducerId, TopicPartition};
 use semel_record::Batches;
-use semel_shard::Appended;
+use semel_rsm::shard::Appended;
 use semel_store::{Coordinated, Ending};
 
 use super::{

@@ -21,13 +21,13 @@ mod read;
 mod shares;
 mod tiered;
 
-use semel_store::{Checkpoints, ClosedLog};
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use semel_env::sim::SimDisk;
 use semel_log::{DirectoryId, Identity, LogDir, PartitionName, Reach, StorageError, keys::KeyBudget};
 use semel_metadata::IncarnationId;
 use semel_model::{BrokerEpoch, BrokerId, MetadataIndex, ProducerId, TopicPartition};
+use semel_store::{Checkpoints, ClosedLog};
 
 pub(crate) use self::read::FETCH_BYTES;
 use self::{
@@ -35,7 +35,6 @@ use self::{
     follow::Fetcher, given_up::GivenUp, in_sync::AlterPartitionManager, partition::Hosted, read::Readers,
     shares::Shared,
 };
-
 use crate::{
     following::Controllers,
     message::{Datagram, Message},
@@ -89,7 +88,7 @@ pub(crate) struct Running {
     answers: Answers,
     readers: Readers,
     /// The lists of tiered objects that it has downloaded.
-    lists: BTreeMap<semel_tier::Entry, semel_tier::List>,
+    lists: BTreeMap<semel_object_storage::tier::Entry, semel_object_storage::tier::List>,
     /// The share group's queues.
     queues: BTreeMap<TopicPartition, Shared>,
     clean_at: Duration,

@@ -11,7 +11,7 @@ use semel_partition::{
     acks::{PendingAcks, WaitError},
 };
 use semel_record::Batches;
-use semel_shard::Appended;
+use semel_rsm::shard::Appended;
 use semel_store::{Checkpoints, ClosedLog, FollowError, Opening, Store, produced::Work};
 
 use super::{Running, answers::Answers, cleaner};

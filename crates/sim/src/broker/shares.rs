@@ -7,8 +7,8 @@ use semel_group::share::{
     progress::{Kept, Request},
 };
 use semel_model::{LeaderEpoch, Offset, TopicPartition};
+use semel_partition::share::{Acknowledgement, Acquired, Batch, Limits, Queue, Verdict, Wanted, Writes};
 use semel_record::Batches;
-use semel_share::{Acknowledgement, Acquired, Batch, Limits, Queue, Verdict, Wanted, Writes};
 
 use super::{FETCH_BYTES, Running, carry::Asker};
 use crate::{

@@ -11,9 +11,9 @@ use semel_metadata::{
     tier::{ChangeTiers, TierChange},
 };
 use semel_model::{LeaderEpoch, Millis, Offset, OffsetRange, Timestamp, TopicPartition};
+use semel_object_storage::tier::{Entry, Kind, List, object::Index};
 use semel_partition::{Error, Isolation, RoleKind, tiered::TierMode};
 use semel_store::{FollowError, Store, read::FetchError};
-use semel_tier::{Entry, Kind, List, object::Index};
 
 use super::{Broker, Running};
 use crate::{
@@ -243,19 +243,21 @@ fn replay(
     now: Timestamp,
     world: &mut World,
 ) -> Result<usize, FollowError> {
-    let (Some(pointer), prefix) = (&store.replica.tier.pointer, semel_tier::directory(id) + "/") else {
+    let (Some(pointer), prefix) =
+        (&store.replica.tier.pointer, semel_object_storage::tier::directory(id) + "/")
+    else {
         return Ok(0);
     };
     let stored = world.bucket.objects.keys().filter_map(|key| Entry::parse(key.strip_prefix(&prefix)?));
     let old_end = pointer.end.plus(-world.random.pick(&[0, 30, i64::MAX / 2, i64::MAX / 2]));
-    let plan = semel_tier::plan_replay(
+    let plan = semel_object_storage::tier::plan_replay(
         &stored.collect::<Vec<_>>(),
         pointer,
         |entry| entry.end <= old_end,
         |epoch, end| end <= store.log.log_end_offset() && store.log.epoch_at(end.plus(-1)) == epoch,
     );
     // A pointer from old metadata can lead to swept objects, which an operator would give up.
-    let semel_tier::Replay { objects, continues } = plan.unwrap_or_default();
+    let semel_object_storage::tier::Replay { objects, continues } = plan.unwrap_or_default();
     for (at, entry) in objects.iter().enumerate() {
         store.replay_tiered(
             &world.bucket.objects[&entry.key(id)].slice(..entry.bytes as usize),

@@ -7,7 +7,7 @@ use semel_client_core::producer::{Fate, Trouble};
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{ClusterImage, CoordinatorKind, Shard, Topic, shard_of};
 use semel_model::PartitionIndex;
-use semel_shard::route::Owner;
+use semel_rsm::shard::route::Owner;
 
 use super::{
     calls::Calls,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use semel_group::share::{self, progress::Request};
 use semel_model::{LeaderEpoch, Offset, PartitionIndex, TopicPartition};
-use semel_share::{Acknowledgement, Verdict};
+use semel_partition::share::{Acknowledgement, Verdict};
 
 use super::{TURN, asking::Asking, calls::Calls, leader};
 use crate::{

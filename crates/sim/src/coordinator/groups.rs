@@ -17,7 +17,7 @@ use semel_metadata::{CoordinatorKind, Shard as ShardId, shard_of};
 use semel_model::{PartitionIndex, Timestamp, TopicName, TopicPartition};
 use semel_partition::TransactionVersion as MarkerVersion;
 use semel_record::Outcome;
-use semel_shard::{Answer, CallError, Unavailable};
+use semel_rsm::shard::{Answer, CallError, Unavailable};
 use semel_store::Ending;
 use semel_txn::{Partition, Producer, verification};
 

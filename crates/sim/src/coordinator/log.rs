@@ -7,12 +7,14 @@ use semel_kafka_wire::ErrorCode;
 use semel_metadata::Shard as ShardId;
 use semel_model::{BrokerId, Offset};
 use semel_partition::{Isolation, Lease};
-use semel_rsm::Stored as _;
-use semel_shard::{
-    Append, AppendError, Appended, Phase,
-    location::{Origin, leader},
-    reading::Read,
-    snapshot,
+use semel_rsm::{
+    Stored as _,
+    shard::{
+        Append, AppendError, Appended, Phase,
+        location::{Origin, leader},
+        reading::Read,
+        snapshot,
+    },
 };
 
 use super::{CHECKPOINT_EVERY, Checkpoints, Hosting, Serve, Worker, partition_of};

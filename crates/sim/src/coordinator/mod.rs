@@ -1,4 +1,4 @@
-//! A coordinator: the real shards of `semel-shard` with the real machines of transactions and groups, and around them what
+//! A coordinator: the real shards of `semel_rsm::shard` with the real machines of transactions and groups, and around them what
 //! `coordinator-runtime` does with tasks and channels.
 
 mod groups;
@@ -19,7 +19,7 @@ use semel_metadata::{
     self as metadata, CoordinatorId, CoordinatorKind, ReadIndexRequest, Shard as ShardId, probes::Peer,
 };
 use semel_model::{CoordinatorEpoch, MetadataIndex, Offset, PartitionIndex, TopicPartition};
-use semel_shard::{
+use semel_rsm::shard::{
     Action, Answer, Effect, Limits, Moment, Phase, Request, Role, Shard, Standing,
     location::{Origin, hosted_by},
     reading::Reader,
@@ -446,7 +446,7 @@ impl<R: Serve> Hosting<R> {
     /// Whoever holds a shard, by what is known here.
     fn owner(&self, shard: ShardId) -> Option<NodeId> {
         let image = self.controllers.session.image();
-        semel_shard::route::Owner::of(image, shard).map(|owner| NodeId::of(&owner.address))
+        semel_rsm::shard::route::Owner::of(image, shard).map(|owner| NodeId::of(&owner.address))
     }
 
     // ---- shards
@@ -457,11 +457,11 @@ impl<R: Serve> Hosting<R> {
         shard: PartitionIndex,
         request: Request<R>,
         front: u64,
-    ) -> Result<(), semel_shard::Unavailable> {
-        let number = self.by_shard.get(&shard).ok_or(semel_shard::Unavailable::NotCoordinator)?;
-        let worker = self.workers.get_mut(number).ok_or(semel_shard::Unavailable::NotCoordinator)?;
+    ) -> Result<(), semel_rsm::shard::Unavailable> {
+        let number = self.by_shard.get(&shard).ok_or(semel_rsm::shard::Unavailable::NotCoordinator)?;
+        let worker = self.workers.get_mut(number).ok_or(semel_rsm::shard::Unavailable::NotCoordinator)?;
         if worker.inbox.len() >= Limits::default().queued {
-            return Err(semel_shard::Unavailable::Busy);
+            return Err(semel_rsm::shard::Unavailable::Busy);
         }
         worker.inbox.push_back((request, front));
         self.woken.insert(*number);
@@ -561,7 +561,7 @@ impl<R: Serve> Hosting<R> {
             let waiting: Vec<u64> = worker.inbox.drain(..).map(|(_, front)| front).collect();
             self.workers.remove(&number);
             for front in waiting {
-                R::answered(self, front, Err(semel_shard::Unavailable::NotCoordinator.into()), world);
+                R::answered(self, front, Err(semel_rsm::shard::Unavailable::NotCoordinator.into()), world);
             }
             return;
         }

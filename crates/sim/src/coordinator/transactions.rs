@@ -15,7 +15,7 @@ use semel_kafka_wire::ErrorCode;
 use semel_metadata::{ClusterImage, CoordinatorKind, Shard as ShardId, shard_of};
 use semel_model::{PartitionIndex, ProducerId, Timestamp};
 use semel_record::{EndTransactionMarker, Outcome};
-use semel_shard::{Answer, CallError, Unavailable};
+use semel_rsm::shard::{Answer, CallError, Unavailable};
 use semel_store::Ending;
 use semel_txn::{
     Config, Marker, MarkerResults, Reply, Request, TransactionRole, TransactionVersion,

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use semel_metadata::tier::TierPointer;
 use semel_model::{Offset, Timestamp, TopicPartition};
-use semel_tier::{Entry, Kind, List};
+use semel_object_storage::tier::{Entry, Kind, List};
 
 use super::{Simulation, newest_image};
 use crate::{
@@ -170,7 +170,7 @@ fn settled(
             ));
         }
     }
-    let (listed, prefix) = (listed(world, id, pointer), semel_tier::directory(id) + "/");
+    let (listed, prefix) = (listed(world, id, pointer), semel_object_storage::tier::directory(id) + "/");
     let unlisted =
         world.bucket.objects.keys().filter(|key| key.starts_with(&prefix) && !listed.contains_key(*key));
     let is_garbage = |entry: &Entry| {

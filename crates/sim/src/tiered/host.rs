@@ -9,8 +9,10 @@ use semel_metadata::{
     tier::{TierChange, TierPointer},
 };
 use semel_model::{LeaderEpoch, Offset, OffsetRange, TopicPartition};
+use semel_object_storage::tier::{
+    Entry, LeaderState, List, LogRead, Retention, UploadHost, Uploader, object,
+};
 use semel_partition::tiered::TierMode;
-use semel_tier::{Entry, LeaderState, List, LogRead, Retention, UploadHost, Uploader, object};
 
 use super::Simulation;
 use crate::{
@@ -97,7 +99,10 @@ impl Simulation {
     ) -> Result<(), String> {
         let found = self.stored(broker, id).await?;
         pointer.sequence += u64::from(self.cluster.world(|world| world.has(Flaw::PendingUploadSwept)));
-        let keys = semel_tier::plan_sweep(id, found, &pointer, &pointer, |key| self.get(broker, key)).await?;
+        let keys = semel_object_storage::tier::plan_sweep(id, found, &pointer, &pointer, |key| {
+            self.get(broker, key)
+        })
+        .await?;
         if let Some(keys) = keys.filter(|keys| !keys.is_empty()) {
             self.call(broker, BucketRequest::Delete(keys)).await?;
         }
@@ -122,7 +127,8 @@ impl Simulation {
     }
 
     async fn stored(&self, broker: usize, id: TopicPartition) -> Result<Vec<Entry>, String> {
-        let found = self.call(broker, BucketRequest::List(semel_tier::directory(id) + "/")).await?;
+        let found =
+            self.call(broker, BucketRequest::List(semel_object_storage::tier::directory(id) + "/")).await?;
         Ok(found.keys().filter_map(|key| Entry::parse(key)).collect())
     }
 }

@@ -14,9 +14,9 @@ use semel_env::sim::SimDisk;
 use semel_log::StorageError;
 use semel_metadata::ClusterImage;
 use semel_model::TopicPartition;
+use semel_object_storage::tier::Uploader;
 use semel_partition::RoleKind;
 use semel_store::Store;
-use semel_tier::Uploader;
 
 use self::setup::Plan;
 use crate::{

@@ -6,10 +6,10 @@ use std::{
     time::Duration,
 };
 
-use semel_cut::CutManifest;
 use semel_messaging::jobs::{Lease, Loader, Position, SourcePartition};
 use semel_metadata::queue::QueuePolicy;
 use semel_model::{Offset, PartitionIndex, ProducerId, Timestamp, TopicPartition};
+use semel_object_storage::cut::CutManifest;
 use semel_record::{Batch, Outcome, Record};
 
 use super::{

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use semel_model::{LeaderEpoch, Offset, TopicPartition};
-use semel_share::{Acknowledgement, Acquired, Progress, Verdict};
+use semel_partition::share::{Acknowledgement, Acquired, Progress, Verdict};
 
 use super::Truth;
 

@@ -1,8 +1,8 @@
 //! `semel cluster rebalance`, `drain` and `unregister`: which brokers hold the cluster's data.
 
 use semel_client::{Cluster, v1::ErrorCode};
+use semel_metadata::planner::{Move, TooFewBrokers};
 use semel_model::BrokerId;
-use semel_planner::{Move, TooFewBrokers};
 use serde_json::json;
 
 use crate::{

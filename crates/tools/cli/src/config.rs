@@ -113,7 +113,9 @@ pub(crate) async fn run(command: ConfigCommand, global: &Global, io: &mut Io) ->
                     io.tell_line(&format!("{} is not set{}", row.entry.name, of_topics.unwrap_or_default()));
                     io.print("\n")
                 }
-                [row] if !io.is_json => io.print(&format!("{}\n", semel_input::escaped(&row.entry.value))),
+                [row] if !io.is_json => {
+                    io.print(&format!("{}\n", semel_model::input::escaped(&row.entry.value)))
+                }
                 _ => print(&rows, false, io),
             }
         }
@@ -299,7 +301,7 @@ async fn change(
     let verb = if validate_only { "would be" } else { "is" };
     changes.iter().try_for_each(|(name, value)| {
         let now = value.as_ref().map_or_else(|| "unset".to_owned(), |value| with_unit(name, value));
-        io.print(&format!("{}\n", semel_input::escaped(&format!("{resource}: {name} {verb} {now}"))))
+        io.print(&format!("{}\n", semel_model::input::escaped(&format!("{resource}: {name} {verb} {now}"))))
     })
 }
 

@@ -1,6 +1,6 @@
 //! The advice after a refused login or a missing right.
 
-use semel_explain::quoted;
+use semel_troubleshoot::explain::quoted;
 
 use crate::Global;
 

@@ -9,7 +9,7 @@ pub(crate) fn print_dry_run(actions: &[String], io: &mut Io) -> Result<(), Failu
         return io.json(&json!({"dry_run": true, "actions": actions}));
     }
     for action in actions {
-        io.print(&format!("would {}\n", semel_input::escaped(action)))?;
+        io.print(&format!("would {}\n", semel_model::input::escaped(action)))?;
     }
     end_dry_run(!actions.is_empty(), io)
 }

@@ -7,7 +7,7 @@ use semel_client::{
     BrokerId, Cluster, LeaderEpoch, Offset, PartitionRecovery, ReplicaRecovery,
     v1::{self, ErrorCode},
 };
-use semel_input::escaped;
+use semel_model::input::escaped;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -106,7 +106,7 @@ async fn check_groups(cluster: &Cluster, elected: &[&PartitionRecovery], io: &mu
             if let Some(end) = recovery.copied().and_then(elected_log_end).filter(|end| offset > *end) {
                 io.tell_line(&format!(
                     "warning: group {group} has offset {offset} in {topic}-{partition}, but new records start at {end}; so that it skips none, stop it and run: semel group reset-offsets {} --topic {topic} --partition {partition} --to {end}",
-                    semel_explain::quoted(&group)
+                    semel_troubleshoot::explain::quoted(&group)
                 ));
             }
         }

@@ -1,11 +1,11 @@
-//! `semel explain …`. [`semel_explain`] finds the causes; this prints them.
+//! `semel explain …`. [`semel_troubleshoot::explain`] finds the causes; this prints them.
 
 use std::time::Duration;
 
 use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
 use semel_client::{Cluster, jobs_v1::DescribeQueuesRequest};
-use semel_explain::{Cause, Error, Explanation, Finding, Kind, Options, quoted};
-use semel_input::escaped;
+use semel_model::input::escaped;
+use semel_troubleshoot::explain::{Cause, Error, Explanation, Finding, Kind, Options, quoted};
 use tokio::task::JoinSet;
 
 use crate::{DEFAULT_SERVER, Global, failure::Failure, flags, output::Io};
@@ -112,8 +112,9 @@ pub(crate) async fn run_any(command: AnyExplain, global: &Global, io: &mut Io) -
         AnyExplain::Queue(args) => args,
     };
     let cluster = connect(global).await?;
-    let explanation =
-        semel_explain::queue(&cluster, &queue, &options(stuck_after, global)).await?.ok_or_else(|| {
+    let explanation = semel_troubleshoot::explain::queue(&cluster, &queue, &options(stuck_after, global))
+        .await?
+        .ok_or_else(|| {
             let advice = format!("list the existing ones: semel queue list{}", global.server_flag());
             Failure::advised(format!("queue {queue} does not exist"), advice)
         })?;
@@ -128,13 +129,13 @@ pub(crate) async fn run(command: ExplainCommand, global: &Global, io: &mut Io) -
     let options = |thresholds: ExplainThresholds| options(thresholds.stuck_after, global);
     let explained = match command {
         ExplainCommand::Group { group, thresholds } => {
-            semel_explain::group(&cluster, &group, &options(thresholds)).await
+            semel_troubleshoot::explain::group(&cluster, &group, &options(thresholds)).await
         }
         ExplainCommand::Topic { topic, thresholds } => {
-            semel_explain::topic(&cluster, &topic, &options(thresholds)).await
+            semel_troubleshoot::explain::topic(&cluster, &topic, &options(thresholds)).await
         }
         ExplainCommand::Txn { id, thresholds } => {
-            semel_explain::transaction(&cluster, &id, &options(thresholds)).await
+            semel_troubleshoot::explain::transaction(&cluster, &id, &options(thresholds)).await
         }
     };
     let group = match &explained {
@@ -231,7 +232,7 @@ fn labelled<'a>(label: &str, lines: impl IntoIterator<Item = &'a String>) -> Str
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
-    use semel_explain::Severity;
+    use semel_troubleshoot::explain::Severity;
 
     use super::*;
 

@@ -3,8 +3,7 @@
 use std::{fmt::Write as _, io};
 
 use semel_client::{ConsumerError, Error, Refusal, v1::ErrorCode};
-use semel_input::escaped;
-use semel_model::causes;
+use semel_model::{causes, input::escaped};
 use semel_registry_client::ErrorKind;
 
 use crate::{DEFAULT_SERVER, Global, certificate::ClientCertificate, denial};

@@ -28,7 +28,7 @@ pub(crate) fn any_seconds(text: &str) -> Result<u64, String> {
 /// A size of 1 to `max` bytes.
 pub(crate) fn bytes(max: u32) -> impl Fn(&str) -> Result<u32, String> + Clone {
     move |text| {
-        let bytes = semel_input::size(text).map_err(|error| error.to_string())?;
+        let bytes = semel_model::input::size(text).map_err(|error| error.to_string())?;
         let bytes = u32::try_from(bytes).ok().filter(|bytes| (1..=max).contains(bytes));
         bytes.ok_or_else(|| format!("expected 1 B to {}", size(max.into())))
     }
@@ -37,7 +37,7 @@ pub(crate) fn bytes(max: u32) -> impl Fn(&str) -> Result<u32, String> + Clone {
 /// Bytes per second: a size, with or without `/s`.
 pub(crate) fn byte_rate(text: &str) -> Result<u64, String> {
     let text = text.trim();
-    match semel_input::size(text.strip_suffix("/s").unwrap_or(text)) {
+    match semel_model::input::size(text.strip_suffix("/s").unwrap_or(text)) {
         Ok(0) => Err("the rate must be above 0; leave the flag out for no limit".to_owned()),
         read => read.map_err(|error| error.to_string()),
     }
@@ -46,16 +46,18 @@ pub(crate) fn byte_rate(text: &str) -> Result<u64, String> {
 /// A whole number, with or without `_` between its digits and spaces around it.
 pub(crate) fn integer<T: TryFrom<i64> + std::str::FromStr>(text: &str) -> Result<T, String> {
     text.parse().or_else(|_| {
-        let number = semel_input::integer(text).map_err(|error| error.to_string())?;
+        let number = semel_model::input::integer(text).map_err(|error| error.to_string())?;
         T::try_from(number).map_err(|_| format!("{number} is out of range"))
     })
 }
 
 /// The number that a value of a topic setting stands for: milliseconds or bytes, as the setting's name says.
 pub(crate) fn setting_number(name: &str, value: &str) -> Option<i64> {
-    semel_input::integer(value).ok().or_else(|| match name.rsplit('.').next()? {
-        "ms" => semel_input::duration(value, Duration::from_millis(1)).ok()?.as_millis().try_into().ok(),
-        "bytes" => semel_input::size(value).ok()?.try_into().ok(),
+    semel_model::input::integer(value).ok().or_else(|| match name.rsplit('.').next()? {
+        "ms" => {
+            semel_model::input::duration(value, Duration::from_millis(1)).ok()?.as_millis().try_into().ok()
+        }
+        "bytes" => semel_model::input::size(value).ok()?.try_into().ok(),
         _ => None,
     })
 }
@@ -65,13 +67,13 @@ pub(crate) fn assignment(text: &str) -> Result<(i32, Vec<i32>), String> {
     let wrong = || "expected PARTITION=BROKER,BROKER, such as 0=1,2".to_owned();
     let (partition, brokers) = text.split_once('=').ok_or_else(wrong)?;
     let partition = integer(partition).ok().filter(|&partition: &i32| partition >= 0).ok_or_else(wrong)?;
-    let brokers: Option<Vec<i32>> = semel_input::list(brokers).map(|one| one.parse().ok()).collect();
+    let brokers: Option<Vec<i32>> = semel_model::input::list(brokers).map(|one| one.parse().ok()).collect();
     let brokers = brokers.filter(|brokers| !brokers.is_empty()).ok_or_else(wrong)?;
     Ok((partition, brokers))
 }
 
 fn whole_units(text: &str, unit: Duration, name: &str, range: &RangeInclusive<u64>) -> Result<u64, String> {
-    let nanos = semel_input::duration(text, unit).map_err(|error| error.to_string())?.as_nanos();
+    let nanos = semel_model::input::duration(text, unit).map_err(|error| error.to_string())?.as_nanos();
     if !nanos.is_multiple_of(unit.as_nanos()) {
         return Err(format!("expected a whole number of {name}"));
     }

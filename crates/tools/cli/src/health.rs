@@ -7,7 +7,7 @@ use semel_client::{
     Config, Error,
     v1::{self, ErrorCode, HealthSeverity},
 };
-use semel_input::escaped;
+use semel_model::input::escaped;
 use serde_json::{Value, json};
 
 use crate::{
@@ -40,13 +40,13 @@ pub struct HealthArgs {
     for_restart: bool,
 }
 
-fn millis(text: &str) -> Result<u64, semel_input::QuantityError> {
-    let duration = semel_input::duration(text, Duration::from_secs(1))?;
+fn millis(text: &str) -> Result<u64, semel_model::input::QuantityError> {
+    let duration = semel_model::input::duration(text, Duration::from_secs(1))?;
     Ok(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
 }
 
 fn percent(text: &str) -> Result<u32, &'static str> {
-    let number = semel_input::integer(text.trim().trim_end_matches('%')).ok();
+    let number = semel_model::input::integer(text.trim().trim_end_matches('%')).ok();
     let percent = number.and_then(|number| u32::try_from(number).ok()).filter(|percent| *percent <= 100);
     percent.ok_or("expected a whole number from 0 to 100")
 }
@@ -89,7 +89,7 @@ pub(crate) async fn run(args: HealthArgs, global: &Global, io: &mut Io) -> Resul
         && let Ok(cluster) = crate::explain::connect(global).await
     {
         Box::pin(warn_of_few_internal_replicas(&cluster, io)).await;
-        Some(Box::pin(semel_explain::address_notes(&cluster)).await)
+        Some(Box::pin(semel_troubleshoot::explain::address_notes(&cluster)).await)
     } else {
         None
     };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use semel_signals::ProgramKind;
+use semel_runtime::signals::ProgramKind;
 
 use crate::failure::Failure;
 
@@ -18,11 +18,11 @@ pub(crate) enum Cleanup {
 
 /// Completes at the first SIGINT, SIGTERM or SIGHUP after this call.
 pub(crate) fn stop_signal(cleanup: Cleanup) -> Result<impl Future<Output = ()>, Failure> {
-    semel_signals::install(ProgramKind::Foreground).map_err(|error| Failure::chain(&error))?;
+    semel_runtime::signals::install(ProgramKind::Foreground).map_err(|error| Failure::chain(&error))?;
     let timeout = Duration::from_secs(match cleanup {
         Cleanup::Local => 2,
         // Longer than the consumer's own timeout for leaving, so that its error is reported.
         Cleanup::Remote => 35,
     });
-    Ok(semel_signals::stop_requested(Some(timeout)).map(drop))
+    Ok(semel_runtime::signals::stop_requested(Some(timeout)).map(drop))
 }

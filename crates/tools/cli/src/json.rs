@@ -299,7 +299,12 @@ pub(crate) fn whole_number<T: TryFrom<i64>>(value: &Value) -> Option<T> {
     let float = || {
         value.as_f64().filter(|float| float.fract() == 0.0 && float.abs() < 9e15).map(|float| float as i64)
     };
-    value.as_i64().or_else(float).or_else(|| semel_input::integer(value.as_str()?).ok())?.try_into().ok()
+    value
+        .as_i64()
+        .or_else(float)
+        .or_else(|| semel_model::input::integer(value.as_str()?).ok())?
+        .try_into()
+        .ok()
 }
 
 fn bytes(field: &str, value: Option<&RawValue>) -> Result<Option<Bytes>, JsonError> {

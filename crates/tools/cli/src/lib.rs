@@ -84,13 +84,11 @@ mod tests;
 
 use std::{path::PathBuf, pin::Pin, process::ExitCode, time::Duration};
 
-use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
-use semel_client::{Cluster, Config, Connector, Tls, TlsSettings};
-
 pub use acl::{AclCommand, AclResources, ExplainArgs, GrantArgs};
 pub use apply::ApplyArgs;
 pub use auto_reassign::AutoReassignArgs;
 pub use bench::BenchCommand;
+use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
 pub use cluster::ClusterCommand;
 pub use compat::{run, run_with_options};
 pub use completion::CompletionArgs;
@@ -114,6 +112,7 @@ pub use quota::{QuotaCommand, QuotaEntity};
 pub use reassign::ReassignArgs;
 pub use scale::{MakeWayArgs, SettleArgs, Size};
 pub use schema::SchemaArgs;
+use semel_client::{Cluster, Config, Connector, Tls, TlsSettings};
 pub use time::parse_time;
 pub use topic::TopicCommand;
 pub use trash::RestoreArgs;
@@ -374,7 +373,8 @@ async fn run_with(command: AnyCommand, mut global: Global, mut io: Io) -> u8 {
 
 async fn dispatch(mut command: Command, global: &Global, io: &mut Io) -> Result<(), Failure> {
     if let Command::Cluster(ClusterCommand::AddController { address, .. }) = &mut command {
-        *address = semel_input::address(address, CONTROLLER_PORT).map_err(|error| Failure::chain(&error))?;
+        *address =
+            semel_model::input::address(address, CONTROLLER_PORT).map_err(|error| Failure::chain(&error))?;
     }
     match command {
         Command::Topic(command) => topic::run(command, global, io).await,
@@ -449,10 +449,10 @@ impl Global {
     /// The bootstrap addresses as `HOST:PORT`.
     fn servers(&self) -> Result<Vec<String>, Failure> {
         let address = |text: &str| {
-            semel_input::address(text, BROKER_PORT)
+            semel_model::input::address(text, BROKER_PORT)
                 .map_err(|_| semel_client::Error::Address { address: text.to_owned() }.into())
         };
-        semel_input::list(&self.server.join(",")).map(address).collect()
+        semel_model::input::list(&self.server.join(",")).map(address).collect()
     }
 
     /// ` --server …` for a command that is suggested; empty for the default.

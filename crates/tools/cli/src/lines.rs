@@ -114,7 +114,7 @@ fn as_utf8(
         let is_full = head.len() == size;
         // A full sample may end in the middle of a surrogate pair.
         let mut ends = [head.len()].into_iter().chain(is_full.then_some(size - 2));
-        let sample = ends.find_map(|end| semel_input::decode(&head[..end]).ok());
+        let sample = ends.find_map(|end| semel_model::input::decode(&head[..end]).ok());
         match sample.filter(|text| is_text(text)).map(|text| is_plausible(&text)) {
             Some(true) => break,
             Some(false) if is_full && size < SAMPLE_BYTES_MAX => size *= 2,
@@ -139,7 +139,8 @@ struct Utf16Reader<R> {
 
 impl<R: Read> Read for Utf16Reader<R> {
     fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
-        let invalid = || io::Error::new(io::ErrorKind::InvalidData, semel_input::EncodingError::NotUtf16);
+        let invalid =
+            || io::Error::new(io::ErrorKind::InvalidData, semel_model::input::EncodingError::NotUtf16);
         while self.decoded.position() == self.decoded.get_ref().len() as u64 {
             let mut chunk = [0; 32 << 10];
             let count = self.from.read(&mut chunk)?;

@@ -193,7 +193,8 @@ pub(crate) fn resolve(io: &mut Io) -> Result<Login, Failure> {
         }
         LoginFlags { user: Some(user), .. } => {
             let text = password(user, &sources, io)?;
-            let (password, legacy) = (semel_input::password(&text), text.trim_end_matches(['\r', '\n']));
+            let (password, legacy) =
+                (semel_model::input::password(&text), text.trim_end_matches(['\r', '\n']));
             if legacy != password {
                 legacy_credentials = Some(by_password(user, legacy, &sources)?);
             }
@@ -201,7 +202,8 @@ pub(crate) fn resolve(io: &mut Io) -> Result<Login, Failure> {
         }
         LoginFlags { token_file: Some(file), .. } => Some(Secret::token(file, io)?),
         LoginFlags { node_secret_file: Some(file), .. } => {
-            let secrets = io.read_with(file, |source| semel_input::read_bytes(source, SECRET_BYTES_MAX))?;
+            let secrets =
+                io.read_with(file, |source| semel_model::input::read_bytes(source, SECRET_BYTES_MAX))?;
             Some(Secret::Node(secrets))
         }
         _ => None,
@@ -235,7 +237,7 @@ pub(crate) async fn who_am_i(global: &Global, io: &mut Io) -> Result<(), Failure
     if io.is_json {
         return io.json(&json!({"principal": principal, "node": caller.node}));
     }
-    io.print(&format!("{}\n", semel_input::escaped(principal.as_deref().unwrap_or("node"))))
+    io.print(&format!("{}\n", semel_model::input::escaped(principal.as_deref().unwrap_or("node"))))
 }
 
 fn by_password(user: &str, password: &str, sources: &LoginSources) -> Result<Credentials, Failure> {
@@ -268,9 +270,10 @@ fn password(user: &str, sources: &LoginSources, io: &mut Io) -> Result<String, F
     match file {
         Some(file) if file != "-" || !io.is_interactive => io.read(file),
         // Whoever took the flag of `user set` for the login's would give their own password to the other user.
-        _ if io.is_interactive && !io.options.is_given("password_file") => {
-            crate::user::read_hidden(&format!("Password to log in as {}: ", semel_input::escaped(user)), io)
-        }
+        _ if io.is_interactive && !io.options.is_given("password_file") => crate::user::read_hidden(
+            &format!("Password to log in as {}: ", semel_model::input::escaped(user)),
+            io,
+        ),
         _ => Err(Failure::advised(
             format!("there is no password to log in as {user}"),
             format!(

@@ -27,7 +27,7 @@ pub(crate) async fn retention_losses(
                 is_true(now) && !value.is_some_and(is_true)
             }
             ("cleanup.policy", Some(value)) => {
-                semel_input::list(value).any(|one| !now.contains(&one.to_lowercase()))
+                semel_model::input::list(value).any(|one| !now.contains(&one.to_lowercase()))
             }
             _ => false,
         };

@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, time::Duration};
 use clap::Args;
 use indicatif::ProgressBar;
 use semel_client::{Cluster, v1};
+use semel_metadata::planner::{Broker, Layout, Load, Move, Partition, TooFewBrokers};
 use semel_model::BrokerId;
-use semel_planner::{Broker, Layout, Load, Move, Partition, TooFewBrokers};
 use serde_json::{Value, json};
 
 use crate::{

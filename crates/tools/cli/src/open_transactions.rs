@@ -81,7 +81,7 @@ impl Owners {
         match self.of(producer_id, topic, partition) {
             Some(known) => format!(
                 "{}, open for {}",
-                semel_input::escaped(&known.transactional_id),
+                semel_model::input::escaped(&known.transactional_id),
                 span((now_ms - known.started_ms).max(0))
             ),
             None if self.0.is_some() => format!("producer {producer_id}, not open at any coordinator"),

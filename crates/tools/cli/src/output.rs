@@ -3,7 +3,7 @@
 use std::io::{self, BufWriter, IsTerminal as _, Read, Write};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use semel_input::escaped;
+use semel_model::input::escaped;
 use serde_json::Value;
 
 use crate::{Options, failure::Failure};
@@ -69,7 +69,7 @@ impl Io {
 
     /// The text of a file of up to 256 MiB, however an editor saved it; `-` is standard input.
     pub(crate) fn read(&mut self, path: &std::path::Path) -> Result<String, Failure> {
-        self.read_with(path, |source| semel_input::read_text(source, 256 << 20))
+        self.read_with(path, |source| semel_model::input::read_text(source, 256 << 20))
     }
 
     /// Opens a file, or standard input for `-`, and passes it to `read`.

@@ -129,7 +129,7 @@ pub(crate) fn apply(global: &mut Global, io: &mut Io) -> Result<(), Failure> {
     let profile = file.get(&name, &path)?;
     let is_open = |id| matches!(io.options.source(id), None | Some(ValueSource::DefaultValue));
     if let Some(FlagText(server)) = profile.server.as_ref().filter(|_| is_open("server")) {
-        global.server = semel_input::list(server).map(str::to_owned).collect();
+        global.server = semel_model::input::list(server).map(str::to_owned).collect();
     }
     if let Some(FlagText(timeout)) = profile.timeout.as_ref().filter(|_| is_open("timeout")) {
         global.timeout = flags::seconds(1..=flags::DAY_SECONDS)(timeout)
@@ -243,7 +243,7 @@ impl ProfileFile {
         self.profiles.get(name).ok_or_else(|| {
             Failure::advised(
                 format!("there is no profile {name} in {}", path.display()),
-                match semel_input::nearest(name, self.profiles.keys().map(String::as_str)) {
+                match semel_model::input::nearest(name, self.profiles.keys().map(String::as_str)) {
                     Some(near) => format!("did you mean {near}?"),
                     None => format!("create it: semel profile set {name} --server HOST:PORT"),
                 },

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use semel_client::{Cluster, v1};
-use semel_planner::Move;
+use semel_metadata::planner::Move;
 use serde_json::{Value, json};
 
 use crate::{

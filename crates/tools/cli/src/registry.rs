@@ -159,7 +159,7 @@ pub(crate) fn secret(
         (None, None, None) => Ok(None),
         (None, None, Some(file)) => Secret::token(file, io).map(Some),
         (Some(user), Some(file), None) => {
-            let password = semel_input::password(&io.read(file)?).to_owned();
+            let password = semel_model::input::password(&io.read(file)?).to_owned();
             Ok(Some(Secret::Password { user: user.clone(), password }))
         }
         _ => Err(Failure::other("a registry's login is either a user with a password file, or a token file")),
@@ -180,7 +180,7 @@ pub(crate) fn log_in(registry: &Registry, secret: &Secret, io: &mut Io) -> Resul
             // A consumer may meet a new schema long after the first token has expired.
             registry.with_header("authorization", move || {
                 let renewed =
-                    std::fs::File::open(&path).and_then(|file| semel_input::read_text(file, 1 << 20));
+                    std::fs::File::open(&path).and_then(|file| semel_model::input::read_text(file, 1 << 20));
                 Some(format!("Bearer {}", renewed.as_ref().unwrap_or(&first).trim()))
             })
         }

@@ -281,9 +281,11 @@ async fn give_votes(cluster: &Cluster, args: &SettleArgs, deadline: Instant) -> 
             if controllers.iter().any(|controller| controller.id == id && !controller.observer) {
                 break;
             }
-            let grpc_address =
-                semel_input::address(&template.replace("{id}", &id.to_string()), crate::CONTROLLER_PORT)
-                    .map_err(|error| Failure::chain(&error))?;
+            let grpc_address = semel_model::input::address(
+                &template.replace("{id}", &id.to_string()),
+                crate::CONTROLLER_PORT,
+            )
+            .map_err(|error| Failure::chain(&error))?;
             if args.pace.dry_run {
                 added.push(id);
                 break;

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use semel_client::{Cluster, ConfigChange, Resource};
+use semel_metadata::planner::Move;
 use semel_model::BrokerId;
-use semel_planner::Move;
 
 use crate::{failure::Failure, output::Io};
 

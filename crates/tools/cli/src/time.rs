@@ -27,7 +27,7 @@ pub(crate) fn parse(text: &str) -> Option<ParsedTime> {
     let text = text.trim();
     let inferred = |ms, unit| Some(ParsedTime { time: Timestamp(ms), inferred_unit: Some(unit) });
     let exact = |ms| Some(ParsedTime { time: Timestamp(ms), inferred_unit: None });
-    if let Ok(count) = semel_input::integer(text) {
+    if let Ok(count) = semel_model::input::integer(text) {
         return match count.checked_ilog10() {
             Some(9) => inferred(count * 1000, "seconds"),
             Some(15) => inferred(count / 1000, "microseconds"),

@@ -7,9 +7,8 @@ use semel_client::{
     Cluster,
     v1::{self, ErrorCode},
 };
-use semel_explain::mirror::{of_topic, precedes_cutover};
-use semel_input::escaped;
-use semel_model::{Offset, PartitionIndex};
+use semel_model::{Offset, PartitionIndex, input::escaped};
+use semel_troubleshoot::explain::mirror::{of_topic, precedes_cutover};
 use serde_json::json;
 
 use crate::{

@@ -111,7 +111,7 @@ async fn list(admin: &Admin, io: &mut Io) -> Result<(), Failure> {
 
 async fn set(admin: &Admin, name: &str, file: &Path, io: &mut Io) -> Result<Value, Failure> {
     let password = if io.is_interactive && file == "-" { prompt(name, io)? } else { io.read(file)? };
-    let changes = ConfigChange::password(semel_input::password(&password).as_bytes())
+    let changes = ConfigChange::password(semel_model::input::password(&password).as_bytes())
         .map_err(|_| Failure::other(format!("the password of user {name} is empty")))?;
     admin.alter_configs(&Resource::User(name.to_owned()), &changes, false).await?;
     io.tell_line(&format!("user {name}: password set"));
@@ -120,7 +120,7 @@ async fn set(admin: &Admin, name: &str, file: &Path, io: &mut Io) -> Result<Valu
 
 /// Reads a password from the terminal without echo, twice.
 fn prompt(name: &str, io: &mut Io) -> Result<String, Failure> {
-    let password = read_hidden(&format!("Password for {}: ", semel_input::escaped(name)), io)?;
+    let password = read_hidden(&format!("Password for {}: ", semel_model::input::escaped(name)), io)?;
     if !password.is_empty() && read_hidden("Repeat it: ", io)? != password {
         return Err(Failure::other("the passwords differ; nothing was changed"));
     }

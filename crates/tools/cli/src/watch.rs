@@ -59,7 +59,7 @@ pub(crate) async fn run(cluster: &Cluster, count: Option<u64>, io: &mut Io) -> R
                 io.print(&format!("{}\n", message_json(&message)))?;
             } else {
                 for line in seen.take(message) {
-                    io.print(&format!("{}\n", semel_input::escaped(&line)))?;
+                    io.print(&format!("{}\n", semel_model::input::escaped(&line)))?;
                 }
             }
             io.flush()?;

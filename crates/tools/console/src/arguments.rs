@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, ValueEnum};
-use semel_transport::net;
+use semel_node::transport::net;
 
 use crate::{
     Config, Console, DEFAULT_PORT, Logins, OidcConfig, StartError, Upstream, auth::ProviderOptions,
@@ -120,13 +120,13 @@ fn logins(methods: &[Method], oidc: Option<OidcConfig>) -> Result<Logins, &'stat
     }
 }
 
-fn listen(text: &str) -> Result<String, semel_input::AddressError> {
-    semel_input::address(text, DEFAULT_PORT)
+fn listen(text: &str) -> Result<String, semel_model::input::AddressError> {
+    semel_model::input::address(text, DEFAULT_PORT)
 }
 
 fn lifetime(text: &str) -> Result<Duration, String> {
     const SECOND: Duration = Duration::from_secs(1);
-    let lifetime = semel_input::duration(text, SECOND).map_err(|error| error.to_string())?;
+    let lifetime = semel_model::input::duration(text, SECOND).map_err(|error| error.to_string())?;
     let is_sane = (SECOND..=30 * 86_400 * SECOND).contains(&lifetime);
     if is_sane { Ok(lifetime) } else { Err("expected a duration from 1s to 30d".to_owned()) }
 }

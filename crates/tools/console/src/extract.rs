@@ -7,7 +7,7 @@ use axum::{
     extract::{FromRequest, FromRequestParts, Query, Request},
     http::request::Parts,
 };
-use semel_budget::Permit;
+use semel_runtime::budget::Permit;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 

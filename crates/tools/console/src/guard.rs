@@ -13,7 +13,7 @@ use axum::{
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use semel_http_client::Endpoint;
-use semel_transport::http::{Client, OriginError, OriginPolicy, charged};
+use semel_node::transport::http::{Client, OriginError, OriginPolicy, charged};
 use sha2::Sha256;
 use subtle::ConstantTimeEq as _;
 
@@ -233,7 +233,7 @@ pub(crate) fn is_same_secret(given: &str, expected: &str) -> bool {
 }
 
 fn public_url(url: &str) -> Result<Endpoint, String> {
-    let shown = semel_config::redacted_url(url);
+    let shown = semel_node::config::redacted_url(url);
     let endpoint =
         Endpoint::parse(url, None).map_err(|why| format!("the console's URL {shown:?} is invalid: {why}"))?;
     if endpoint.uri().path() != "/" || endpoint.uri().query().is_some() {

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use semel_budget::{Budget, Share, buffer_bytes};
+use semel_runtime::budget::{Budget, Share, buffer_bytes};
 
 use crate::auth::Session;
 

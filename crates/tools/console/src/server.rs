@@ -3,11 +3,11 @@
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
-use semel_tls::{Speaks, Tls};
-use semel_transport::{
+use semel_node::transport::{
     http::{Limits, Listener},
     net,
 };
+use semel_tls::{Speaks, Tls};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 

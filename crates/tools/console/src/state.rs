@@ -3,9 +3,9 @@
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use semel_budget::{Budget, Permit, Principal};
 use semel_client::{Cluster, Connector, Credentials, Tls};
 use semel_env::{Clock as _, Entropy as _, RealClock, RealEntropy};
+use semel_runtime::budget::{Budget, Permit, Principal};
 
 use crate::{
     Config, Logins, StartError,

@@ -29,7 +29,7 @@ pub(crate) async fn connect(
     let mut connector = Connector::new(config);
     if let Some(file) = node_secret_file {
         let secret = std::fs::File::open(file)
-            .and_then(|file| semel_input::read_bytes(file, 1 << 20))
+            .and_then(|file| semel_model::input::read_bytes(file, 1 << 20))
             .with_context(|| format!("cannot read {}", file.display()))?;
         connector = connector.credentials(Credentials::node_secret(secret));
     }

@@ -117,7 +117,7 @@ impl Process {
 /// A command whose process does not outlive the demonstration.
 pub(crate) fn child_command(program: &Path) -> Command {
     let mut command = Command::new(program);
-    semel_signals::kill_with_parent(command.kill_on_drop(true).as_std_mut());
+    semel_runtime::signals::kill_with_parent(command.kill_on_drop(true).as_std_mut());
     command
 }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures::FutureExt as _;
 use prost::Message;
-use semel_broker_health::{BY_PROBE, FORWARDED};
+use semel_broker_ops::health::{BY_PROBE, FORWARDED};
 use tonic::{Request, Response, Status, body::Body, codegen::http, server::Grpc};
 
 use super::{Handler, MessagingApi, Responding};

@@ -3,11 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use semel_broker_ops::QueueLog;
-use semel_budget::Permit;
 use semel_env::Clock as _;
 use semel_messaging::jobs::Transaction;
 use semel_metadata::min_isr;
 use semel_proto::v1::{self, Error, ErrorCode};
+use semel_runtime::budget::Permit;
 use tokio::time::Instant;
 
 use crate::{

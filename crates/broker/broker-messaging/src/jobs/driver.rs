@@ -8,7 +8,6 @@ use futures::{
     stream::FuturesUnordered,
 };
 use semel_broker_ops::QueueLog;
-use semel_budget::{Permit, Share};
 use semel_env::{Entropy as _, RealEntropy};
 use semel_messaging::jobs::{
     Abort, Fetch, Fetched, Loader, Position, Queue, Read, SourcePartition, SourceRecord, Write,
@@ -20,6 +19,7 @@ use semel_metadata::{
 };
 use semel_model::{Backoff, Offset};
 use semel_proto::v1::{Error, ErrorCode, Isolation};
+use semel_runtime::budget::{Permit, Share};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use super::{

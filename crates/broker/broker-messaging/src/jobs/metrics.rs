@@ -1,7 +1,7 @@
 //! The metrics of the queues that a broker owns.
 
 use semel_messaging::jobs::{Attempts, QueueStatus};
-use semel_metrics::{IntCounterVec, IntGaugeVec, Registry};
+use semel_runtime::metrics::{IntCounterVec, IntGaugeVec, Registry};
 
 /// In the order of [`JobState`](semel_messaging::jobs::JobState).
 const STATES: [&str; 5] = ["ready", "running", "delayed", "waiting", "dead"];

@@ -20,20 +20,19 @@ mod work;
 use std::{sync::Arc, time::Duration};
 
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream};
-use semel_acl::{Operation, Resource};
 use semel_broker_grpc::{Gate, stopping};
-use semel_broker_health::FORWARDED;
-use semel_broker_ops::{QueueChange, QuotaKind};
+use semel_broker_ops::{QueueChange, QuotaKind, health::FORWARDED};
 use semel_metadata::{
     ClusterImage, Topic,
+    acl::{Operation, Resource},
     queue::{self, QueuePolicy},
 };
 use semel_model::TopicPartition;
+use semel_node::transport::grpc::Channel;
 use semel_proto::{
     jobs_v1::{self as jobs, job_service_client::JobServiceClient, put_queue_request::Mode},
     v1::{Error, ErrorCode},
 };
-use semel_transport::grpc::Channel;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, metadata::MetadataValue};
 

@@ -10,12 +10,12 @@ use std::{
 
 use parking_lot::Mutex;
 use semel_broker_ops::CLIENT_THREADS;
-use semel_budget::{Budget, Principal};
 use semel_env::Clock as _;
 use semel_messaging::jobs::{CallId, Item, Lease, Outcome, Queue, Reply, SourceIndex};
 use semel_metadata::queue::{self, QueuePolicy};
 use semel_model::{Timestamp, TopicId, TopicPartition};
 use semel_proto::v1::{Error, ErrorCode};
+use semel_runtime::budget::{Budget, Principal};
 use tokio::sync::{Notify, oneshot};
 use tokio_util::task::AbortOnDropHandle;
 

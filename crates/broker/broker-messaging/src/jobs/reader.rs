@@ -6,7 +6,6 @@ use bytes::Bytes;
 use futures::future::join_all;
 use prost::Message as _;
 use semel_broker_ops::{Aborted, CLIENT_THREADS, Visible, VisibleRecords};
-use semel_budget::Principal;
 use semel_messaging::jobs::{Fetch, Fetched, Position, SourceRecord};
 use semel_model::{LeaderEpoch, Offset, OffsetRange, ProducerId, TopicPartition};
 use semel_proto::v1::{
@@ -14,6 +13,7 @@ use semel_proto::v1::{
     list_offsets_request::{self, Query, query::At},
 };
 use semel_record::{BatchHeader, BatchHeaders, DecodeLimits, RecordHeader};
+use semel_runtime::budget::Principal;
 use tokio::time::{Instant, timeout};
 use twox_hash::XxHash3_64;
 

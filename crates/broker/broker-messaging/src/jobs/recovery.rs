@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use semel_broker_health::{BY_PROBE, FORWARDED};
-use semel_broker_ops::RequestContext;
+use semel_broker_ops::{
+    RequestContext,
+    health::{BY_PROBE, FORWARDED},
+};
 use semel_messaging::jobs::Loader;
 use semel_metadata::{ClusterImage, queue};
 use semel_proto::{

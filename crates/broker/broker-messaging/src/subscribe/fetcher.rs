@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use semel_proto::v1::{
     self, Error, ErrorCode, fetch_many_response::Outcome, log_service_client::LogServiceClient,
 };
-use semel_telemetry::trace_context;
+use semel_runtime::telemetry::trace_context;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_util::task::AbortOnDropHandle;

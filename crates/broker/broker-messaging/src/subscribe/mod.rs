@@ -28,8 +28,8 @@ use futures::{
 use semel_broker_grpc::stopping;
 use semel_messaging::assignment::Assignment;
 use semel_model::{Offset, TopicPartition};
+use semel_node::transport::grpc::Keepalive;
 use semel_proto::v1::{self, Error, ErrorCode};
-use semel_transport::grpc::Keepalive;
 use tokio::{
     sync::mpsc,
     time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout},

@@ -6,10 +6,10 @@
 use std::{collections::VecDeque, pin::pin, sync::Arc, time::Duration};
 
 use prost::Message as _;
-use semel_budget::Permit;
 use semel_messaging::start::{ResetError, StartAt, reset};
 use semel_model::{Offset, TopicPartition};
 use semel_proto::v1::{self, Error, ErrorCode, list_offsets_request::Position};
+use semel_runtime::budget::Permit;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::{Instant, timeout},

@@ -3,9 +3,11 @@
 use std::{collections::BTreeMap, ops::RangeInclusive, time::Duration};
 
 use parking_lot::Mutex;
-use semel_acl::{Operation, Resource};
 use semel_messaging::start::{StartAt, StartPolicy};
-use semel_metadata::ClusterImage;
+use semel_metadata::{
+    ClusterImage,
+    acl::{Operation, Resource},
+};
 use semel_model::{Offset, PartitionIndex, TopicId, TopicPartition};
 use semel_proto::v1::{self, Error, subscription::Start};
 

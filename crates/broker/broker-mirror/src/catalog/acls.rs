@@ -2,13 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use semel_acl::{Acl, Entry, Operation, Pattern, PatternType, Permission, ResourceType};
-use semel_kafka_client::Cluster;
 use semel_kafka_wire::{
     ApiKey, ErrorCode,
     messages::describe_acls::{AclDescription, DescribeAclsRequest, DescribeAclsResource},
 };
-use semel_metadata::{config::broker::ALLOW_EVERYONE_IF_NO_ACL_FOUND, mirror::Mirror};
+use semel_metadata::{
+    acl::{Acl, Entry, Operation, Pattern, PatternType, Permission, ResourceType},
+    config::broker::ALLOW_EVERYONE_IF_NO_ACL_FOUND,
+    mirror::Mirror,
+};
 use semel_mirror::catalog::{
     acls::{Moved, Scope, select, unknown_at_source},
     owners::{Owner, siblings, topics_owned_by},
@@ -19,7 +21,7 @@ use super::{
     Side, ask, broker_settings, coordinators::Coordinators, metadata_of, mirrored_names, newest,
     steady_broker,
 };
-use crate::node::Node;
+use crate::{kafka_client::Cluster, node::Node};
 
 /// In a filter.
 const ANY: i8 = 1;

@@ -3,12 +3,14 @@
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use semel_broker_ops::RequestContext;
-use semel_kafka_client::{Cluster, To};
 use semel_kafka_wire::{ApiKey, ApiRequest, ErrorCode, messages::FindCoordinatorRequest};
 use semel_metadata::{CoordinatorKind, shard_of};
 
 use super::{BATCH, SOURCE_REQUESTS_MAX, Side, ask, metadata_of, newest, together};
-use crate::node::Node;
+use crate::{
+    kafka_client::{Cluster, To},
+    node::Node,
+};
 
 /// Commits in flight share a flush.
 const LOCAL_REQUESTS_MAX: usize = 128;

@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use semel_kafka_client::Cluster;
 use semel_metadata::{
     ClusterImage,
     mirror::{Mirror, Phase},
@@ -17,7 +16,7 @@ use semel_mirror::catalog::{
 use tokio::time::timeout;
 
 use super::{Coordinators, GroupCopier, Side, mirrored_names};
-use crate::{node::Node, reports::Reports};
+use crate::{kafka_client::Cluster, node::Node, reports::Reports};
 
 const WITHIN: Duration = Duration::from_secs(20);
 

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use semel_kafka_client::Target;
 use semel_kafka_wire::{
     ApiKey, ErrorCode,
     messages::{
@@ -28,6 +27,7 @@ use super::{
     coordinators::{Coordinators, Route, unless},
     metadata_of, together,
 };
+use crate::kafka_client::Target;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Listed {

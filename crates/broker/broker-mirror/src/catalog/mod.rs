@@ -14,7 +14,6 @@ mod transactions;
 use std::{collections::BTreeSet, ops::RangeInclusive};
 
 use futures::{StreamExt as _, stream};
-use semel_kafka_client::{Cluster, Metadata, To};
 use semel_kafka_wire::{ApiKey, ApiRequest};
 use semel_metadata::{
     ClusterImage,
@@ -32,7 +31,10 @@ pub(crate) use self::{
     topics::{topics, unmirrored_topics},
     transactions::{hanging_transactions, open_transactions},
 };
-use crate::node::Node;
+use crate::{
+    kafka_client::{Cluster, Metadata, To},
+    node::Node,
+};
 
 /// The topics, groups or transactional ids in one request.
 const BATCH: usize = 200;

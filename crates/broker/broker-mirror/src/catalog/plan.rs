@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use semel_kafka_client::{Cluster, Metadata};
 use semel_metadata::ClusterImage;
 use semel_mirror::catalog::{
     owners::{Owner, owner_of_topic},
@@ -15,7 +14,10 @@ use semel_proto::waves_v1::{
 };
 
 use super::{Coordinators, Side, metadata_of, topics::is_of_other_wave};
-use crate::node::Node;
+use crate::{
+    kafka_client::{Cluster, Metadata},
+    node::Node,
+};
 
 /// The topics of each group or transactional id.
 pub(super) type Uses = BTreeMap<String, BTreeSet<String>>;

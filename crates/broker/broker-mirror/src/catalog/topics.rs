@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use semel_kafka_client::{Cluster, Metadata, TopicMetadata};
 use semel_kafka_wire::{
     ErrorCode,
     messages::describe_configs::{
@@ -22,7 +21,10 @@ use semel_mirror::catalog::{
 use semel_model::TopicId;
 
 use super::{BATCH, ask, steady_broker};
-use crate::node::Node;
+use crate::{
+    kafka_client::{Cluster, Metadata, TopicMetadata},
+    node::Node,
+};
 
 /// Kafka's numbers of the resources that have settings.
 pub(super) const TOPIC: i8 = 2;

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use semel_kafka_client::{Cluster, Position, Target, To};
 use semel_kafka_wire::{
     ApiKey, ErrorCode,
     messages::{
@@ -15,7 +14,10 @@ use semel_metadata::CoordinatorKind;
 use semel_mirror::catalog::some_of;
 
 use super::{BATCH, Side, ask, coordinators::Coordinators, mirrored_names, plan::Uses};
-use crate::node::Node;
+use crate::{
+    kafka_client::{Cluster, Position, Target, To},
+    node::Node,
+};
 
 const OPEN: [&str; 4] = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"];
 /// Kafka's default for `transaction.max.timeout.ms`.

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use semel_broker_replicas::Isolation;
-use semel_kafka_client::{Connection, Error, Position};
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::config::topic::MAX_MESSAGE_BYTES;
 use semel_mirror::{ENDS_AGE_MAX, Fault, Next, Now, Write};
@@ -11,6 +10,7 @@ use semel_model::{CoordinatorEpoch, Offset, ProducerEpoch, ProducerId};
 use semel_record::Batch;
 
 use super::round::{Facts, IDLE, Link, Turn, list_offsets, refused};
+use crate::kafka_client::{Connection, Error, Position};
 
 /// How often the source's ends are read while there is nothing to write, and how long a round goes on while there is.
 const POLL: Duration = Duration::from_millis(400);

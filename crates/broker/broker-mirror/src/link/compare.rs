@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use semel_broker_replicas::Isolation;
-use semel_kafka_client::{Connection, Error, Position};
 use semel_kafka_wire::ErrorCode;
 
 use super::round::{Facts, IDLE, Link, list_offsets, refused};
+use crate::kafka_client::{Connection, Error, Position};
 
 /// For all of a link's partitions: about 50 MB.
 const UNMATCHED_KEYS_MAX: usize = 1 << 20;

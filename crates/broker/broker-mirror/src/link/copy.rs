@@ -3,14 +3,16 @@
 use std::time::Duration;
 
 use semel_broker_replicas::{AckWait, Isolation, MirroredLog};
-use semel_kafka_client::{Connection, Error, Position};
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::mirror::Phase;
 use semel_mirror::Step;
 use tokio::time::Instant;
 
 use super::round::{Facts, IDLE, Link, list_offsets, refused};
-use crate::lane::retry;
+use crate::{
+    kafka_client::{Connection, Error, Position},
+    lane::retry,
+};
 
 const MAX_WAIT: Duration = Duration::from_millis(400);
 /// A round with fewer bytes is followed by a pause, so that a trickle of records does not cost a request for each.

@@ -13,13 +13,13 @@ use std::{
     time::Duration,
 };
 
-use semel_kafka_client::{Cluster, Error};
 use semel_mirror::Job;
 use semel_model::Backoff;
 use tokio::time::sleep;
 
 use self::round::Link;
 pub(crate) use self::round::{Key, Shared};
+use crate::kafka_client::{Cluster, Error};
 
 const RECONNECT: Backoff = Backoff { first: Duration::from_millis(100), max: Duration::from_secs(2) };
 

@@ -4,7 +4,6 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use semel_env::blocking;
-use semel_kafka_client::{Connection, Error, FetchOptions, Fetched, Position, Target};
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::mirror::MirroredTopic;
 use semel_mirror::{Bounds, Fault, Job, Local, PartitionMirror, Read};
@@ -14,7 +13,11 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::{lane::Lane, node::Node};
+use crate::{
+    kafka_client::{Connection, Error, FetchOptions, Fetched, Position, Target},
+    lane::Lane,
+    node::Node,
+};
 
 /// Between two looks at partitions that have nothing to do.
 pub(super) const IDLE: Duration = Duration::from_millis(100);

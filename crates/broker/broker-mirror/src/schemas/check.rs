@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use semel_kafka_client::{Cluster, Metadata};
 use semel_metadata::mirror::MirrorSpec;
 use semel_mirror::catalog::some_of;
 use semel_proto::mirror_v1::{Finding, finding::Severity};
@@ -15,7 +14,11 @@ use super::{
     owners::Owners,
     session::{Session, describe_conflicts},
 };
-use crate::{catalog::Side, node::Node};
+use crate::{
+    catalog::Side,
+    kafka_client::{Cluster, Metadata},
+    node::Node,
+};
 
 /// Longer than the timeout of one request, so that a silent registry is reported as unavailable.
 const TIME_LIMIT: Duration = Duration::from_secs(12);

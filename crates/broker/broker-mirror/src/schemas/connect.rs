@@ -6,8 +6,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use semel_identity::{node as identity, tls};
-use semel_kafka_client::Cluster;
 use semel_metadata::{
     config::broker::{
         SEMEL_SCHEMA_REGISTRY_CA_FILE as CA_FILE, SEMEL_SCHEMA_REGISTRY_PASSWORD_FILE as PASSWORD_FILE,
@@ -15,10 +13,11 @@ use semel_metadata::{
     },
     mirror::MirrorSpec,
 };
+use semel_node::identity::{node as identity, tls};
 use semel_registry_client::{Authorization, Error, ErrorKind, Registry};
 use tokio::task::spawn_blocking;
 
-use crate::{catalog::Side, node::Node};
+use crate::{catalog::Side, kafka_client::Cluster, node::Node};
 
 const PASSWORD_BYTES_MAX: u64 = 64 << 10;
 
@@ -113,10 +112,11 @@ impl Address {
         let [ca_file, user, path] = [CA_FILE, USERNAME, PASSWORD_FILE].map(|key| settings.value(key));
         let mut login = None;
         if !user.is_empty() {
-            let read = spawn_blocking(move || semel_input::read_text(File::open(path)?, PASSWORD_BYTES_MAX));
+            let read =
+                spawn_blocking(move || semel_model::input::read_text(File::open(path)?, PASSWORD_BYTES_MAX));
             let text = read.await.unwrap_or_else(|error| Err(error.into()));
             let text = text.map_err(|error| format!("cannot read {}: {error}", PASSWORD_FILE.name()))?;
-            login = Some(Authorization::basic(&user, semel_input::password(&text)));
+            login = Some(Authorization::basic(&user, semel_model::input::password(&text)));
         }
         Ok(Self { urls, ca_file: (!ca_file.is_empty()).then(|| ca_file.into()), login })
     }
@@ -140,7 +140,7 @@ pub(super) fn explain(side: Side, error: &Error) -> String {
 }
 
 fn instances(urls: &str) -> impl Iterator<Item = &str> {
-    semel_input::list(urls).map(|url| url.trim_end_matches('/'))
+    semel_model::input::list(urls).map(|url| url.trim_end_matches('/'))
 }
 
 #[cfg(test)]

@@ -13,14 +13,13 @@ mod write;
 
 use std::time::Duration;
 
-use semel_kafka_client::Cluster;
 use semel_metadata::mirror::Mirror;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 pub(crate) use self::check::check;
 use self::{connect::Addresses, owners::Owners, session::Session};
-use crate::{catalog::Side, node::Node};
+use crate::{catalog::Side, kafka_client::Cluster, node::Node};
 
 /// How long the supervisor waits for a pass before it goes on with its other work.
 const PASS_WAIT: Duration = Duration::from_millis(500);

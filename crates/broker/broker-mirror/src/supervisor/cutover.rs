@@ -4,7 +4,6 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use prost::Message as _;
 use semel_broker_ops::Failure;
-use semel_kafka_client::Position;
 use semel_metadata::{
     ClusterImage,
     mirror::{Mirror, MirrorChange},
@@ -24,6 +23,7 @@ use semel_proto::mirror_v1::{CutoverRequest, CutoverResponse, Evidence};
 use super::{evidence, state::Supervisor};
 use crate::{
     catalog::{self, Coordinators, Side},
+    kafka_client::Position,
     node::invalid,
     reports::Reports,
 };

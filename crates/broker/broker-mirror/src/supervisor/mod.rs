@@ -11,7 +11,6 @@ use std::{sync::Arc, time::Duration};
 use futures::FutureExt as _;
 use parking_lot::Mutex;
 use semel_broker_ops::Failure;
-use semel_kafka_client::Cluster;
 use semel_proto::mirror_v1::{CutoverRequest, CutoverResponse};
 use tokio::{
     sync::{RwLock, mpsc, oneshot},
@@ -19,7 +18,7 @@ use tokio::{
 };
 
 use self::state::{Status, Supervisor};
-use crate::node::Node;
+use crate::{kafka_client::Cluster, node::Node};
 
 const SYNC_EVERY: Duration = Duration::from_secs(2);
 

@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use semel_kafka_client::To;
 use semel_kafka_wire::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
 };
@@ -11,7 +10,7 @@ use semel_mirror::catalog::some_of;
 use semel_model::Offset;
 
 use super::state::Supervisor;
-use crate::{catalog::ask, reports::Reports};
+use crate::{catalog::ask, kafka_client::To, reports::Reports};
 
 const EVERY: Duration = Duration::from_secs(15);
 const TIMEOUT_MS: i32 = 5_000;

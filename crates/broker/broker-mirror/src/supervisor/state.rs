@@ -7,7 +7,6 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use semel_kafka_client::{Cluster, Metadata, Position, Target, TopicMetadata};
 use semel_metadata::{ClusterImage, mirror::Phase};
 use semel_mirror::{
     catalog::{kept, owners::topics_owned_by, some_of},
@@ -18,6 +17,7 @@ use semel_proto::mirror_v1::Copied;
 
 use crate::{
     catalog::{Coordinators, GroupCopier, Side},
+    kafka_client::{Cluster, Metadata, Position, Target, TopicMetadata},
     node::Node,
     schemas::SchemaCopier,
 };

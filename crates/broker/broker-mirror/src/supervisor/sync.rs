@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use semel_kafka_client::{Metadata, Position, To, TopicMetadata};
 use semel_kafka_wire::{
     ErrorCode,
     messages::{CreatePartitionsRequest, create_partitions::CreatePartitionsTopic},
@@ -23,6 +22,7 @@ use semel_model::{Offset, TopicId};
 use super::state::{Supervisor, same_topic};
 use crate::{
     catalog::{self, Coordinators, Side},
+    kafka_client::{Metadata, Position, To, TopicMetadata},
     reports::Reports,
 };
 

@@ -5,10 +5,12 @@ use std::{
     net::IpAddr,
 };
 
-use semel_access::Rights;
-use semel_acl::{ANY, Acls, Filter, Operation, PatternFilter, Policy, Resource, ResourceType, Subject, USER};
 use semel_broker_replicas::Failure;
-use semel_metadata::access::AccessControl;
+use semel_metadata::{
+    access::AccessControl,
+    acl::{ANY, Acls, Filter, Operation, PatternFilter, Policy, Resource, ResourceType, Subject, USER},
+};
+use semel_node::access::Rights;
 use semel_proto::v1;
 
 use super::invalid;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use semel_acl::{Acl, CLUSTER, Operation};
 use semel_broker_replicas::Failure;
-use semel_controller_client::Repeat;
+use semel_metadata::acl::{Acl, CLUSTER, Operation};
+use semel_node::controller_client::Repeat;
 use semel_proto::{internal::v1 as internal, v1};
 
 use super::Admin;

@@ -1,12 +1,12 @@
 //! Changes of the cluster itself: its brokers, features and controllers. Forwarded to the controller.
 
-use semel_acl::{CLUSTER, Operation};
 use std::time::Duration;
 
 use semel_broker_replicas::Failure;
-use semel_controller_client::Repeat;
 use semel_kafka_wire::ErrorCode;
+use semel_metadata::acl::{CLUSTER, Operation};
 use semel_model::BrokerId;
+use semel_node::controller_client::Repeat;
 use semel_proto::internal::v1 as internal;
 
 use super::Admin;

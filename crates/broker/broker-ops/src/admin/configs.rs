@@ -1,21 +1,23 @@
 //! The settings of topics, brokers and groups, and of users and quotas, which are kept as settings.
 
-use futures::future::BoxFuture;
-use semel_acl::{CLUSTER, Operation as Right, Resource as Guarded};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use semel_broker_replicas::Failure;
-use semel_controller_client::Repeat;
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::config::broker::SEMEL_ACL_MODE;
 use semel_metadata::{
     Configs,
+    acl::{CLUSTER, Operation as Right, Resource as Guarded},
     config::{
-        Change, Effective, FileOwner, Resolved, Source, broker::SEMEL_SCHEMA_REGISTRY_URL, resolve_broker,
-        resolve_group, resolve_topic, topic::enables_schema_validation, validate_group,
+        Change, Effective, FileOwner, Resolved, Source,
+        broker::{SEMEL_ACL_MODE, SEMEL_SCHEMA_REGISTRY_URL},
+        resolve_broker, resolve_group, resolve_topic,
+        topic::enables_schema_validation,
+        validate_group,
     },
 };
 use semel_model::BrokerId;
+use semel_node::controller_client::Repeat;
 use semel_proto::{
     internal::v1::{AlterConfigsRequest, alter_configs_request::Resource},
     v1::{

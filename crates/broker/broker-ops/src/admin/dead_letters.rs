@@ -4,16 +4,18 @@
 //! records copied to where one may read them. So the user who changes these settings is stored with them, and that user's ACLs
 //! apply to each letter.
 
-use semel_access::Rights;
-use semel_acl::{Operation as Right, Resource as Guarded};
 use semel_broker_replicas::Failure;
-use semel_metadata::config::{
-    dead_letters::{Owner, topic_of},
-    group::{
-        ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE as COPY, ERRORS_DEADLETTERQUEUE_TOPIC_NAME as TOPIC,
-        SEMEL_DEADLETTERQUEUE_OWNER as OWNER,
+use semel_metadata::{
+    acl::{Operation as Right, Resource as Guarded},
+    config::{
+        dead_letters::{Owner, topic_of},
+        group::{
+            ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE as COPY, ERRORS_DEADLETTERQUEUE_TOPIC_NAME as TOPIC,
+            SEMEL_DEADLETTERQUEUE_OWNER as OWNER,
+        },
     },
 };
+use semel_node::access::Rights;
 use semel_proto::{
     internal::v1::alter_configs_request::Resource,
     v1::{

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use semel_acl::{CLUSTER, Operation as Right};
 use semel_broker_replicas::Failure;
 use semel_kafka_wire::ErrorCode;
+use semel_metadata::acl::{CLUSTER, Operation as Right};
 use semel_proto::v1::alter_configs_request::{Change, change::Operation};
-use semel_telemetry::{LoggerError, Loggers};
+use semel_runtime::telemetry::{LoggerError, Loggers};
 
 use super::Admin;
 use crate::context::RequestContext;
@@ -69,7 +69,7 @@ impl Admin {
                 "loggers are configured per broker: specify broker {own}, or send the request to the broker that you specify"
             )));
         }
-        semel_telemetry::loggers()
+        semel_runtime::telemetry::loggers()
             .ok_or_else(|| invalid("the program that embeds this broker manages its own logging"))
     }
 }

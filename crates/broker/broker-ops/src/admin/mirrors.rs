@@ -3,12 +3,15 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
-use semel_acl::{CLUSTER, Operation};
 use semel_broker_replicas::Failure;
-use semel_controller_client::Repeat;
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::{ClusterImage, Topic, mirror::ChangeMirror};
+use semel_metadata::{
+    ClusterImage, Topic,
+    acl::{CLUSTER, Operation},
+    mirror::ChangeMirror,
+};
 use semel_model::{Millis, TopicId, TopicName};
+use semel_node::controller_client::Repeat;
 use semel_proto::internal::v1::{ChangeMirrorRequest, ChangeMirrorResponse};
 
 use super::Admin;

@@ -16,13 +16,14 @@ use std::{
     time::Duration,
 };
 
-use semel_broker_membership::Membership;
-use semel_broker_replicas::Failure;
-use semel_budget::Budget;
-use semel_controller_client::{Client, Repeat};
+use semel_broker_replicas::{Failure, membership::Membership};
 use semel_kafka_wire::ErrorCode;
 use semel_model::MetadataIndex;
-use semel_transport::grpc::forwarded;
+use semel_node::{
+    controller_client::{Client, Repeat},
+    transport::grpc::forwarded,
+};
+use semel_runtime::budget::Budget;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 

@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use semel_acl::{Operation, Resource};
 use semel_broker_replicas::Failure;
-use semel_controller_client::Repeat;
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{
     ClusterImage, Topic,
+    acl::{Operation, Resource},
     config::topic::{MIN_INSYNC_REPLICAS, SEMEL_QUEUE_POLICY},
     min_isr,
     queue::{self, FIXED_SETTINGS, QueuePolicy},
     version,
 };
+use semel_node::controller_client::Repeat;
 use semel_proto::{
     internal::v1::{self as internal, alter_configs_request, delete_topics_request},
     metadata::topic_id_bytes,
@@ -128,7 +128,7 @@ impl Admin {
 impl Admin {
     async fn create_state_topic(&self, context: &RequestContext, topic: v1::NewTopic) -> Result<(), Failure> {
         let request = internal::CreateTopicsRequest { topics: vec![topic], validate_only: false };
-        let create = |mut client: semel_controller_client::Client, request| async move {
+        let create = |mut client: semel_node::controller_client::Client, request| async move {
             client.create_topics(request).await
         };
         let response = self.forward(context, TIMEOUT, Repeat::Safe, &request, create).await?;
@@ -154,7 +154,7 @@ impl Admin {
             ..Default::default()
         };
         let request = internal::AlterConfigsRequest { resources: vec![resource], validate_only: false };
-        let alter = |mut client: semel_controller_client::Client, request| async move {
+        let alter = |mut client: semel_node::controller_client::Client, request| async move {
             client.alter_configs(request).await
         };
         let response = self.forward(context, TIMEOUT, Repeat::Safe, &request, alter).await?;

@@ -1,13 +1,12 @@
 //! Who leads and who holds partitions, as operators change it: forwarded to the controller, with the topics' names as ids.
 
-use futures::future::BoxFuture;
-use semel_acl::Operation;
 use std::{collections::BTreeMap, time::Duration};
 
+use futures::future::BoxFuture;
 use semel_broker_replicas::Failure;
-use semel_controller_client::Repeat;
-use semel_metadata::ClusterImage;
+use semel_metadata::{ClusterImage, acl::Operation};
 use semel_model::{MetadataIndex, PartitionIndex, TopicPartition};
+use semel_node::controller_client::Repeat;
 use semel_proto::{
     internal::v1 as internal,
     metadata::{topic_id, topic_id_bytes},

@@ -1,15 +1,20 @@
 //! Creating, growing and deleting topics.
 
-use futures::future::BoxFuture;
-use semel_acl::{CLUSTER, Operation, Resource};
 use std::{collections::BTreeSet, time::Duration};
 
-use semel_access::{Denied, Rights};
+use futures::future::BoxFuture;
 use semel_broker_replicas::Failure;
-use semel_controller_client::Repeat;
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::{ClusterImage, CoordinatorKind, Topic, config::broker::NUM_PARTITIONS};
+use semel_metadata::{
+    ClusterImage, CoordinatorKind, Topic,
+    acl::{CLUSTER, Operation, Resource},
+    config::broker::NUM_PARTITIONS,
+};
 use semel_model::TopicName;
+use semel_node::{
+    access::{Denied, Rights},
+    controller_client::Repeat,
+};
 use semel_proto::{
     internal::v1::{self as internal, delete_topics_request::topic::By},
     metadata::topic_id,

@@ -1,14 +1,15 @@
 //! Deleted topics that can be restored. Forwarded to the controller.
 
-use semel_acl::{CLUSTER, Operation, Resource};
 use std::{cmp::Reverse, collections::BTreeSet, time::Duration};
 
-use semel_access::Denied;
 use semel_broker_replicas::Failure;
-use semel_controller_client::Repeat;
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::config::broker::{DELETE_TOPIC_ENABLE, SEMEL_TOPIC_RESTORE_WINDOW_MS};
+use semel_metadata::{
+    acl::{CLUSTER, Operation, Resource},
+    config::broker::{DELETE_TOPIC_ENABLE, SEMEL_TOPIC_RESTORE_WINDOW_MS},
+};
 use semel_model::{BrokerId, TopicId};
+use semel_node::{access::Denied, controller_client::Repeat};
 use semel_proto::{internal::v1 as internal, metadata::topic_id_bytes, v1};
 
 use super::Admin;

@@ -3,9 +3,11 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::future::{BoxFuture, join_all};
-use semel_metadata::{Broker, ClusterImage};
+use semel_metadata::{
+    Broker, ClusterImage,
+    planner::auto::{Disk, Plan, Policy, Usage, Watch, is_opted_in},
+};
 use semel_model::{BrokerId, TopicPartition};
-use semel_planner::auto::{Disk, Plan, Policy, Usage, Watch, is_opted_in};
 use semel_proto::availability_v1::{
     ChangeAutoMovesRequest, DescribeDisksRequest, change_auto_moves_request::Move,
     disk_service_client::DiskServiceClient,

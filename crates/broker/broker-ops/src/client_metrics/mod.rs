@@ -13,8 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use semel_broker_membership::Membership;
-use semel_budget::Budget;
+use semel_broker_replicas::membership::Membership;
 use semel_env::{Entropy as _, RealEntropy};
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{
@@ -24,11 +23,14 @@ use semel_metadata::{
         client_metrics::{RequestedMetrics, SELECTORS, Subscription},
     },
 };
-use semel_metrics::{IntCounterVec, Registry};
 use semel_model::TopicId;
 use semel_record::{BatchError, Codec, DecodeLimits};
-use semel_runtime::recent::Recent;
-use semel_telemetry::{PUSH_BYTES_MAX, PushError};
+use semel_runtime::{
+    budget::Budget,
+    metrics::{IntCounterVec, Registry},
+    recent::Recent,
+    telemetry::{PUSH_BYTES_MAX, PushError},
+};
 use tokio::time::Instant;
 
 use self::instance::{Instance, Session};
@@ -97,7 +99,7 @@ impl ClientMetrics {
     /// Whether this process has a collector for metrics. Without one, clients are not asked for theirs.
     #[must_use]
     pub fn is_served() -> bool {
-        semel_telemetry::metric_relay().is_some()
+        semel_runtime::telemetry::metric_relay().is_some()
     }
 
     /// The subscription of a client, whose `instance_id` is zero the first time. Errors: THROTTLING_QUOTA_EXCEEDED.
@@ -134,7 +136,7 @@ impl ClientMetrics {
         software: Software<'_>,
         push: Push,
     ) -> Result<(), ErrorCode> {
-        let relay = semel_telemetry::metric_relay().ok_or(ErrorCode::UnsupportedVersion)?;
+        let relay = semel_runtime::telemetry::metric_relay().ok_or(ErrorCode::UnsupportedVersion)?;
         // Kafka reserves the ids 0 and 1.
         if u128::from_be_bytes(push.instance_id) <= 1 {
             return Err(ErrorCode::InvalidRequest);
@@ -249,10 +251,9 @@ fn export_request(
         BatchError::DecompressedTooLarge { .. } => refused(ErrorCode::TelemetryTooLarge, &error),
         _ => refused(ErrorCode::InvalidRecord, &error),
     })?;
-    semel_telemetry::relabel(plain.into(), labels, |name| subscription.requested.includes(name)).map_err(
-        |error| match error {
+    semel_runtime::telemetry::relabel(plain.into(), labels, |name| subscription.requested.includes(name))
+        .map_err(|error| match error {
             PushError::TooLarge => refused(ErrorCode::TelemetryTooLarge, &error),
             PushError::Malformed(_) => refused(ErrorCode::InvalidRecord, &error),
-        },
-    )
+        })
 }

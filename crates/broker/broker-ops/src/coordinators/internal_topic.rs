@@ -3,13 +3,13 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use semel_broker_replicas::Failure;
-use semel_controller_client::Repeat;
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{
     CoordinatorKind,
     config::{Effective, broker::*, resolve_broker},
 };
 use semel_model::MetadataIndex;
+use semel_node::controller_client::Repeat;
 use semel_proto::{internal::v1 as internal, v1};
 
 use super::{Coordinators, unavailable};

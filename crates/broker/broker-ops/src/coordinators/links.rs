@@ -4,14 +4,14 @@
 //! principal to one coordinator share a stream: that costs a fraction, and they arrive in the order in which they were sent. A principal
 //! that fills its stream, or breaks it with an oversized message, holds up nobody else.
 
-use semel_model::causes::one_line;
-use semel_transport::grpc::{CallError, Calls, Channel, ChannelPool, was_not_sent};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{ClusterImage, CoordinatorKind};
+use semel_model::causes::one_line;
+use semel_node::transport::grpc::{CallError, Calls, Channel, ChannelPool, was_not_sent};
 use semel_proto::{
     internal::v1::{
         CoordinatorCallRequest, CoordinatorCallResponse,
@@ -20,7 +20,7 @@ use semel_proto::{
     },
     v1,
 };
-use semel_shard::route::Ended;
+use semel_rsm::shard::route::Ended;
 use tokio::time::Instant;
 use tonic::Status;
 

@@ -1,16 +1,18 @@
 //! The way to a coordinator over real connections.
 
-use semel_controller_client::ControllerClient;
 use semel_kafka_wire::{
     KString,
     messages::{HeartbeatRequest, HeartbeatResponse, OffsetCommitRequest, OffsetCommitResponse},
 };
 use semel_metadata::{ClusterImage, CoordinatorId, Record, ShardLease, testing};
 use semel_model::{BrokerId, ControllerEpoch, MetadataIndex, ProducerId, TopicId};
+use semel_node::{
+    controller_client::ControllerClient,
+    transport::grpc::testing::{FakeGroupCoordinator, serve},
+};
 use semel_proto::internal::v1::{
     CoordinatorCallResponse, group_coordinator_service_server::GroupCoordinatorServiceServer,
 };
-use semel_transport::grpc::testing::{FakeGroupCoordinator, serve};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;

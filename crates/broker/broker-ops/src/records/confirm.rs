@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use semel_broker_replicas::{Asked, Claim, DeferredWakeups, Failure, Protocol};
-use semel_budget::Principal;
 use semel_kafka_wire::{
     ErrorCode, KString,
     messages::add_partitions_to_txn::{
@@ -12,6 +11,7 @@ use semel_kafka_wire::{
     },
 };
 use semel_model::{ProducerEpoch, ProducerId};
+use semel_runtime::budget::Principal;
 
 use super::Records;
 use crate::{context::RequestContext, coordinators::Coordinators};

@@ -1,15 +1,14 @@
 //! Fetch: finds the batches that a reader may see, at once if there are enough, else by a long poll. Most records stay in their files.
 
-use semel_access::Denied;
-use semel_acl::Operation;
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use semel_broker_replicas::{
     AtHoles, Failure, Holes, Isolation, Partition, Read, ReadSpec, ServedBy, Splice, Watermarks,
 };
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::config::broker::REMOTE_FETCH_MAX_WAIT_MS;
+use semel_metadata::{acl::Operation, config::broker::REMOTE_FETCH_MAX_WAIT_MS};
 use semel_model::{BrokerId, LeaderEpoch, Offset};
+use semel_node::access::Denied;
 use semel_runtime::changes::ChangeSet;
 use tokio::{sync::Notify, time::Instant};
 

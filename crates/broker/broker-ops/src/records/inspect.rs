@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use semel_acl::{Operation, Resource};
 use semel_broker_replicas::{Failure, Isolation, Partition, RecordCounter, TieredScanner};
 use semel_kafka_wire::ErrorCode;
+use semel_metadata::acl::{Operation, Resource};
 use semel_model::{Offset, Timestamp};
 use semel_proto::v1::{self, partition_inspection::OpenTransaction};
 

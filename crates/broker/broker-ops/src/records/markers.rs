@@ -1,12 +1,14 @@
 //! What coordinators and operators write: markers that end transactions, and the logs of coordinators' shards.
 
-use semel_acl::{CLUSTER, Operation};
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use semel_broker_replicas::{Coordinated, Ending, Failure, Markers, Partition, Written};
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::CoordinatorKind;
+use semel_metadata::{
+    CoordinatorKind,
+    acl::{CLUSTER, Operation},
+};
 use semel_model::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
 use semel_partition::{Lease, TransactionVersion};
 use semel_proto::internal::v1::{WriteMarkersRequest, write_markers_request};

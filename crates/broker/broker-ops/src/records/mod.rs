@@ -11,17 +11,18 @@ pub(crate) mod produce;
 pub(crate) mod queue_log;
 pub(crate) mod visible;
 
-use semel_access::{Denied, Rights};
-use semel_acl::{Operation, Resource};
-use semel_budget::{Budget, Principal};
-use semel_controller_client::ProducerIds;
-use semel_kafka_wire::ErrorCode;
 use std::sync::Arc;
 
-use semel_broker_membership::Membership;
-use semel_broker_replicas::{Failure, Partition, Partitions};
+use semel_broker_replicas::{Failure, Partition, Partitions, membership::Membership};
 use semel_env::Clock;
+use semel_kafka_wire::ErrorCode;
+use semel_metadata::acl::{Operation, Resource};
 use semel_model::{PartitionIndex, TopicId, TopicPartition};
+use semel_node::{
+    access::{Denied, Rights},
+    controller_client::ProducerIds,
+};
+use semel_runtime::budget::{Budget, Principal};
 
 use crate::{
     access::Access,

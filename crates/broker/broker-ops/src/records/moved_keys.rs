@@ -3,12 +3,11 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::try_join_all;
-use semel_acl::{Operation, Resource};
 use semel_broker_replicas::{Failure, KeyFence};
-use semel_budget::Principal;
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{
     ClusterImage, Topic,
+    acl::{Operation, Resource},
     config::{
         resolve_topic,
         topic::{SEMEL_IDEMPOTENCY_KEYS, SEMEL_IDEMPOTENCY_WINDOW_MS},
@@ -21,6 +20,7 @@ use semel_proto::{
     metadata::topic_id_bytes,
 };
 use semel_record::idempotency::key_digest;
+use semel_runtime::budget::Principal;
 
 use super::Records;
 use crate::context::RequestContext;

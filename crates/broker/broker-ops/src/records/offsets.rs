@@ -1,14 +1,18 @@
 //! Looking offsets up, and moving a log's start.
 
-use semel_acl::{Operation, Resource};
 use std::{sync::Arc, time::Duration};
 
-use semel_broker_membership::Membership;
-use semel_broker_replicas::{Failure, Found, Isolation, LogStart, Partition, Position};
-use semel_budget::Principal;
+use semel_broker_replicas::{
+    Failure, Found, Isolation, LogStart, Partition, Position, membership::Membership,
+};
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::{config::broker::REMOTE_LIST_OFFSETS_REQUEST_TIMEOUT_MS, tier::TierChange};
+use semel_metadata::{
+    acl::{Operation, Resource},
+    config::broker::REMOTE_LIST_OFFSETS_REQUEST_TIMEOUT_MS,
+    tier::TierChange,
+};
 use semel_model::{Backoff, EpochEnd, LeaderEpoch, Offset};
+use semel_runtime::budget::Principal;
 use tokio::time::Instant;
 
 use super::{Records, TopicRef};

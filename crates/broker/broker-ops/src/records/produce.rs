@@ -2,7 +2,6 @@
 //! acknowledgement is waited for. The first batch of a transaction waits for its coordinator too, in its partition, with what its
 //! producer sends behind it.
 
-use semel_acl::{Operation, Resource};
 use std::{
     hash::{DefaultHasher, Hash as _, Hasher as _},
     sync::{
@@ -13,18 +12,20 @@ use std::{
 };
 
 use bytes::Bytes;
-use semel_access::Rights;
-use semel_broker_membership::Membership;
+pub use semel_broker_replicas::Stored as Receipt;
 use semel_broker_replicas::{
     Acks, Append, AppendOptions, Appended, Appender, Asked, Claim, DeferredWakeups, Demands, Failure,
-    Partition, Watermarks, appended,
+    Partition, Watermarks, appended, membership::Membership,
 };
-use semel_budget::Principal;
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::config::broker::SOCKET_REQUEST_MAX_BYTES;
-use semel_metrics::Histogram;
+use semel_metadata::{
+    acl::{Operation, Resource},
+    config::broker::SOCKET_REQUEST_MAX_BYTES,
+};
 use semel_model::{LeaderEpoch, ProducerId, Timestamp};
+use semel_node::access::Rights;
 use semel_record::{BatchHeader, ProducerSnapshotEntry};
+use semel_runtime::{budget::Principal, metrics::Histogram};
 use tokio::time::{Instant, timeout_at};
 
 use super::{Records, TopicRef, TopicRights, confirm::confirm};
@@ -32,8 +33,6 @@ use crate::{
     activity::Refused,
     context::{Origin, RequestContext},
 };
-
-pub use semel_broker_replicas::Stored as Receipt;
 
 /// Counts the batches that were appended and answered with an error. Their producers know as little as after a broken connection, so
 /// with each one every connection of that user counts as a new one. By the hash of the user's name.

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use semel_access::Rights;
-use semel_acl::Operation;
 use semel_broker_replicas::{Acks, Claim, Failure, Partition, Protocol, Watermarks};
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::{ClusterImage, queue};
+use semel_metadata::{ClusterImage, acl::Operation, queue};
 use semel_model::{LeaderEpoch, TopicPartition};
+use semel_node::access::Rights;
 
 use super::{Records, TopicRef, produce::PendingAppend};
 use crate::context::RequestContext;

@@ -2,21 +2,22 @@
 //!
 //! Acknowledgements take effect at once, so that there is room for the next records, and are answered when they are stored.
 
-use semel_access::{Denied, Rights};
-use semel_acl::{Operation, Resource};
-use semel_budget::Principal;
 use std::{collections::BTreeMap, sync::Arc};
 
 use semel_broker_replicas::Failure;
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::config::ShareSettings;
+use semel_metadata::{
+    acl::{Operation, Resource},
+    config::ShareSettings,
+};
 use semel_model::{Millis, TopicPartition};
-use semel_share::{Acknowledgement, Member, SessionError, Sessions, Ticket, Verdict, Wanted};
+use semel_node::access::{Denied, Rights};
+use semel_partition::share::{Acknowledgement, Member, SessionError, Sessions, Ticket, Verdict, Wanted};
+use semel_runtime::budget::Principal;
 use tokio::{sync::Notify, time::Instant};
 
 use super::{Shared, Shares, Taken, limits};
-use crate::activity::Refused;
-use crate::{context::RequestContext, coordinators::GroupProtocol};
+use crate::{activity::Refused, context::RequestContext, coordinators::GroupProtocol};
 
 /// Partitions that one request may name.
 pub const SHARE_PARTITIONS_MAX: usize = 100_000;

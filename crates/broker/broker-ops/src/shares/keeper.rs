@@ -16,7 +16,7 @@ use semel_kafka_wire::{
 };
 use semel_metadata::config::ShareReset;
 use semel_model::{Millis, Offset};
-use semel_share::{Progress, Queue, Run, Writes};
+use semel_partition::share::{Progress, Queue, Run, Writes};
 use tokio::sync::watch;
 
 use super::{Shared, Shares, limits};

@@ -1,6 +1,6 @@
 //! The partitions that this broker leads, as queues of share groups (KIP-932).
 //!
-//! What goes to whom is [`semel_share`]'s decision. Here each [`Queue`] is put behind a lock, given the log's batches, and kept
+//! What goes to whom is [`semel_partition::share`]'s decision. Here each [`Queue`] is put behind a lock, given the log's batches, and kept
 //! by a task of its own ([`keeper`]) that has its progress stored at the group's coordinator, and its [`dead_letters`] written.
 
 pub(crate) mod dead_letters;
@@ -11,20 +11,21 @@ mod sessions;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use semel_broker_membership::Membership;
 use semel_broker_replicas::{
     Failure, Holes, Isolation, Partition, Partitions, Read, ReadSpec, ServedBy, Slice, Waiters,
-    storage_failure,
+    membership::Membership, storage_failure,
 };
-use semel_budget::{Budget, Permit, Principal};
 use semel_env::Clock;
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::config::{
     ShareSettings, broker::GROUP_SHARE_MAX_SHARE_SESSIONS, dead_letters::are_enabled, resolve_group,
 };
 use semel_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
-use semel_runtime::critical;
-use semel_share::{Acknowledgement, Acquired, Batch, Limits, Member, Queue, Refused, Wanted};
+use semel_partition::share::{Acknowledgement, Acquired, Batch, Limits, Member, Queue, Refused, Wanted};
+use semel_runtime::{
+    budget::{Budget, Permit, Principal},
+    critical,
+};
 use tokio::sync::{Notify, watch};
 
 use self::{dead_letters::DeadLetters, sessions::OwnedSessions};
@@ -311,7 +312,7 @@ impl Shared {
                 let done = acquired.iter().map(|one| Acknowledgement {
                     first: one.first,
                     last: one.last,
-                    verdict: semel_share::Verdict::Done,
+                    verdict: semel_partition::share::Verdict::Done,
                 });
                 let is_acquired =
                     |offset| acquired.iter().any(|one| (one.first..=one.last).contains(&offset));

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use semel_budget::{Budget, Permit, Principal};
 use semel_model::TopicPartition;
-use semel_share::{Member, SessionError, Sessions, Ticket};
+use semel_partition::share::{Member, SessionError, Sessions, Ticket};
+use semel_runtime::budget::{Budget, Permit, Principal};
 
 pub(super) struct OwnedSessions {
     /// Without limits of its own.

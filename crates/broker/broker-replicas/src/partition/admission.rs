@@ -1,9 +1,9 @@
 //! What a batch takes of the things that all writers share, and whether its own writer has room for it.
 
 use bytes::Bytes;
-use semel_budget::{Permit, Principal};
 use semel_kafka_wire::ErrorCode;
 use semel_partition::{AppendContext, Error, TransactionVerification};
+use semel_runtime::budget::{Permit, Principal};
 use semel_store::{ToWrite, produced::Produced};
 
 use super::{DiskStore, Partition, State, moved_keys::MovedKeys};

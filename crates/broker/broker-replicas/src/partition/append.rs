@@ -4,17 +4,18 @@
 //! first of a transaction can't: its coordinator is asked, by whoever gets [`Asked`], and it and what its producer sends
 //! meanwhile wait here in their order.
 
-use semel_model::causes::one_line;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::MutexGuard;
-use semel_budget::{Permit, Principal};
 use semel_kafka_wire::ErrorCode;
 use semel_log::ReadError;
-use semel_model::{LeaderEpoch, Offset, ProducerId, Timestamp};
+use semel_model::{LeaderEpoch, Offset, ProducerId, Timestamp, causes::one_line};
+pub use semel_partition::idempotency::Duplicate;
 use semel_partition::{Acks, idempotency::Rejection};
 use semel_record::{BatchHeader, idempotency::Inspected};
+use semel_runtime::budget::{Permit, Principal};
+pub use semel_store::{Claim, Protocol};
 use semel_store::{
     Refusal, ToWrite,
     produced::{self, Conditions, KafkaClient, ProduceOptions, Produced, Taken, Verified},
@@ -27,9 +28,6 @@ use crate::{
     topic_settings::{Durability, TopicSettings},
     waiters::AckWait,
 };
-
-pub use semel_partition::idempotency::Duplicate;
-pub use semel_store::{Claim, Protocol};
 
 /// What a request demands of its batch's append, beside what the records' headers do.
 #[derive(Clone, Copy, Debug, Default)]

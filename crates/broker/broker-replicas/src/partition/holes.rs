@@ -7,12 +7,12 @@
 use std::{collections::BTreeMap, io};
 
 use bytes::Bytes;
-use semel_budget::Permit;
 use semel_env::DiskFile as _;
 use semel_model::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use semel_record::{
     Batch, BatchHeader, DecodeLimits, EndTransactionMarker, Outcome, RecordView, control::end_txn_marker,
 };
+use semel_runtime::budget::Permit;
 
 use super::{
     Aborted, Isolation, Partition, Read, ReadSpec, ReplicaFaults, Slice, TieredScanner, storage_failure,

@@ -6,7 +6,6 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use semel_broker_membership::LiveSettings;
 use semel_log::{
     ReadError,
     keys::{KeyBudget, KeyLimits, KeysFull},
@@ -15,7 +14,10 @@ use semel_metadata::config::broker::{SEMEL_IDEMPOTENCY_DISK_BYTES, SEMEL_IDEMPOT
 use semel_model::{Millis, TopicPartition};
 
 use super::Partitions;
-use crate::partition::{DiskStore, KeyIndex, Keys, Partition};
+use crate::{
+    membership::LiveSettings,
+    partition::{DiskStore, KeyIndex, Keys, Partition},
+};
 
 /// The indexes, listed apart from the partitions so that those without keys are never looked at.
 pub(crate) struct KeyIndexes {

@@ -10,9 +10,10 @@ use std::{
 
 use semel_env::RealDisk;
 use semel_log::{Known, LogDir, NotedEnd, PartitionName, StorageError, TrashedLog};
-use semel_metadata::{ClusterImage, CoordinatorKind, Partition, Topic, history::Restore};
+use semel_metadata::{
+    ClusterImage, CoordinatorKind, Partition, Topic, history::Restore, planner::auto::Policy,
+};
 use semel_model::{LeaderEpoch, Millis, Offset, PartitionIndex, TopicId, TopicPartition, causes::one_line};
-use semel_planner::auto::Policy;
 use semel_store::ClosedLog;
 
 use super::{FoundLog, Partitions};

@@ -8,15 +8,15 @@ use semel_kafka_wire::{
         AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult, AddPartitionsToTxnTransaction,
     },
 };
+use semel_node::transport::grpc::{
+    answer_calls,
+    testing::{Reply, serve},
+};
 use semel_proto::internal::v1::{
     CallsRequest, CallsResponse, CoordinatorCallRequest, CoordinatorCallResponse,
     transaction_coordinator_service_server::{
         TransactionCoordinatorService, TransactionCoordinatorServiceServer,
     },
-};
-use semel_transport::grpc::{
-    answer_calls,
-    testing::{Reply, serve},
 };
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;

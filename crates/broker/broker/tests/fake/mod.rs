@@ -17,17 +17,16 @@ use std::{
 
 use semel_broker::{Config, FrontDoor, ListenerConfig};
 use semel_metadata::{ClusterImage, CoordinatorId, CoordinatorKind, Record, ShardLease, testing};
-use semel_metrics::Registry;
 use semel_model::{BrokerEpoch, BrokerId, ControllerEpoch, MetadataIndex, ProducerId, TopicId};
+use semel_node::transport::grpc::{
+    Server, ServerConfig,
+    testing::{Reply, serve, unused},
+};
 use semel_proto::{
     internal::v1::{self as pb, controller_service_server::ControllerService},
     metadata::image_message,
 };
-use semel_runtime::health::Health;
-use semel_transport::grpc::{
-    Server, ServerConfig,
-    testing::{Reply, serve, unused},
-};
+use semel_runtime::{health::Health, metrics::Registry};
 use tokio::{net::TcpListener, sync::Notify};
 use tokio_stream::{Stream, StreamExt as _};
 use tokio_util::sync::CancellationToken;

@@ -7,10 +7,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use semel_budget::{Permit, REQUEST_ENTRIES_MAX};
 use semel_kafka_wire::{
     ApiKey, Reader, Request, RequestHeader, decode_frame, encode_unsupported_api_versions,
 };
+use semel_runtime::budget::{Permit, REQUEST_ENTRIES_MAX};
 use tokio::time::Instant;
 use tracing::Span;
 

@@ -3,8 +3,8 @@
 use std::{task::Context, time::Duration};
 
 use bytes::Bytes;
-use semel_budget::rest;
 use semel_kafka_wire::{ApiKey, Records, Response};
+use semel_runtime::budget::rest;
 use tokio::time::Instant;
 
 use super::{Connection, State, begin::Wait};

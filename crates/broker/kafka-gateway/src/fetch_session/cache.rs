@@ -5,8 +5,8 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use semel_budget::{Budget, Permit, Principal};
 use semel_model::{SplitMix64, Timestamp};
+use semel_runtime::budget::{Budget, Permit, Principal};
 
 use super::{NO_SESSION, SessionConfig, SessionStats, session::Session};
 

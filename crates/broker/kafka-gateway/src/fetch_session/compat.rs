@@ -1,8 +1,8 @@
 //! Released items that the product no longer uses.
 
-use semel_budget::Principal;
 use semel_kafka_wire::{ErrorCode, messages::FetchRequest};
 use semel_model::{ANONYMOUS, Timestamp};
+use semel_runtime::budget::Principal;
 
 use super::{Kind, SessionCache, SessionFetch, lock};
 

@@ -17,13 +17,12 @@ mod session;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use semel_budget::Principal;
 use semel_kafka_wire::{
     ErrorCode,
     messages::{FetchRequest, FetchResponse, fetch::FetchTopic},
 };
 use semel_model::{MetadataIndex, Millis, Timestamp};
-use semel_runtime::changes::ChangeSet;
+use semel_runtime::{budget::Principal, changes::ChangeSet};
 
 use self::{
     cache::{Cache, Candidate},

@@ -29,7 +29,7 @@ use semel_kafka_wire::{
         produce::{PartitionProduceResponse, TopicProduceResponse},
     },
 };
-use semel_metrics::Registry;
+use semel_runtime::metrics::Registry;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},

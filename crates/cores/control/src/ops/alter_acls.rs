@@ -2,8 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use semel_acl::{Acl, Filter};
-use semel_metadata::{ClusterImage, Record, version};
+use semel_metadata::{
+    ClusterImage, Record,
+    acl::{Acl, Filter},
+    version,
+};
 use semel_model::MetadataIndex;
 use semel_rsm::{Ctx, Outcome};
 

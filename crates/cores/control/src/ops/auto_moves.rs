@@ -1,6 +1,6 @@
 //! Automatic reassignments begin, are cancelled or paused, and brokers are marked as drained.
 //!
-//! A broker plans the moves (`semel_planner::auto`), as that visits every partition and needs the disks' sizes. Each applies only to the
+//! A broker plans the moves (`semel_metadata::planner::auto`), as that visits every partition and needs the disks' sizes. Each applies only to the
 //! state that it was planned for, and is an ordinary reassignment from then on.
 
 use semel_metadata::{

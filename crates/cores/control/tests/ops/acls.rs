@@ -1,8 +1,11 @@
 //! ACLs change all at once or not at all, and only where every node can read them.
 
-use semel_acl::{Acl, Filter};
 use semel_control::{Reply, Request, ops::alter_acls::AlterAcls};
-use semel_metadata::{testing::allow_read, version};
+use semel_metadata::{
+    acl::{Acl, Filter},
+    testing::allow_read,
+    version,
+};
 
 use super::bench::{Bench, say};
 

@@ -42,7 +42,7 @@ impl<'a> TopicMatcher<'a> {
             return Err(invalid(format!("longer than {LENGTH_MAX} bytes")));
         }
         spend(&mut self.work_left, expression.len() * PARSING_WORK).ok_or_else(too_costly)?;
-        let checked = semel_input::whole_re2(expression, COMPILED_MAX).map_err(invalid)?;
+        let checked = semel_model::input::whole_re2(expression, COMPILED_MAX).map_err(invalid)?;
         // A full cache is an error, as clearing it would give the states other ids.
         let config = DFA::config().cache_capacity(2 * WORK_MAX).minimum_cache_clear_count(Some(0));
         let dfa = DFA::builder()

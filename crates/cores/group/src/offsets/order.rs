@@ -11,7 +11,7 @@
 //! It rests on clients that leave a connection when they give a request up, as Kafka's do by default: two that were left behind in
 //! one connection look like a repetition.
 
-use semel_shard::sent::Sent;
+use semel_rsm::shard::sent::Sent;
 
 /// What is known of the order of one producer's commits, in its newest epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use semel_model::{CoordinatorEpoch, ProducerEpoch, ProducerId, Timestamp};
-use semel_rsm::{Ctx, Outcome};
-use semel_shard::sent::Sent;
+use semel_rsm::{Ctx, Outcome, shard::sent::Sent};
 
 use crate::{
     config::Config,

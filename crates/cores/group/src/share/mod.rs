@@ -1,6 +1,6 @@
 //! Share groups (KIP-932): members read the same partitions side by side, and each record goes to one of them.
 //!
-//! Who has which record is for each partition's leader to decide (`semel-share`). Here are the members ([`heartbeat`]) and, for the
+//! Who has which record is for each partition's leader to decide (`semel_partition::share`). Here are the members ([`heartbeat`]) and, for the
 //! next leader, how far the group is in each partition ([`progress`]): Kafka has a third kind of coordinator for that.
 //!
 //! Every member is assigned every partition of its topics. So nobody's coming or going disturbs the others, and a slow member holds

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use semel_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
+use semel_partition::share::Progress;
 use semel_rsm::{Ctx, Outcome};
-use semel_share::Progress;
 
 use super::{Change, Reply, ShareGroup, records};
 use crate::{

@@ -20,8 +20,8 @@ use semel_kafka_wire::messages::{
     },
 };
 use semel_model::{LeaderEpoch, PartitionIndex, TopicPartition};
+use semel_partition::share::{Progress, Run};
 use semel_rsm::{Entry, Malformed};
-use semel_share::{Progress, Run};
 
 use super::{Change, Current, Member, progress::Kept};
 use crate::{

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use semel_model::{LeaderEpoch, Offset, PartitionIndex, TopicPartition};
-use semel_share::{Progress, Run};
+use semel_partition::share::{Progress, Run};
 
 use super::{
     Reply, Request,

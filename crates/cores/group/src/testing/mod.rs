@@ -32,8 +32,10 @@ use semel_model::{
     CoordinatorEpoch, LeaderEpoch, Millis, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp,
     TopicId, TopicName,
 };
-use semel_rsm::{Ctx, Driver, Ended, Entry, Limits, Step, Stored, TimerOp};
-use semel_shard::sent::{Connection, Sent};
+use semel_rsm::{
+    Ctx, Driver, Ended, Entry, Limits, Step, Stored, TimerOp,
+    shard::sent::{Connection, Sent},
+};
 
 use crate::{
     Config, Error, Group, GroupId, InstanceId, MemberId, Reply, Request, Timer, Wait,

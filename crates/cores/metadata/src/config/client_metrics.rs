@@ -125,7 +125,7 @@ fn selectors(list: &str) -> Result<BTreeMap<&'static str, Regex>, String> {
         if pattern.contains("&&") {
             return Err(format!("the regular expression of {name} has &&, which is not supported"));
         }
-        let regex = semel_input::whole_re2(pattern, REGEX_BYTES_MAX)
+        let regex = semel_model::input::whole_re2(pattern, REGEX_BYTES_MAX)
             .map_err(|why| format!("the regular expression of {name} is not valid: {why}"))?;
         Ok((name, regex))
     };

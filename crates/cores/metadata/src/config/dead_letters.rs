@@ -2,7 +2,6 @@
 
 use std::{fmt, net::IpAddr};
 
-use semel_acl::USER;
 use semel_model::TopicName;
 
 use super::{
@@ -11,7 +10,7 @@ use super::{
     group,
     topic::{CLEANUP_POLICY, ERRORS_DEADLETTERQUEUE_GROUP_ENABLE},
 };
-use crate::{ClusterImage, feature::SHARE_VERSION, version};
+use crate::{ClusterImage, acl::USER, feature::SHARE_VERSION, version};
 
 /// The level of `share.version` that brings dead letters, as in Kafka.
 pub const SHARE_LEVEL: i16 = 2;

@@ -262,15 +262,18 @@ pub fn suggestion(what: &str, name: &str) -> String {
     let nearest = match what {
         "topic" => topic_setting_of(name)
             .map(|topic| topic.def.name)
-            .or_else(|| semel_input::nearest(name, names(TOPIC_SETTINGS))),
-        "group" => semel_input::nearest(name, names(group::GROUP_SETTINGS)),
-        client_metrics::WHAT => semel_input::nearest(name, names(client_metrics::SUBSCRIPTION_SETTINGS)),
+            .or_else(|| semel_model::input::nearest(name, names(TOPIC_SETTINGS))),
+        "group" => semel_model::input::nearest(name, names(group::GROUP_SETTINGS)),
+        client_metrics::WHAT => {
+            semel_model::input::nearest(name, names(client_metrics::SUBSCRIPTION_SETTINGS))
+        }
         "broker" if topic_setting(name).is_some() => {
             topic_def(name).and_then(|def| def.broker_defaults.first()).map(|(name, _)| *name)
         }
-        "broker" => {
-            semel_input::nearest(name, names(BROKER_SETTINGS).chain(kafka_only::KAFKA_ONLY.keys().copied()))
-        }
+        "broker" => semel_model::input::nearest(
+            name,
+            names(BROKER_SETTINGS).chain(kafka_only::KAFKA_ONLY.keys().copied()),
+        ),
         _ => None,
     };
     nearest.map(|nearest| format!("; did you mean {nearest}?")).unwrap_or_default()

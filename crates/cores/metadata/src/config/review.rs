@@ -51,7 +51,7 @@ pub fn review(role: Role, file: &StaticConfigs) -> Result<Reviewed, InvalidConfi
             }
             Err(error) if is_strict => return Err(error),
             Err(_) => {
-                let name = semel_input::escaped(name);
+                let name = semel_model::input::escaped(name);
                 reviewed.warnings.push(format!(
                     "{name} is ignored: there is no such setting{}",
                     suggestion("broker", &name)
@@ -100,7 +100,7 @@ fn is_of_brokers(setting: &Setting) -> bool {
 /// A super user that is misspelt would be found out when it is locked out.
 fn check_principals(list: &str) -> Result<(), InvalidConfig> {
     let mut each = list.split(';').map(str::trim).filter(|one| !one.is_empty());
-    if each.all(|one| one.starts_with(semel_acl::USER) && !one.replace(' ', "").contains(",User:")) {
+    if each.all(|one| one.starts_with(crate::acl::USER) && !one.replace(' ', "").contains(",User:")) {
         return Ok(());
     }
     let expected =
@@ -140,7 +140,7 @@ impl Reviewed {
                 } else {
                     "it is ignored"
                 };
-                self.warnings.push(format!("{}; {outcome}", semel_input::escaped(&error.to_string())));
+                self.warnings.push(format!("{}; {outcome}", semel_model::input::escaped(&error.to_string())));
                 safe.map(str::to_owned)
             }
             Err(error) => return Err(error),

@@ -228,23 +228,24 @@ impl Setting {
                 number.ok_or_else(|| def.wrong_type(value, "number"))?.to_owned()
             }
             Kind::String => word(value).unwrap_or(value).to_owned(),
-            Kind::List => {
-                semel_input::list(value).map(|one| word(one).unwrap_or(one)).collect::<Vec<_>>().join(",")
-            }
+            Kind::List => semel_model::input::list(value)
+                .map(|one| word(one).unwrap_or(one))
+                .collect::<Vec<_>>()
+                .join(","),
         })
     }
 
     fn number(&self, value: &str) -> Result<i64, InvalidConfig> {
         let unreadable = |why: String| self.def.out_of_bounds(value, why);
-        let (unit, name) = match (semel_input::integer(value), self.unit) {
+        let (unit, name) = match (semel_model::input::integer(value), self.unit) {
             (Ok(number), _) => return Ok(number),
-            (Err(why @ semel_input::QuantityError::TooLarge), _) | (Err(why), Unit::None) => {
+            (Err(why @ semel_model::input::QuantityError::TooLarge), _) | (Err(why), Unit::None) => {
                 return Err(unreadable(why.to_string()));
             }
             (_, Unit::Bytes | Unit::BytesPerSecond) => {
                 let size =
                     value.strip_suffix("/s").filter(|_| self.unit == Unit::BytesPerSecond).unwrap_or(value);
-                return semel_input::size(size)
+                return semel_model::input::size(size)
                     .map(u64::cast_signed)
                     .map_err(|why| unreadable(why.to_string()));
             }
@@ -253,7 +254,8 @@ impl Setting {
             (_, Unit::Minutes) => (Duration::from_mins(1), "minutes"),
             (_, Unit::Hours) => (Duration::from_hours(1), "hours"),
         };
-        let nanos = semel_input::duration(value, unit).map_err(|why| unreadable(why.to_string()))?.as_nanos();
+        let nanos =
+            semel_model::input::duration(value, unit).map_err(|why| unreadable(why.to_string()))?.as_nanos();
         // Rounded down, 30 minutes would be a retention of 0 hours.
         if nanos % unit.as_nanos() != 0 {
             return Err(unreadable(format!("must be a whole number of {name}")));

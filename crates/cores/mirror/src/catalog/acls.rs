@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use semel_acl::{ANY, Acl, Operation, Pattern, PatternType, Permission, ResourceType};
+use semel_metadata::acl::{ANY, Acl, Operation, Pattern, PatternType, Permission, ResourceType};
 
 use super::selection::Selection;
 

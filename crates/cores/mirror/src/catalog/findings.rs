@@ -84,7 +84,11 @@ impl Findings {
     pub fn finish(self) -> impl Iterator<Item = (Severity, &'static str, String)> {
         self.0.into_iter().map(|((severity, kind, text), subjects)| {
             let separator = if subjects.is_empty() { "" } else { ": " };
-            (severity, kind, format!("{}{separator}{}", semel_input::escaped(&text), some_of(subjects)))
+            (
+                severity,
+                kind,
+                format!("{}{separator}{}", semel_model::input::escaped(&text), some_of(subjects)),
+            )
         })
     }
 

@@ -37,7 +37,7 @@ impl Display for Side {
 pub fn some_of(items: impl IntoIterator<Item = impl Display>) -> String {
     let mut items = items.into_iter().fuse();
     let named: Vec<_> = items.by_ref().take(5).map(|item| item.to_string()).collect();
-    let named = semel_input::escaped(&named.join(", ")).to_string();
+    let named = semel_model::input::escaped(&named.join(", ")).to_string();
     match items.count() {
         0 => named,
         more => format!("{named} and {more} more"),

@@ -87,7 +87,7 @@ pub fn validate(spec: &MirrorSpec) -> Result<(), String> {
         if server.len() > ADDRESS_BYTES_MAX || server.contains('@') || server.contains("://") {
             return Err("an address of the source must be HOST:PORT: TLS and the login are set in the credentials file".to_owned());
         }
-        let address = semel_input::address(server, 0).unwrap_or_default();
+        let address = semel_model::input::address(server, 0).unwrap_or_default();
         if address.is_empty() || address.starts_with(':') || address.ends_with(":0") {
             return Err(format!("{server:?} is not an address: expected HOST:PORT"));
         }
@@ -123,7 +123,7 @@ fn compile(what: &str, pattern: &str) -> Result<Regex, String> {
     if pattern.len() > PATTERN_BYTES_MAX {
         return Err(format!("the {what} pattern is longer than {PATTERN_BYTES_MAX} bytes"));
     }
-    semel_input::whole_re2(pattern, REGEX_BYTES_MAX)
+    semel_model::input::whole_re2(pattern, REGEX_BYTES_MAX)
         .map_err(|why| format!("the {what} pattern is not valid: {why}{}", hint(pattern)))
 }
 
@@ -132,7 +132,7 @@ fn validate_url(url: &str) -> Result<(), String> {
         return Err("the schema registry's URL must have no login, query or fragment: set basic.auth.user.info in the credentials file".to_owned());
     }
     let rest = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
-    let host = rest.and_then(|rest| semel_input::address(rest.split('/').next()?, 80).ok());
+    let host = rest.and_then(|rest| semel_model::input::address(rest.split('/').next()?, 80).ok());
     let is_plain = url.len() <= URL_BYTES_MAX && url.bytes().all(|byte| byte.is_ascii_graphic());
     if url.is_empty() || is_plain && host.is_some_and(|host| !host.starts_with(':')) {
         return Ok(());

@@ -1,8 +1,8 @@
 //! Tables of the rules.
 
-use semel_acl::{Acl, Operation, Pattern, PatternType, Permission, ResourceType};
 use semel_metadata::{
     ClusterImage, Configs,
+    acl::{Acl, Operation, Pattern, PatternType, Permission, ResourceType},
     config::{StaticConfigs, TOPIC_CONFIGS, resolve::resolve_cluster_default, resolve_topic},
     mirror::MirrorSpec,
 };
@@ -186,7 +186,8 @@ fn at(offset: i64) -> Committed {
 
 #[test]
 fn an_offset_goes_back_only_if_it_is_an_untouched_copy() {
-    use {Rule::*, Step::*};
+    use Rule::*;
+    use Step::*;
     // Each round has the origin's offset, the destination's, and the end.
     let check = |rule, has_members, rounds: &[[i64; 3]], expected: Step| {
         let (mut seen, mut last) = (Seen::default(), None);
@@ -233,7 +234,7 @@ fn acls(text: &str) -> Vec<Acl> {
             pattern_type: if name.ends_with('>') { PatternType::Prefixed } else { PatternType::Literal },
             name: name.trim_end_matches('>').into(),
         };
-        let entry = semel_acl::Entry {
+        let entry = semel_metadata::acl::Entry {
             principal: format!("User:{}", &user[1..]).into(),
             host: "*".into(),
             operation: *Operation::VALUES.iter().find(|one| one.to_string() == operation).unwrap(),

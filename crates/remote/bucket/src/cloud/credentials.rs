@@ -12,7 +12,7 @@ pub(super) struct Credentials {
 }
 
 pub(super) fn read(path: &Path) -> Result<String, Error> {
-    let text = File::open(path).and_then(|file| semel_input::read_text(file, FILE_BYTES_MAX));
+    let text = File::open(path).and_then(|file| semel_model::input::read_text(file, FILE_BYTES_MAX));
     text.map_err(|error| {
         Error::setting("credentials.file", format!("cannot read {}: {error}", path.display()))
     })

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use semel_subjects::{
+use semel_schema::subjects::{
     Context, HttpRequest, Request, Response, State, Unrestricted, decide, qualify, split_context,
 };
 use serde_json::{Value, json};

@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use semel_subjects::{ExportedVersion, Skipped, State, split_context};
+use semel_schema::subjects::{ExportedVersion, Skipped, State, split_context};
 use serde_json::{Map, Value};
 
 use super::plan::{is_valid_subject, references};

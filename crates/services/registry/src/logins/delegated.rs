@@ -3,11 +3,11 @@
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use semel_coordinator_runtime::logins::BrokerLogins;
+use semel_coordinators::runtime::logins::BrokerLogins;
+use semel_node::transport::grpc::LoginVerifier as _;
 use semel_proto::internal::v1::{VerifyLoginRequest, verify_login_request, verify_login_response::Outcome};
 use semel_runtime::audit;
-use semel_subjects::Response;
-use semel_transport::grpc::LoginVerifier as _;
+use semel_schema::subjects::Response;
 use tokio::time::{Instant, timeout};
 
 use super::{LISTENER, LOGIN_REQUIRED, LoginError, refused};

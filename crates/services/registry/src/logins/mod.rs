@@ -5,15 +5,18 @@ mod delegated;
 use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 
 use axum::http::HeaderMap;
-use semel_budget::Principal;
-use semel_identity::node::{self, SCHEMA_READER_HEADER, Transport};
-use semel_identity::passwords::{PasswordCheck, PasswordVerifier};
 use semel_metadata::ClusterImage;
 use semel_model::ANONYMOUS;
-use semel_runtime::audit;
+use semel_node::{
+    identity::{
+        node::{self, SCHEMA_READER_HEADER, Transport},
+        passwords::{PasswordCheck, PasswordVerifier},
+    },
+    transport::http::{Client, LOGIN_REQUIRED},
+};
+use semel_runtime::{audit, budget::Principal};
 use semel_sasl::{AuthScheme, Authorization, Mechanism};
-use semel_subjects::Response;
-use semel_transport::http::{Client, LOGIN_REQUIRED};
+use semel_schema::subjects::Response;
 
 use self::delegated::{Credential, DelegatedLogins};
 use crate::{Encryption, cluster::Cluster};

@@ -6,12 +6,16 @@ use axum::{
     body::Body,
     http::{HeaderName, HeaderValue, Method, StatusCode, header, request::Parts},
 };
-use semel_access::Authorizer;
-use semel_budget::{Budget, Principal, buffer_bytes};
 use semel_metadata::access::AccessControl;
-use semel_metrics::Registry;
-use semel_subjects::{BODY_BYTES_MAX, HttpRequest, Request, Response};
-use semel_transport::http::{self, BodyError, Client, Listener, OriginError, OriginPolicy, RequestBody};
+use semel_node::{
+    access::Authorizer,
+    transport::http::{self, BodyError, Client, Listener, OriginError, OriginPolicy, RequestBody},
+};
+use semel_runtime::{
+    budget::{Budget, Principal, buffer_bytes},
+    metrics::Registry,
+};
+use semel_schema::subjects::{BODY_BYTES_MAX, HttpRequest, Request, Response};
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
@@ -121,8 +125,11 @@ impl Handler {
         };
         known.operation = request.name();
         let target = head.uri.path_and_query().map_or("", |target| target.as_str());
-        let summary =
-            format!("{} {}", head.method, semel_input::escaped(&target[..target.floor_char_boundary(1024)]));
+        let summary = format!(
+            "{} {}",
+            head.method,
+            semel_model::input::escaped(&target[..target.floor_char_boundary(1024)])
+        );
         let call = Arc::new(Call { caller, request, summary });
         if !call.request.writes() {
             return self.service.serve(&call).await;
@@ -185,7 +192,7 @@ fn encode(request: &Parts, status: StatusCode, body: Body) -> axum::response::Re
     let mut response = axum::response::Response::new(body);
     *response.status_mut() = status;
     let mut set = |name, value| drop(response.headers_mut().insert(name, HeaderValue::from_static(value)));
-    set(header::CONTENT_TYPE, semel_subjects::content_type(text_of(request, header::ACCEPT)));
+    set(header::CONTENT_TYPE, semel_schema::subjects::content_type(text_of(request, header::ACCEPT)));
     // The CLI sends the cluster's login only to a registry that identifies itself.
     set(header::SERVER, crate::process::NAME);
     set(header::X_CONTENT_TYPE_OPTIONS, "nosniff");

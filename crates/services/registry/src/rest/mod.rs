@@ -4,11 +4,12 @@ mod handler;
 
 use std::{io, pin::Pin, sync::Arc};
 
-use semel_identity::node;
-use semel_metrics::Registry;
-use semel_runtime::{critical, health::Health};
+use semel_node::{
+    identity::node,
+    transport::http::{Limits, Listener},
+};
+use semel_runtime::{critical, health::Health, metrics::Registry};
 use semel_tls::Speaks;
-use semel_transport::http::{Limits, Listener};
 use tokio::net::TcpListener;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 

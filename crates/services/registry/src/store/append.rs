@@ -21,7 +21,7 @@ impl Store {
     pub(crate) async fn append(
         &self,
         on: &Snapshot,
-        records: Vec<semel_subjects::Record>,
+        records: Vec<semel_schema::subjects::Record>,
     ) -> Result<AppendOutcome, StoreError> {
         self.require_conditional_appends()?;
         let Some(mut leader) = on.leader.clone() else {
@@ -31,7 +31,7 @@ impl Store {
         };
         let highest_id = records
             .last()
-            .and_then(semel_subjects::Record::highest_id)
+            .and_then(semel_schema::subjects::Record::highest_id)
             .unwrap_or_else(|| on.state.highest_id());
         while let Err(error) = self.raise_ceiling(&on.generation, highest_id).await {
             if !matches!(&error, StoreError::Cluster(cause) if is_transient(cause)) {
@@ -84,7 +84,7 @@ fn is_transient(error: &Error) -> bool {
         || matches!(error.error_code(), ErrorCode::UnknownServerError | ErrorCode::BrokerNotAvailable)
 }
 
-pub(super) fn batch_of(records: Vec<semel_subjects::Record>) -> Vec<Record> {
+pub(super) fn batch_of(records: Vec<semel_schema::subjects::Record>) -> Vec<Record> {
     let records = records.into_iter().map(|record| Record {
         key: Some(record.key.into()),
         value: record.value.map(Into::into),

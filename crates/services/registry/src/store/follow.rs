@@ -11,7 +11,7 @@ use semel_metadata::ClusterImage;
 use semel_model::TopicId;
 use semel_proto::v1::Record;
 use semel_runtime::health::{Component, Reporter};
-use semel_subjects::Skipped;
+use semel_schema::subjects::Skipped;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{

@@ -4,6 +4,7 @@ use std::{ops::Range, time::Duration};
 
 use semel_metadata::ClusterImage;
 use semel_model::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
+use semel_node::transport::grpc::Channel;
 use semel_proto::v1::{
     Error, ErrorCode, FetchRequest, FetchResponse, Isolation, ListOffsetsRequest, ProduceRequest, Record,
     Records,
@@ -11,7 +12,6 @@ use semel_proto::v1::{
     log_service_client::LogServiceClient,
     produce_request::Payload,
 };
-use semel_transport::grpc::Channel;
 use tokio::sync::watch;
 use tonic::{Status, Streaming};
 

@@ -20,7 +20,7 @@ use std::{
 
 use parking_lot::Mutex;
 use semel_proto::v1::Error;
-use semel_subjects::{Response, State};
+use semel_schema::subjects::{Response, State};
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, timeout_at},

@@ -16,7 +16,7 @@ use semel_metadata::{
 };
 use semel_model::BrokerId;
 use semel_proto::v1::NewTopic;
-use semel_subjects::BATCH_BYTES_MAX;
+use semel_schema::subjects::BATCH_BYTES_MAX;
 
 use super::StoreError;
 

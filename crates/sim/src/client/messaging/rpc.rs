@@ -15,7 +15,7 @@ use semel_messaging::error::{Effects, RequestError};
 use semel_metadata::{ClusterImage, CoordinatorKind, Shard, shard_of};
 use semel_model::{BrokerId, Offset, ProducerId, TopicPartition};
 use semel_partition::Isolation;
-use semel_shard::route::Owner;
+use semel_rsm::shard::route::Owner;
 use semel_store::Claim;
 
 use crate::{

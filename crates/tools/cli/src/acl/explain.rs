@@ -7,7 +7,7 @@ use semel_client::{
     Cluster,
     v1::{self, AclOperation, AclResourceType},
 };
-use semel_input::escaped;
+use semel_model::input::escaped;
 use serde_json::json;
 
 use super::rule;

@@ -1,7 +1,7 @@
 //! One ACL as people and programs write it.
 
 use semel_client::v1::{self, AclOperation, AclPatternType, AclPermission, AclResourceType};
-use semel_explain::quoted;
+use semel_troubleshoot::explain::quoted;
 use serde_json::{Value, json};
 
 use crate::failure::Failure;

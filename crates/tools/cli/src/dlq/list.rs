@@ -1,9 +1,8 @@
 //! `semel dlq list` and `semel dlq show`.
 
 use semel_client::{Cluster, DeadLetter};
-use semel_dlq::{Count, Found, Kind, Letters, Place, Progress, Span, Summary};
-use semel_input::escaped;
-use semel_model::{Offset, PartitionIndex, Timestamp};
+use semel_model::{Offset, PartitionIndex, Timestamp, input::escaped};
+use semel_troubleshoot::dlq::{Count, Found, Kind, Letters, Place, Progress, Span, Summary};
 use serde_json::{Value, json};
 
 use super::ListArgs;

@@ -4,7 +4,7 @@ mod list;
 mod replay;
 
 use clap::{Args, Subcommand};
-use semel_dlq::{Filter, Place};
+use semel_troubleshoot::dlq::{Filter, Place};
 
 use crate::{Global, failure::Failure, output::Io};
 

@@ -1,8 +1,8 @@
 //! `semel dlq replay`.
 
 use semel_client::Cluster;
-use semel_dlq::{Replay, ReplayError, Report, Span, Tally};
-use semel_input::escaped;
+use semel_model::input::escaped;
+use semel_troubleshoot::dlq::{Replay, ReplayError, Report, Span, Tally};
 use serde_json::json;
 
 use super::{ReplayArgs, list::print_summary};

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use semel_client::{At, Cluster, GroupPosition, Isolation, OffsetQuery, v1};
-use semel_input::escaped;
-use semel_model::{Offset, PartitionIndex, Timestamp};
+use semel_model::{Offset, PartitionIndex, Timestamp, input::escaped};
 use serde_json::{Value, json};
 
 use crate::{

@@ -14,7 +14,7 @@ use clap::{
     builder::StyledStr,
     error::{ContextKind, ContextValue, ErrorKind},
 };
-use semel_input::escaped;
+use semel_model::input::escaped;
 
 use self::{
     rules::{COMMAND_HINTS, COMMANDS, ERROR_HINTS, FLAGS, Rule},
@@ -216,7 +216,7 @@ impl Translation {
             }
             (Rule::Value("{}"), Some(topics)) if self.path.starts_with("topic ") && topics.contains(',') => {
                 self.is_restructured = true;
-                self.words.extend(semel_input::list(topics).map(str::to_owned));
+                self.words.extend(semel_model::input::list(topics).map(str::to_owned));
             }
             (Rule::Replace(words) | Rule::Value(words), _) => {
                 self.is_restructured = true;

@@ -54,7 +54,7 @@ pub(super) fn split_by_topic(words: &[String]) -> Vec<Vec<String>> {
             at = common.len();
             match value.split_once(':') {
                 Some((topic, partitions)) => selections.push(vec![flag, topic, "--partition", partitions]),
-                None => selections.extend(semel_input::list(value).map(|topic| vec![flag, topic])),
+                None => selections.extend(semel_model::input::list(value).map(|topic| vec![flag, topic])),
             }
         } else {
             common.push(word);

@@ -5,7 +5,7 @@ use semel_client::{
     Admin,
     mirror_v1::{AlterMirrorRequest, Phase},
 };
-use semel_explain::mirror::is_writable;
+use semel_troubleshoot::explain::mirror::is_writable;
 use serde_json::json;
 
 use super::{MirrorName, excluding, find, source_address};

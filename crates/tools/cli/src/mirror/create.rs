@@ -5,7 +5,7 @@ use semel_client::{
     Admin,
     mirror_v1::{CheckSourceResponse, Finding, MirrorSpec, finding::Severity},
 };
-use semel_input::escaped;
+use semel_model::input::escaped;
 use serde_json::{Value, json};
 
 use super::{MirrorName, excluding, labelled, source_address};

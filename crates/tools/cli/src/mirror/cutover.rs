@@ -129,7 +129,7 @@ pub(super) async fn repeat<Attempt: Future<Output = Result<CutoverResponse, Erro
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
-    semel_input::duration(text, Duration::from_secs(1)).map_err(|error| error.to_string())
+    semel_model::input::duration(text, Duration::from_secs(1)).map_err(|error| error.to_string())
 }
 
 fn quiet_ms(text: &str) -> Result<u32, String> {

@@ -1,8 +1,8 @@
 //! The evidence of a cutover or a rollback, as text and JSON.
 
 use semel_client::mirror_v1::{Copied, Evidence, evidence::Topic};
-use semel_explain::mirror::{compared, total};
 use semel_model::Timestamp;
+use semel_troubleshoot::explain::mirror::{compared, total};
 use serde_json::{Value, json};
 
 use super::labelled;

@@ -18,8 +18,8 @@ use semel_client::{
     mirror_v1::{AlterMirrorRequest, MirrorStatus},
     v1::{self, ErrorCode},
 };
-use semel_explain::mirror::{is_writable, of_topic, phase_name};
 use semel_model::causes::one_line;
+use semel_troubleshoot::explain::mirror::{is_writable, of_topic, phase_name};
 
 use crate::{Global, acl::is_denied, failure::Failure, output::Io};
 
@@ -196,10 +196,13 @@ fn excluding(topics: String, excluded: Option<&str>) -> String {
 }
 
 fn source_address(text: &str) -> Result<String, String> {
-    semel_input::address(text, KAFKA_PORT).map_err(|error| error.to_string())
+    semel_model::input::address(text, KAFKA_PORT).map_err(|error| error.to_string())
 }
 
 /// A labelled line for each text, which may come from the source.
 fn labelled(label: &str, texts: impl IntoIterator<Item = impl AsRef<str>>) -> String {
-    texts.into_iter().map(|text| [label, ": ", &semel_input::escaped(text.as_ref()), "\n"].concat()).collect()
+    texts
+        .into_iter()
+        .map(|text| [label, ": ", &semel_model::input::escaped(text.as_ref()), "\n"].concat())
+        .collect()
 }

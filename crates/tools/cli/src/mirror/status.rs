@@ -4,8 +4,8 @@ use semel_client::{
     Admin,
     mirror_v1::{MirrorSpec, MirrorStatus, PartitionStatus, Phase, TopicStatus},
 };
-use semel_explain::mirror::{is_writable, lag, phase_name, state};
-use semel_input::escaped;
+use semel_model::input::escaped;
+use semel_troubleshoot::explain::mirror::{is_writable, lag, phase_name, state};
 use serde_json::{Value, json};
 
 use super::{evidence, labelled};

@@ -45,7 +45,7 @@ impl std::str::FromStr for Position {
         }
         // `s@` is kcat's way to write a start time, `e@` an end time.
         let marked = ["@", "s@", "e@"].iter().find_map(|prefix| text.strip_prefix(prefix));
-        match (marked, semel_input::integer(text)) {
+        match (marked, semel_model::input::integer(text)) {
             (None, Ok(offset)) if !text.starts_with('-') => Ok(Self::Offset(Offset(offset))),
             (None, Ok(back)) => back.checked_neg().map(Self::Last).ok_or(PositionError),
             (Some(time), _) => Self::from_time(time).ok_or(PositionError),
@@ -66,9 +66,9 @@ impl Position {
             return Some(Self::Ago(0));
         }
         if let Some(ago) = text.strip_prefix('-').or_else(|| text.strip_suffix(" ago"))
-            && semel_input::integer(ago).is_err()
+            && semel_model::input::integer(ago).is_err()
         {
-            let ago = semel_input::duration(ago, Duration::from_millis(1)).ok()?;
+            let ago = semel_model::input::duration(ago, Duration::from_millis(1)).ok()?;
             return i64::try_from(ago.as_millis()).ok().map(Self::Ago);
         }
         let ParsedTime { time, inferred_unit } = time::parse(text)?;

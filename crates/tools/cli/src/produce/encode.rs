@@ -202,7 +202,7 @@ impl<'a> Encoding<'a> {
                 encoder
             }
         };
-        let json = semel_input::decode(bytes)
+        let json = semel_model::input::decode(bytes)
             .map_err(|_| Failure::other("it is binary or not UTF-8, but must be JSON"))?;
         if matches!(json.trim(), "{" | "[") {
             return Err(Failure::other(

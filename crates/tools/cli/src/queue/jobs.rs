@@ -7,7 +7,7 @@ use semel_client::{
     Admin, Timestamp,
     jobs_v1::{JobDescription, JobState, ListJobsRequest},
 };
-use semel_input::escaped;
+use semel_model::input::escaped;
 use serde_json::{Value, json};
 
 use super::{QueueName, job_id};

@@ -127,7 +127,8 @@ impl QueueCommand {
 /// One error code stands for a missing queue and for a missing topic.
 async fn advise_missing(command: &QueueCommand, admin: &Admin, server: &str) -> String {
     let suggestion = |name: &str, known: &[String]| {
-        let nearest = semel_input::nearest(name, known.iter().map(String::as_str)).filter(|one| *one != name);
+        let nearest =
+            semel_model::input::nearest(name, known.iter().map(String::as_str)).filter(|one| *one != name);
         nearest.map_or_else(String::new, |nearest| format!("did you mean {nearest}? "))
     };
     let all =

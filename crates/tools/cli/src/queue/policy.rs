@@ -198,7 +198,7 @@ async fn ready_jobs(name: &str, topics: &[String], admin: &Admin) -> Option<i64>
 /// The API counts in milliseconds and people in seconds, so a bare number is refused.
 fn millis(range: RangeInclusive<i64>) -> impl Fn(&str) -> Result<i64, String> + Clone {
     move |text| {
-        if semel_input::integer(text).is_ok() {
+        if semel_model::input::integer(text).is_ok() {
             return Err("give a unit, such as 500ms, 30s or 5m".to_owned());
         }
         let ms = i64::try_from(flags::millis(0..=u64::MAX)(text)?).ok().filter(|ms| range.contains(ms));
@@ -207,6 +207,6 @@ fn millis(range: RangeInclusive<i64>) -> impl Fn(&str) -> Result<i64, String> + 
 }
 
 fn bytes(text: &str) -> Result<i64, String> {
-    let bytes = semel_input::size(text).map_err(|error| error.to_string())?;
+    let bytes = semel_model::input::size(text).map_err(|error| error.to_string())?;
     bytes.try_into().map_err(|_| "the size is too large".to_owned())
 }

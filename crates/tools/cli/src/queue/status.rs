@@ -4,7 +4,7 @@ use semel_client::{
     Admin, Timestamp,
     jobs_v1::{DescribeQueuesRequest, Policy, Queue, QueueStatus},
 };
-use semel_input::escaped;
+use semel_model::input::escaped;
 use serde_json::{Value, json};
 
 use super::find;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use clap::Args;
-use semel_input::escaped;
+use semel_model::input::escaped;
 use semel_registry_client::{Change, Definition, Deleted, DiffLine, Registry, Version, diff, pretty};
 use serde_json::json;
 

@@ -40,7 +40,7 @@ impl FileArgs {
         }
         // UTF-16 with CRLF takes up to four bytes for one.
         let text =
-            io.read_with(path, |source| semel_input::read_text(source, 4 * SCHEMA_BYTES_MAX as u64))?;
+            io.read_with(path, |source| semel_model::input::read_text(source, 4 * SCHEMA_BYTES_MAX as u64))?;
         let invalid = |cause: &str| Failure::other(format!("{}: {cause}", name(path)));
         if text.trim().is_empty() {
             return Err(invalid("it is empty"));

@@ -161,7 +161,7 @@ fn what_could_mean_too_much_does_not_parse() {
 #[test]
 fn a_suggested_command_keeps_a_name_one_word() {
     for name in ["plain-1.a", "", "a b", "it's", "$(x);`y`", "*", "~"] {
-        assert_eq!(shlex::split(&semel_explain::quoted(name)).unwrap(), [name]);
-        assert_eq!(semel_explain::quoted(name) == name, name == "plain-1.a");
+        assert_eq!(shlex::split(&semel_troubleshoot::explain::quoted(name)).unwrap(), [name]);
+        assert_eq!(semel_troubleshoot::explain::quoted(name) == name, name == "plain-1.a");
     }
 }

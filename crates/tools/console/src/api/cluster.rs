@@ -112,20 +112,21 @@ pub(crate) async fn explain(
     Params(Subject { kind, name }): Params<Subject>,
 ) -> Reply {
     let cluster = &session.cluster;
-    let options = &semel_explain::Options { server: shared.server_for_commands(), ..Default::default() };
+    let options =
+        &semel_troubleshoot::explain::Options { server: shared.server_for_commands(), ..Default::default() };
     let explained = match kind {
-        Kind::Group => Box::pin(semel_explain::group(cluster, &name, options)).await,
+        Kind::Group => Box::pin(semel_troubleshoot::explain::group(cluster, &name, options)).await,
         Kind::Queue => {
-            let explanation = semel_explain::queue(cluster, &name, options).await?;
+            let explanation = semel_troubleshoot::explain::queue(cluster, &name, options).await?;
             let missing = || Failure::not_found(format!("queue {name} does not exist"));
             return Ok(Json(json!(explanation.ok_or_else(missing)?)));
         }
-        Kind::Topic => Box::pin(semel_explain::topic(cluster, &name, options)).await,
-        Kind::Txn => Box::pin(semel_explain::transaction(cluster, &name, options)).await,
+        Kind::Topic => Box::pin(semel_troubleshoot::explain::topic(cluster, &name, options)).await,
+        Kind::Txn => Box::pin(semel_troubleshoot::explain::transaction(cluster, &name, options)).await,
     };
     match explained {
         Ok(explanation) => Ok(Json(json!(explanation))),
-        Err(semel_explain::Error::Client(error)) => Err(error.into()),
+        Err(semel_troubleshoot::explain::Error::Client(error)) => Err(error.into()),
         Err(missing) => Err(Failure::not_found(missing.to_string())),
     }
 }

@@ -4,9 +4,11 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use axum::{Json, extract::State, http::StatusCode};
 use semel_client::{Cluster, Offset, PartitionIndex, Timestamp};
-use semel_dlq::{Filter, Found, Letters, Place, Progress, Replay, ReplayError, Span, Summary, Tally};
 use semel_model::causes;
 use semel_schema::frame::{KEY_HEADER, VALUE_HEADER};
+use semel_troubleshoot::dlq::{
+    Filter, Found, Letters, Place, Progress, Replay, ReplayError, Span, Summary, Tally,
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -61,12 +63,15 @@ pub(crate) async fn topics(Caller(session): Caller) -> Reply {
     let topics = cluster.admin().list_topics().await?;
     // Only a hint, and so no reason to fail or to wait.
     let inspector = cluster.inspector();
-    let both = Box::pin(async { tokio::join!(inspector.group(semel_dlq::GROUP), cluster.list_groups()) });
+    let both = Box::pin(async {
+        tokio::join!(inspector.group(semel_troubleshoot::dlq::GROUP), cluster.list_groups())
+    });
     let (legacy, groups) = tokio::time::timeout(Duration::from_secs(1), both).await.ok().unzip();
     let positions = legacy.into_iter().flatten().flatten().flat_map(|group| group.positions);
     let groups = groups.into_iter().flatten().flatten();
-    let own =
-        groups.filter_map(|group| group.group_id.strip_suffix(semel_dlq::GROUP_SUFFIX).map(str::to_owned));
+    let own = groups.filter_map(|group| {
+        group.group_id.strip_suffix(semel_troubleshoot::dlq::GROUP_SUFFIX).map(str::to_owned)
+    });
     let replayed: BTreeSet<_> = positions.map(|position| position.topic).chain(own).collect();
     let is_one = |name: &String| {
         let lower = name.to_ascii_lowercase();

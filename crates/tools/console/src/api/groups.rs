@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use axum::{Json, extract::State};
 use semel_client::{Cluster, v1};
-use semel_explain::Lag;
+use semel_troubleshoot::explain::Lag;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -88,7 +88,7 @@ pub(crate) async fn describe(
     let handle = cluster.group(&id);
     let (described, mut lags) = tokio::try_join!(
         Box::pin(handle.describe()),
-        Box::pin(semel_explain::lag(cluster, std::slice::from_ref(&group)))
+        Box::pin(semel_troubleshoot::explain::lag(cluster, std::slice::from_ref(&group)))
     )?;
     let lags = lags.pop().unwrap_or_default();
     let point = total(&lags).map(|lag| Point { time: cluster.now().get(), lag });
@@ -136,7 +136,7 @@ async fn page(
         Sort::State => groups.sort_by(|a, b| a.state.cmp(&b.state)),
         Sort::Members => groups.sort_by_key(|group| group.members),
         Sort::Lag => {
-            let lags = Box::pin(semel_explain::lag(cluster, &groups)).await?;
+            let lags = Box::pin(semel_troubleshoot::explain::lag(cluster, &groups)).await?;
             let mut all: Vec<_> = groups.iter().zip(lags).collect();
             all.sort_by_cached_key(|(_, lags)| total(lags));
             let (rows, total) = paging.select(all);
@@ -147,7 +147,7 @@ async fn page(
         }
     }
     let (groups, total) = paging.select(groups);
-    let lags = Box::pin(semel_explain::lag(cluster, &groups)).await?;
+    let lags = Box::pin(semel_troubleshoot::explain::lag(cluster, &groups)).await?;
     Ok(Json(merged(
         paging.json(groups.iter().zip(&lags).map(|(group, lags)| row(group, lags)), total),
         truncated,

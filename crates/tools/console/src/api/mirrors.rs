@@ -5,7 +5,7 @@ use semel_client::{
     mirror_v1::{Copied, Evidence, MirrorStatus, PartitionStatus, TopicStatus},
     waves_v1::PlanMoveRequest,
 };
-use semel_explain::mirror::{compared, is_writable, lag, phase_name, state, total};
+use semel_troubleshoot::explain::mirror::{compared, is_writable, lag, phase_name, state, total};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -9,8 +9,8 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use semel_client::{Cluster, Credentials};
+use semel_node::transport::http::Client;
 use semel_registry_client::Authorization;
-use semel_transport::http::Client;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

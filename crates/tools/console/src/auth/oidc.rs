@@ -11,7 +11,7 @@ use axum::{
     response::{AppendHeaders, IntoResponse as _, Redirect, Response},
 };
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use semel_transport::http::Client;
+use semel_node::transport::http::Client;
 use serde::Deserialize;
 
 use super::{Provider, login::open_session, provider::form};

@@ -71,7 +71,7 @@ impl Provider {
         let url = format!("{}/.well-known/openid-configuration", config.issuer.trim_end_matches('/'));
         let discovery = endpoint(&url, config)?;
         discovery.check_roots().map_err(|error| format!("cannot verify the identity provider: {error}"))?;
-        let text = |file| semel_input::read_text(file, 1 << 20);
+        let text = |file| semel_model::input::read_text(file, 1 << 20);
         let read = |file: &std::path::PathBuf| match std::fs::File::open(file).and_then(text) {
             Ok(secret) if secret.trim().is_empty() => Err(format!("{} is empty", file.display())),
             Ok(secret) => Ok(secret.trim().to_owned()),

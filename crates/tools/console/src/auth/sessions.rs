@@ -3,10 +3,9 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use semel_budget::Principal;
 use semel_client::Cluster;
+use semel_runtime::budget::Principal;
 use sha2::{Digest as _, Sha256};
-
 use tokio_util::sync::CancellationToken;
 
 use super::provider::LogoutUrl;

@@ -28,7 +28,7 @@ impl FromStr for Position {
     type Err = Failure;
 
     fn from_str(text: &str) -> Result<Self> {
-        let number = |text: &str| semel_input::integer(text).ok().filter(|number| *number >= 0);
+        let number = |text: &str| semel_model::input::integer(text).ok().filter(|number| *number >= 0);
         let position = match text.trim() {
             "earliest" => Some(Self::Earliest),
             "latest" => Some(Self::Latest),

@@ -2,9 +2,9 @@
 
 use std::{collections::VecDeque, ops::Range, sync::LazyLock};
 
-use semel_budget::Budget;
 use semel_client::{Cluster, Isolation, Offset, PartitionIndex, ReadOptions, Reader};
 use semel_record::Outcome;
+use semel_runtime::budget::Budget;
 
 use super::{
     outcomes::{self, LookAhead, MarkedBatch},

@@ -33,7 +33,7 @@ const HEADER_OVERHEAD: usize = 32;
 #[derive(Clone, Debug)]
 pub(super) struct Selector {
     /// Who wants them.
-    pub(super) principal: semel_budget::Principal,
+    pub(super) principal: semel_runtime::budget::Principal,
     pub(super) filter: Arc<Filter>,
     /// Of a key, of a value, and of all headers together.
     bytes_max: usize,

@@ -8,8 +8,8 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use bytes::Bytes;
-use semel_budget::{Permit, Share};
-use semel_transport::http::charged;
+use semel_node::transport::http::charged;
+use semel_runtime::budget::{Permit, Share};
 use serde::Serialize;
 use serde_json::json;
 use tokio::sync::mpsc;

@@ -158,9 +158,9 @@ impl From<Error> for Failure {
 }
 
 fn read_secret(path: &Path) -> Result<String> {
-    let text = off_worker_if(true, || semel_input::read_text(File::open(path)?, SECRET_BYTES_MAX))
+    let text = off_worker_if(true, || semel_model::input::read_text(File::open(path)?, SECRET_BYTES_MAX))
         .map_err(|error| Failure::unavailable(format!("cannot read {}: {error}", path.display())))?;
-    match semel_input::password(&text) {
+    match semel_model::input::password(&text) {
         "" => Err(Failure::unavailable(format!("{} is empty", path.display()))),
         secret => Ok(secret.to_owned()),
     }

@@ -11,8 +11,10 @@ use axum::{
     http::{StatusCode, request::Parts},
 };
 use parking_lot::Mutex;
-use semel_budget::{Budget, Permit};
-use semel_runtime::off_worker_if;
+use semel_runtime::{
+    budget::{Budget, Permit},
+    off_worker_if,
+};
 use semel_schema::{
     Schema, SchemaType,
     frame::{Frame, SchemaId},

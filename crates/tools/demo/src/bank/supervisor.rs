@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use semel_client::{Cluster, TransactionalConfig, v1};
 use semel_console::{Config, Console, DEFAULT_PORT, Logins, Upstream};
 use semel_env::{Entropy as _, RealEntropy};
-use semel_signals::{ProgramKind, StopSignal, stop_requested};
+use semel_runtime::signals::{ProgramKind, StopSignal, stop_requested};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -33,7 +33,7 @@ pub(crate) async fn run(
     tls: Option<&semel_client::TlsSettings>,
     json: bool,
 ) -> anyhow::Result<ExitCode> {
-    semel_signals::install(ProgramKind::Foreground)?;
+    semel_runtime::signals::install(ProgramKind::Foreground)?;
     let (data, is_ours) = folder(arguments.data.as_deref())?;
     let database = arguments.database.clone().unwrap_or_else(|| ledger::sqlite_in(&data));
     // In a cluster that others use too, each run is a bank of its own.

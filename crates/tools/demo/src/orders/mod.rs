@@ -18,7 +18,7 @@ use anyhow::Context as _;
 use clap::Args;
 use semel_client::{TlsSettings, v1};
 use semel_env::{Entropy as _, RealEntropy};
-use semel_signals::{ProgramKind, stop_requested};
+use semel_runtime::signals::{ProgramKind, stop_requested};
 
 use self::customer::{Counts, Customer};
 pub(crate) use self::service::serve;
@@ -80,7 +80,7 @@ pub(crate) async fn run(
 ) -> anyhow::Result<ExitCode> {
     let &Arguments { orders, kills, .. } = arguments;
     anyhow::ensure!(kills < orders, "--kills {kills} must be less than --orders {orders}");
-    semel_signals::install(ProgramKind::Foreground)?;
+    semel_runtime::signals::install(ProgramKind::Foreground)?;
     let stop = stop_requested(None);
     let data = std::env::temp_dir().join(format!("semel-orders-{}", RealEntropy.uuid()));
     let Nodes { mut processes, server, ports: _ports } = match &arguments.cluster {

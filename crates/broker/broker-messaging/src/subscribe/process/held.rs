@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
-use semel_budget::{Permit, Share};
 use semel_client_core::dead_letter;
 use semel_messaging::queue::Payload;
 use semel_proto::v1;
 use semel_record::RecordHeader;
+use semel_runtime::budget::{Permit, Share};
 
 use crate::admission::Memory;
 

@@ -7,7 +7,6 @@ use std::{sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
 use prost::Message as _;
-use semel_budget::Share;
 use semel_client_core::{dead_letter, producer::murmur2};
 use semel_env::{Clock as _, Entropy as _, RealEntropy};
 use semel_messaging::{
@@ -19,6 +18,7 @@ use semel_proto::{
     queue_v1::{Delivery, DeliveryAck, ProcessRequest, ProcessResponse, Rejection},
     v1::{self, Error, ErrorCode},
 };
+use semel_runtime::budget::Share;
 use tokio::time::Instant;
 use tonic::Code;
 

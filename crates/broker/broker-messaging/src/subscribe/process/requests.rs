@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use semel_acl::{Operation, Resource};
 use semel_messaging::queue::{Config, DELAY_MAX, WAIT_MAX};
+use semel_metadata::acl::{Operation, Resource};
 use semel_proto::{
     queue_v1::{ProcessRequest, QueueSubscription},
     v1::{self, Error},

@@ -5,7 +5,6 @@ use std::{
     time::Duration,
 };
 
-use semel_kafka_client::{FetchOptions, Position, Target};
 use semel_kafka_wire::{ErrorCode, messages::DescribeLogDirsRequest};
 use semel_mirror::catalog::findings::{
     Findings,
@@ -13,7 +12,10 @@ use semel_mirror::catalog::findings::{
 };
 
 use super::{Check, LACKS_READ, refused};
-use crate::catalog::{SOURCE_REQUESTS_MAX, coordinators::unless, together};
+use crate::{
+    catalog::{SOURCE_REQUESTS_MAX, coordinators::unless, together},
+    kafka_client::{FetchOptions, Position, Target},
+};
 
 /// For each of the source's brokers.
 const SAMPLED_PARTITIONS_MAX: usize = 256;
@@ -54,7 +56,7 @@ impl Check<'_> {
         &self,
         leader: i32,
         targets: Vec<Target>,
-    ) -> Result<Findings, semel_kafka_client::Error> {
+    ) -> Result<Findings, crate::kafka_client::Error> {
         let mut connection = self.cluster.connect(leader).await?;
         let starts = connection.list_offsets(&targets, Position::Earliest).await?;
         let ends = connection.list_offsets(&targets, Position::HighWatermark).await?;

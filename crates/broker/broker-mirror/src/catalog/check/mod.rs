@@ -7,7 +7,6 @@ mod security;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::{FutureExt as _, future::join_all};
-use semel_kafka_client::{Cluster, Metadata};
 use semel_kafka_wire::{ApiKey, ErrorCode};
 use semel_metadata::{
     ClusterImage, Configs,
@@ -29,7 +28,10 @@ use super::{
     metadata_of, newest,
     topics::{BROKER, TOPIC, describe, described, is_of_other_wave, replication_factor, topic_defaults},
 };
-use crate::node::Node;
+use crate::{
+    kafka_client::{Cluster, Metadata},
+    node::Node,
+};
 
 /// Other products have no Kafka version, so a source is judged by the requests that it supports.
 const REQUIRED: [(ApiKey, i16); 7] = [

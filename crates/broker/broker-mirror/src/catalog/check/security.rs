@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use semel_acl::{Operation, ResourceType, USER};
-use semel_kafka_client::To;
 use semel_kafka_wire::{
     ApiKey,
     messages::{DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest, MetadataRequest},
 };
+use semel_metadata::acl::{Operation, ResourceType, USER};
 use semel_mirror::catalog::{
     acls::{covered, is_fence},
     findings::{
@@ -17,7 +16,10 @@ use semel_mirror::catalog::{
 };
 
 use super::{Check, LACKS_READ, refused};
-use crate::catalog::{acls, ask, coordinators::unless};
+use crate::{
+    catalog::{acls, ask, coordinators::unless},
+    kafka_client::To,
+};
 
 impl Check<'_> {
     pub(super) async fn rights(&self) -> Result<Findings, String> {

@@ -3,12 +3,11 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use semel_acl::{Operation, Resource};
 use semel_broker_replicas::Failure;
-use semel_budget::Budget;
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{
     ClusterImage, Topic,
+    acl::{Operation, Resource},
     config::{
         Effective,
         broker::ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE as AUTO_CREATE,
@@ -22,12 +21,13 @@ use semel_metadata::{
     },
 };
 use semel_model::{PartitionIndex, TopicName};
+use semel_node::transport::grpc::{Channel, ChannelConfig, channel};
+use semel_partition::share::LetterFormat;
 use semel_proto::{
     internal::v1::CreateTopicsRequest,
     v1::{self, log_service_client::LogServiceClient, produce_request::Payload},
 };
-use semel_share::LetterFormat;
-use semel_transport::grpc::{Channel, ChannelConfig, channel};
+use semel_runtime::budget::Budget;
 
 use super::{DeadLetters, Shared};
 use crate::context::RequestContext;

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use parking_lot::Mutex;
-use semel_metrics::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry};
+use semel_runtime::metrics::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry};
 
 pub(super) struct Metrics {
     written: IntCounterVec,

@@ -11,16 +11,15 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use semel_broker_health::{HealthCheck, LetterFailure};
-use semel_broker_membership::Membership;
-use semel_broker_replicas::{Failure, Isolation, ReadSpec, TieredLog, storage_failure};
-use semel_budget::Budget;
+use semel_broker_replicas::{
+    Failure, Isolation, ReadSpec, TieredLog, membership::Membership, storage_failure,
+};
 use semel_env::Clock;
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::config::dead_letters::topic_of;
-use semel_metrics::Registry;
 use semel_model::{Backoff, Offset, Timestamp};
-use semel_share::{Due, LetterBatch, LetterFormat, LogRange, Source};
+use semel_partition::share::{Due, LetterBatch, LetterFormat, LogRange, Source};
+use semel_runtime::{budget::Budget, metrics::Registry};
 use tokio::sync::Notify;
 
 use self::{
@@ -28,7 +27,11 @@ use self::{
     metrics::{GroupMetrics, Metrics},
 };
 use super::Shared;
-use crate::{access::Access, admin::Admin};
+use crate::{
+    access::Access,
+    admin::Admin,
+    health::{HealthCheck, LetterFailure},
+};
 
 /// Of the source's log, for one batch of letters; a first batch that is larger is read whole.
 const READ_BYTES: u32 = 1 << 20;

@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use semel_budget::Principal;
 use semel_kafka_wire::{KString, messages::describe_share_group_offsets as describe};
 use semel_metadata::{ClusterImage, CoordinatorKind, Topic, config::dead_letters::topic_of};
 use semel_model::{LeaderEpoch, PartitionIndex, TopicPartition};
+use semel_runtime::budget::Principal;
 
 use crate::{context::RequestContext, shares::Shares};
 

@@ -5,25 +5,24 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
-use semel_broker_membership::Membership;
-use semel_controller_client::ControllerClient;
 use semel_env::{RealClock, RealDisk, RealEntropy};
 use semel_kafka_wire::ErrorCode;
 use semel_log::{DirectoryId, Identity, LogDir};
 use semel_metadata::{ClusterImage, IncarnationId, PartitionState, Record, RegisterBroker};
-use semel_metrics::Registry;
 use semel_model::{
     BrokerEpoch, BrokerId, LeaderEpoch, MetadataIndex, Offset, PartitionEpoch, PartitionIndex, Timestamp,
     TopicId, TopicName, TopicPartition,
 };
+use semel_node::controller_client::ControllerClient;
 use semel_partition::{Acks, Isolation, OfflineReport};
 use semel_record::BatchBuilder;
+use semel_runtime::metrics::Registry;
 use tokio::time::{Duration, Instant};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 
 use crate::{
     Append, Failure, Partition, PartitionMetrics, Partitions, Parts, ReadSpec, ReplicaFetchers,
-    flusher::Flush as _,
+    flusher::Flush as _, membership::Membership,
 };
 
 const ME: BrokerId = BrokerId(1);

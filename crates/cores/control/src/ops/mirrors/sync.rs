@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use semel_acl::Acl;
 use semel_metadata::{
     Configs, Record,
+    acl::Acl,
     config::topic::CLEANUP_POLICY,
     mirror::{MirroredTopic, SourceTopic},
 };

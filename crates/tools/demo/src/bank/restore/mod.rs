@@ -21,7 +21,7 @@ use anyhow::Context as _;
 use clap::Args;
 use semel_client::TlsSettings;
 use semel_env::{Entropy as _, RealEntropy};
-use semel_signals::{ProgramKind, stop_requested};
+use semel_runtime::signals::{ProgramKind, stop_requested};
 
 use self::{backups::Backups, site::Site};
 use super::supervisor::folder;
@@ -68,7 +68,7 @@ pub(crate) async fn run(
     tls: Option<&TlsSettings>,
     json: bool,
 ) -> anyhow::Result<ExitCode> {
-    semel_signals::install(ProgramKind::Foreground)?;
+    semel_runtime::signals::install(ProgramKind::Foreground)?;
     let stop = stop_requested(None);
     let (data, is_ours) = folder(arguments.data.as_deref())?;
     progress!("data in {}", data.display());

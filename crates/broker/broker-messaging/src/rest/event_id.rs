@@ -1,0 +1,82 @@
+//! The id of a server-sent event, from which a stream resumes.
+//!
+//! ```text
+//! 41                               one partition: the last offset that was read
+//! 3q2-7wAAQACAAAAAAAAAAQ.42.0.17   a whole topic: its id, and the next offset of each partition
+//! ```
+
+use std::fmt;
+
+use hyper::HeaderMap;
+use semel_model::TopicId;
+
+use crate::rest::{
+    parameters::{Parameters, single_header},
+    problem::Problem,
+};
+
+/// With more, an id could exceed the 8 KiB that proxies commonly allow for a header.
+pub(crate) const PARTITIONS_MAX: usize = 256;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct EventId {
+    /// `None` in the form for one partition.
+    pub(crate) topic: Option<TopicId>,
+    /// Not empty.
+    pub(crate) next_offsets: Vec<i64>,
+}
+
+impl EventId {
+    /// Where a request resumes. The header comes first: `EventSource` adds it to the URL that it was opened with.
+    pub(crate) fn of_request(headers: &HeaderMap, parameters: &Parameters) -> Result<Option<Self>, Problem> {
+        let header = single_header(headers, "Last-Event-ID")?;
+        let Some(text) =
+            [header, parameters.text("last_event_id")?].into_iter().flatten().find(|id| !id.is_empty())
+        else {
+            return Ok(None);
+        };
+        Self::parse(text)
+            .map(Some)
+            .ok_or_else(|| Problem::invalid("Last-Event-ID must be the id of an event"))
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let (topic, next_offsets) = match text.split_once('.') {
+            None => (None, vec![text.parse::<i64>().ok()?.checked_add(1)?]),
+            Some((topic, offsets)) => (
+                Some(TopicId::parse(topic)?),
+                offsets.split('.').map(|one| one.parse().ok()).collect::<Option<_>>()?,
+            ),
+        };
+        let is_valid = next_offsets.len() <= PARTITIONS_MAX && next_offsets.iter().all(|offset| *offset >= 0);
+        is_valid.then_some(Self { topic, next_offsets })
+    }
+}
+
+impl fmt::Display for EventId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Some(topic) = self.topic else { return write!(f, "{}", self.next_offsets[0] - 1) };
+        write!(f, "{topic}")?;
+        self.next_offsets.iter().try_for_each(|offset| write!(f, ".{offset}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TOPIC: &str = "3q2-7wAAQACAAAAAAAAAAQ";
+
+    #[test]
+    fn an_id_is_read_as_it_was_written_and_fits_a_header() {
+        let longest = TOPIC.to_owned() + &format!(".{}", i64::MAX).repeat(PARTITIONS_MAX);
+        assert!(longest.len() < 6 << 10);
+        for text in ["-1", "41", &format!("{TOPIC}.42.0.17"), &longest] {
+            assert_eq!(EventId::parse(text).unwrap().to_string(), text);
+        }
+        let malformed = [format!("{TOPIC}."), format!("{TOPIC}.1.-1"), longest + ".0", i64::MAX.to_string()];
+        for text in ["-2", "x", "1.2", TOPIC].into_iter().chain(malformed.iter().map(String::as_str)) {
+            assert_eq!(EventId::parse(text), None, "{text}");
+        }
+    }
+}
