@@ -103,7 +103,8 @@ impl Caller<'_> {
         let settings = self.tls_dir.map(|dir| semel_tls::Settings { dir: dir.to_owned(), server_name: None });
         let tls = settings.as_ref().map(semel_tls::Tls::load_client).transpose()?;
         let secrets = self.secret.map(|secret| Secrets::parse(secret.as_bytes())).transpose()?;
-        let proof = secrets.map(|secrets| secrets.proof(Timestamp(clock::unix_ms())));
+        let proof = secrets
+            .map(|secrets| secrets.prove(semel_sasl::node::Purpose::Node, Timestamp(clock::unix_ms())));
         let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{server}"))?.timeout(LIMIT);
         tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
             let channel = semel_tls::channel(&endpoint, tls.as_ref());

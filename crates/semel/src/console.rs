@@ -4,26 +4,24 @@ use std::{io::Write as _, time::Duration};
 
 use anyhow::Context as _;
 use semel_console::{Arguments, Console, Upstream};
-use semel_runtime::shutdown;
+use semel_runtime::{shutdown, telemetry};
 
-pub(crate) fn run(
-    arguments: Arguments,
-    global: semel_cli::Global,
-    options: &semel_cli::Options,
-) -> anyhow::Result<()> {
+pub(crate) fn run(arguments: Arguments, global: semel_cli::Global) -> anyhow::Result<()> {
     anyhow::ensure!(
-        !options.has_login_flag(),
+        !global.has_login_flag(),
         "login flags do not apply to the console: users log in from the browser"
     );
-    for (id, flag) in [("timeout", "--timeout"), ("connect_wait", "--connect-wait"), ("output", "--output")] {
-        anyhow::ensure!(!options.is_given(id), "{flag} does not apply to the console");
+    let given = global.given;
+    for (is_given, flag) in
+        [(given.timeout, "--timeout"), (given.connect_wait, "--connect-wait"), (given.output, "--output")]
+    {
+        anyhow::ensure!(!is_given, "{flag} does not apply to the console");
     }
-    let (servers, tls) = semel_cli::endpoints(global, options).map_err(anyhow::Error::from_boxed)?;
+    let (servers, tls) = semel_cli::endpoints(global).map_err(anyhow::Error::from_boxed)?;
     let runtime = semel_runtime::build(None, "semel-console").context("cannot start the runtime")?;
     runtime
         .block_on(async {
-            let telemetry =
-                semel_runtime::telemetry::init(&semel_runtime::telemetry::TelemetryConfig::default())?;
+            let telemetry = telemetry::init(&Default::default(), &Default::default())?;
             let stop = shutdown::on_signal()?;
             let console = arguments.bind(Upstream { servers, tls, is_single_node: false }).await?;
             announce(&console);

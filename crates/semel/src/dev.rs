@@ -56,7 +56,7 @@ pub(crate) fn run(arguments: &Arguments, certificates: Option<&tls::Settings>) -
         if own_secret.is_none_or(|path| path.exists()) {
             report.warn(identity()?.warnings());
         }
-        report.warn(semel_runtime::telemetry::check_as(&node.telemetry, &node.program())?);
+        report.warn(semel_runtime::telemetry::check(&node.telemetry, &node.program())?);
         report.print(Role::Broker, &node.settings)?;
         return check(&node);
     }
@@ -77,7 +77,7 @@ pub(crate) fn run(arguments: &Arguments, certificates: Option<&tls::Settings>) -
     let runtime = semel_runtime::build(None, "semel").context("cannot start the runtime")?;
     let telemetry = {
         let _entered = runtime.enter();
-        semel_runtime::telemetry::init_as(&node.telemetry, &node.program())?
+        semel_runtime::telemetry::init(&node.telemetry, &node.program())?
     };
     report.log_warnings();
     let served = runtime.block_on(serve(&node, arguments, &telemetry));
@@ -134,13 +134,14 @@ async fn serve(
     broker.validate()?;
     let controller = Controller::start(
         controller_config(node, grpc_address),
+        &Default::default(),
         Environment::real(registry.clone(), health.clone()),
     )?;
     let coordinators =
         Coordinators::start(Coordinators::configs(node, grpc_address, &advertised)?, &registry, &health)?;
     let door = FrontDoor::with_limits(semel_broker::Limits::of(&broker));
     let server = grpc::Server::new(grpc::ServerConfig::of_node(&node.settings), &registry, &health);
-    let server = coordinators.add_to(door.add_to(controller.serve_on(server)));
+    let server = coordinators.add_to(door.add_to(controller.add_to(server)));
     let grpc = tokio::spawn(critical::server(
         "gRPC server",
         &stop_servers,

@@ -7,7 +7,7 @@ mod man;
 
 use std::{io::Write as _, process::ExitCode};
 
-use clap::{CommandFactory as _, Parser, Subcommand};
+use clap::{Parser, Subcommand};
 use semel_runtime::signals::ProgramKind;
 
 /// The system takes a block of this size back when it is freed. mimalloc keeps it for a while, so that batches which decompress to
@@ -38,7 +38,12 @@ enum Command {
     Demo(semel_demo::Demonstration),
     /// Import the log directories of a stopped Apache Kafka cluster, or rebuild metadata from Semel's logs after losing all
     /// controllers
-    Import(semel_offline::import::Arguments),
+    Import {
+        #[command(flatten)]
+        arguments: semel_offline::import::Arguments,
+        #[command(flatten)]
+        yes: semel_cli::Yes,
+    },
     /// List, verify and restore the backups in an object store
     #[command(subcommand)]
     Backup(semel_offline::restore::Command),
@@ -46,7 +51,7 @@ enum Command {
     #[command(subcommand)]
     Log(LogCommand),
     #[command(flatten)]
-    Client(semel_cli::AnyCommand),
+    Client(semel_cli::Command),
     /// Write the man pages of Semel's programs into a directory
     Man(man::Arguments),
 }
@@ -72,58 +77,62 @@ enum DevCommand {
 }
 
 /// Help and errors always come from the full declaration.
-fn parse() -> Result<(Cli, semel_cli::Options), clap::Error> {
+fn parse() -> Result<(Cli, semel_cli::Invocation), clap::Error> {
     if std::env::args_os().nth(1).is_some_and(|word| word == "dev")
-        && let Ok((DevCli { global, command: DevCommand::Dev(arguments) }, options)) =
+        && let Ok((DevCli { global, command: DevCommand::Dev(arguments) }, invocation)) =
             semel_cli::parse(std::env::args_os())
     {
-        return Ok((Cli { global, command: Command::Dev(arguments) }, options));
+        return Ok((Cli { global, command: Command::Dev(arguments) }, invocation));
     }
     semel_cli::parse(std::env::args_os())
 }
 
 fn main() -> ExitCode {
-    let (Cli { global, command }, options) = parse().unwrap_or_else(|error| error.exit());
-    run(command, global, options).unwrap_or_else(|error| {
+    let (Cli { global, command }, invocation) = parse().unwrap_or_else(|error| error.exit());
+    run(command, global, invocation).unwrap_or_else(|error| {
         let _ = writeln!(std::io::stderr(), "semel: {error:#}");
         ExitCode::FAILURE
     })
 }
 
-fn run(command: Command, global: semel_cli::Global, options: semel_cli::Options) -> anyhow::Result<ExitCode> {
+fn run(
+    command: Command,
+    global: semel_cli::Global,
+    invocation: semel_cli::Invocation,
+) -> anyhow::Result<ExitCode> {
     semel_runtime::signals::install(match command {
         Command::Dev(_) | Command::Console(_) => ProgramKind::daemon_unless_interactive(),
         _ => ProgramKind::Foreground,
     })?;
     match command {
-        Command::Client(command) => client(command, global, options),
-        Command::Console(arguments) => console::run(arguments, global, &options).map(|()| ExitCode::SUCCESS),
-        Command::Backup(command) if command.needs_cluster() => backup(&command, global, &options),
+        Command::Client(command) => client(command, global, invocation),
+        Command::Console(arguments) => console::run(arguments, global).map(|()| ExitCode::SUCCESS),
+        Command::Backup(command) if command.needs_cluster() => backup(&command, global),
         // A profile says how to reach a cluster, and must never change a node that is started here.
-        _ if options.is_given("profile") || options.is_given("connect_wait") => Err(anyhow::anyhow!(
+        _ if global.given.profile || global.given.connect_wait => Err(anyhow::anyhow!(
             "--profile and --connect-wait apply only to commands that connect to a cluster"
         )),
-        _ if options.has_login_flag() => {
+        _ if global.has_login_flag() => {
             Err(anyhow::anyhow!("login flags apply only to commands that connect to a cluster"))
         }
         Command::Dev(arguments) => dev::run(&arguments, global.tls().as_ref()).map(|()| ExitCode::SUCCESS),
         Command::Demo(command) => demo(command, &global),
-        Command::Import(arguments) => import(&arguments, &global, &options),
-        Command::Backup(command) => backup(&command, global, &options),
+        Command::Import { arguments, yes } => import(&arguments, &global, yes),
+        Command::Backup(command) => backup(&command, global),
         Command::Log(LogCommand::Read(arguments)) => read_log(&arguments, &global),
         Command::Man(arguments) => {
-            man::write(&arguments, semel_cli::refine(Cli::command())).map(|()| ExitCode::SUCCESS)
+            man::write(&arguments, invocation.declaration()).map(|()| ExitCode::SUCCESS)
         }
     }
 }
 
 fn client(
-    command: semel_cli::AnyCommand,
+    command: semel_cli::Command,
     global: semel_cli::Global,
-    options: semel_cli::Options,
+    invocation: semel_cli::Invocation,
 ) -> anyhow::Result<ExitCode> {
     let runtime = semel_runtime::build(None, "semel")?;
-    let code = runtime.block_on(semel_cli::run_any(command, global, options));
+    let code = runtime.block_on(semel_cli::run(command, global, invocation));
     // A reader of standard input can't be interrupted; the process must not wait for it.
     runtime.shutdown_background();
     Ok(code)
@@ -132,11 +141,11 @@ fn client(
 fn import(
     arguments: &semel_offline::import::Arguments,
     global: &semel_cli::Global,
-    options: &semel_cli::Options,
+    yes: semel_cli::Yes,
 ) -> anyhow::Result<ExitCode> {
-    if options.is_given("in_place") && !options.is_given("dry_run") {
+    if arguments.converts_in_place() {
         let action = "convert the log directories in place, after which Kafka no longer runs on them";
-        semel_cli::confirm(action, options).map_err(anyhow::Error::from_boxed)?;
+        semel_cli::ask(action, yes).map_err(anyhow::Error::from_boxed)?;
     }
     // A reader that has gone is no reason to stop half way.
     let mut print = |text: &str| drop(std::io::stdout().write_all(text.as_bytes()));
@@ -144,17 +153,11 @@ fn import(
         .map(|()| ExitCode::SUCCESS)
 }
 
-fn backup(
-    command: &semel_offline::restore::Command,
-    global: semel_cli::Global,
-    options: &semel_cli::Options,
-) -> anyhow::Result<ExitCode> {
+fn backup(command: &semel_offline::restore::Command, global: semel_cli::Global) -> anyhow::Result<ExitCode> {
     let json = global.output == semel_cli::Output::Json;
     let runtime = command.needs_cluster().then(|| semel_runtime::build(None, "semel")).transpose()?;
     let cluster = runtime.as_ref().map(|runtime| {
-        runtime
-            .block_on(semel_cli::connect(global, options))
-            .map(|cluster| (runtime.handle().clone(), cluster))
+        runtime.block_on(semel_cli::connect(global)).map(|cluster| (runtime.handle().clone(), cluster))
     });
     let terminal = semel_offline::restore::Terminal {
         json,
@@ -195,7 +198,7 @@ fn demo(command: semel_demo::Demonstration, global: &semel_cli::Global) -> anyho
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory as _;
+    use clap::{CommandFactory as _, Subcommand as _};
 
     #[test]
     fn the_command_line_is_consistent() {
@@ -205,9 +208,11 @@ mod tests {
     /// The library tests the examples of its own commands.
     #[test]
     fn the_commands_of_the_binary_have_examples_that_parse() {
-        let (library, root) = (semel_cli::command(), semel_cli::refine(super::Cli::command()));
-        let mut commands: Vec<_> =
-            root.get_subcommands().filter(|one| library.find_subcommand(one.get_name()).is_none()).collect();
+        let root = semel_cli::refine(super::Cli::command());
+        let mut commands: Vec<_> = root
+            .get_subcommands()
+            .filter(|one| !semel_cli::Command::has_subcommand(one.get_name()))
+            .collect();
         while let Some(command) = commands.pop() {
             commands.extend(command.get_subcommands().filter(|inner| !inner.is_hide_set()));
             if !command.has_subcommands() {

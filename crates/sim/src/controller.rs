@@ -118,7 +118,7 @@ impl Controller {
         };
         let (disk, dir) = (self.disk.clone(), Path::new("/"));
         let store = match disk.file_len(&dir.join(semel_raft_store::FILE_NAME)) {
-            Ok(_) => RaftStore::open(disk, dir),
+            Ok(_) => RaftStore::open(disk, dir, false),
             Err(_) => RaftStore::create(disk, dir, BTreeMap::<Key, Bytes>::new()),
         };
         let store = match store {
@@ -166,7 +166,7 @@ impl Controller {
         let dir = Path::new("/");
         let restore = || -> Result<(), Box<dyn std::error::Error>> {
             self.disk.write_atomic(&dir.join(semel_raft_store::FILE_NAME), &bytes)?;
-            let recovery = Recovery::read(RaftStore::open(self.disk.clone(), dir)?, &self.arena)?;
+            let recovery = Recovery::read(RaftStore::open(self.disk.clone(), dir, false)?, &self.arena)?;
             Ok(recovery.commit(&self.arena, id(self.me), "")?)
         };
         if let Err(error) = restore() {

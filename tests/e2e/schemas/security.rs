@@ -50,7 +50,8 @@ fn users_act_under_their_own_acls() -> Result<()> {
         }
     }
 
-    let proof = semel_sasl::node::Secrets::parse(&fs::read(&secret)?)?.proof(Timestamp(-clock::unix_ms()));
+    let proof = semel_sasl::node::Secrets::parse(&fs::read(&secret)?)?
+        .prove(semel_sasl::node::Purpose::Node, Timestamp(-clock::unix_ms()));
     let broker = nobody.with_header("semel-schema-reader", &proof);
     assert_eq!(
         [status(&broker, "/schemas/ids/1")?, status(&broker, "DELETE /subjects/open-value")?],

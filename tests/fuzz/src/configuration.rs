@@ -15,7 +15,7 @@ mod config;
 #[allow(dead_code)]
 #[path = "../../../crates/chassis/runtime/src/telemetry/directives.rs"]
 mod directives;
-#[allow(dead_code)]
+#[allow(dead_code, unreachable_pub)]
 #[path = "../../../crates/tools/cli/src/flags.rs"]
 mod flags;
 #[allow(dead_code)]

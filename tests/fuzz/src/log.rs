@@ -116,7 +116,7 @@ pub fn log_files(data: &[u8]) {
     }
     if options.has(5) {
         let middle = Offset(log.log_start_offset().get().midpoint(log.log_end_offset().get()));
-        let _ = log.truncate_to(middle, NOW);
+        let _ = log.truncate(middle, semel_log::TruncateOptions::default(), NOW);
         let _ = log.delete_before(middle, log.log_end_offset());
         let _ = log.enforce_retention(NOW, log.log_end_offset(), &Vec::new);
     }
@@ -211,7 +211,13 @@ pub(crate) fn write(disk: &SimDisk, path: &Path, bytes: &[u8]) {
 }
 
 fn open(disk: &SimDisk, options: Options, known: Known) -> Option<Log> {
-    let opened = PartitionLog::open(disk.clone(), PathBuf::from(DIR), options.config(), known, NOW);
+    let opened = PartitionLog::open(
+        disk.clone(),
+        PathBuf::from(DIR),
+        options.config(),
+        semel_log::OpenOptions { known, is_start_exact: false },
+        NOW,
+    );
     match opened {
         Ok((log, _)) => {
             assert!(log.log_start_offset() <= log.log_end_offset());
@@ -312,7 +318,7 @@ fn append(log: &mut Log) {
     for count in [1, 3, 40] {
         let (base_offset, epoch) = (log.log_end_offset(), log.latest_epoch().max(LeaderEpoch(0)));
         let batch = keyed(NOW, count);
-        let Ok(appended) = log.append(&batch, base_offset, epoch, NOW, &producers) else { return };
+        let Ok(appended) = log.append(&batch, None, base_offset, epoch, NOW, &producers) else { return };
         assert_eq!(appended.base_offset, base_offset);
         let slice = log.read(base_offset, 1 << 20, log.log_end_offset(), true).expect("it was just written");
         let bytes = slice.read().expect("a slice lies in its file");
@@ -475,7 +481,7 @@ fn fill(log: &mut Log) {
 /// The offset of the batch's last record.
 pub(crate) fn add(log: &mut Log, batch: &Batch, leader_epoch: i32) -> Offset {
     let end = log.log_end_offset();
-    let appended = log.append(batch, end, LeaderEpoch(leader_epoch), NOW, &producers);
+    let appended = log.append(batch, None, end, LeaderEpoch(leader_epoch), NOW, &producers);
     appended.expect("the disk has no faults").log_end_offset.plus(-1)
 }
 

@@ -56,7 +56,7 @@ fn partition(data: &[u8]) -> Option<()> {
     let _ = log.copy_state();
     read_all(&log, log.log_start_offset(), 300, Some(Offset(i64::MIN)));
     if let Ok(Some(scrub)) = log.scrub(Offset::ZERO) {
-        let _ = scrub.run(&mut || true);
+        let _ = scrub.run(&mut |_| true);
     }
     let keys = open_keys(&mut log)?;
     let _ = keys.scrub(&mut |_| true);
@@ -173,7 +173,14 @@ fn open_dir(disk: &SimDisk) -> Option<(LogDir<SimDisk>, Opened)> {
 fn open_log(disk: &SimDisk) -> Option<Log> {
     let config = Config { segment_bytes: 200, decompressed_bytes_max: 1 << 20, ..Config::default() };
     let known = Known { recovery_point: None, log_start_offset: Offset::ZERO, clean: false };
-    let (mut log, _) = PartitionLog::open(disk.clone(), DIR.into(), config, known, NOW).ok()?;
+    let (mut log, _) = PartitionLog::open(
+        disk.clone(),
+        DIR.into(),
+        config,
+        semel_log::OpenOptions { known, is_start_exact: false },
+        NOW,
+    )
+    .ok()?;
     log.enable_seals();
     Some(log)
 }

@@ -54,7 +54,7 @@ pub fn record_batch(data: &[u8]) {
         decode,
     };
     let bytes = Bytes::from(bytes);
-    match validate_produced(bytes.clone(), &limits) {
+    match validate_produced(bytes.clone(), &limits, semel_record::Compressed::Trusted) {
         Ok(batch) => {
             assert_eq!(batch.size_in_bytes(), bytes.len());
             assert!(batch.size_in_bytes() <= limits.message_bytes_max);

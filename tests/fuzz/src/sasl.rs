@@ -71,9 +71,11 @@ pub fn jwt(bytes: &[u8]) {
     let token = [(); 3].map(|()| BASE64.encode(lines.next().unwrap_or_default())).join(".");
     // Who chooses the key can sign, so only a token without any is judged.
     let keys = KeySet::parse(lines.next().unwrap_or_default()).ok();
-    let _ = validator.verify(&token, keys.as_ref(), Timestamp(0));
+    let _ = validator.validate(&semel_sasl::jwt::ClaimRules::default(), &token, keys.as_ref(), Timestamp(0));
     for token in [token.as_str(), &String::from_utf8_lossy(bytes)] {
-        assert!(validator.verify(token, None, Timestamp(0)).is_err());
+        assert!(
+            validator.validate(&semel_sasl::jwt::ClaimRules::default(), token, None, Timestamp(0)).is_err()
+        );
     }
 }
 

@@ -113,10 +113,10 @@ fn raft_log(data: &[u8]) -> Option<()> {
         let keys = [Key::HardState, Key::ConfState, Key::Truncated, Key::Snapshot, Key::Unadmitted];
         (keys.map(|key| store.get(key).ok()), store.entries(0..u64::MAX, u64::MAX).ok())
     };
-    let before = contents(RaftStore::open(disk.clone(), dir).ok()?);
+    let before = contents(RaftStore::open(disk.clone(), dir, false).ok()?);
     disk.crash_losing_all();
     assert_eq!(
-        contents(RaftStore::open(disk, dir).expect("a store that was opened can be opened again")),
+        contents(RaftStore::open(disk, dir, false).expect("a store that was opened can be opened again")),
         before
     );
     Some(())

@@ -179,8 +179,12 @@ fn otel_variable(data: &[u8]) -> Option<()> {
 fn node_secrets(data: &[u8]) -> Option<()> {
     let ([header, file], now) = (fields(data), Timestamp(1000));
     let secrets = Secrets::parse(file).ok()?;
-    assert!(secrets.accepts(&secrets.proof(now), now));
-    let _ = secrets.accepts(text(header)?, now);
+    assert!(secrets.verify(
+        semel_sasl::node::Purpose::Node,
+        &secrets.prove(semel_sasl::node::Purpose::Node, now),
+        now
+    ));
+    let _ = secrets.verify(semel_sasl::node::Purpose::Node, text(header)?, now);
     Some(())
 }
 

@@ -77,7 +77,7 @@ fn check(records: Bytes, expected: Expect) {
 }
 
 fn check_within(records: Bytes, limits: &Limits, expected: Expect) {
-    let text = match validate_produced(records, limits) {
+    let text = match validate_produced(records, limits, crate::Compressed::Trusted) {
         Ok(batch) => {
             format!("{} records, max timestamp {}", batch.header.record_count, batch.header.max_timestamp)
         }
@@ -88,7 +88,7 @@ fn check_within(records: Bytes, limits: &Limits, expected: Expect) {
 
 #[test]
 fn the_golden_batch_is_read_and_written() {
-    let batch = validate_produced(golden(), &Limits::default()).unwrap();
+    let batch = validate_produced(golden(), &Limits::default(), crate::Compressed::Trusted).unwrap();
     assert_eq!(batch.header.size_in_bytes(), 70);
     assert_eq!(batch.bytes.len(), 70);
     let records: Vec<_> = batch.records(&LIMITS).unwrap().collect::<Result<_, _>>().unwrap();
@@ -116,7 +116,7 @@ fn null_and_empty_and_repeated_headers_are_kept_apart() {
             (batch.header.base_timestamp, batch.header.max_timestamp),
             (Timestamp(1000), Timestamp(1005))
         );
-        let batch = validate_produced(batch.bytes, &Limits::default()).unwrap();
+        let batch = validate_produced(batch.bytes, &Limits::default(), crate::Compressed::Trusted).unwrap();
         let records: Vec<_> = batch.records(&LIMITS).unwrap().collect::<Result<_, _>>().unwrap();
         assert_eq!((records[0].key.as_deref(), records[0].value.as_deref()), (Some(&b"k"[..]), None));
         assert_eq!((records[1].key.as_deref(), records[1].value.as_deref()), (None, Some(&b"v"[..])));
@@ -380,10 +380,10 @@ fn a_bomb_costs_no_more_than_the_limit() {
     assert!(matches!(refused, BatchError::DecompressedTooLarge { .. }));
     assert_eq!(refused.kind(), BatchErrorKind::MessageTooLarge);
     // Nobody looks inside unless the topic has to.
-    assert!(validate_produced(bomb.bytes.clone(), &Limits::default()).is_ok());
+    assert!(validate_produced(bomb.bytes.clone(), &Limits::default(), crate::Compressed::Trusted).is_ok());
     let keys = Limits { keys_required: true, decode: LIMITS, ..Limits::default() };
     assert!(matches!(
-        validate_produced(bomb.bytes.clone(), &keys),
+        validate_produced(bomb.bytes.clone(), &keys, crate::Compressed::Trusted),
         Err(BatchError::DecompressedTooLarge { .. })
     ));
     assert!(bomb.recompress(Compression::NONE, &LIMITS).is_err());
@@ -394,7 +394,9 @@ fn every_truncation_and_every_flipped_bit_is_noticed() {
     for codec in Codec::ALL {
         let whole = sample(Compression::of(codec)).bytes;
         for length in 0..whole.len() {
-            let error = validate_produced(whole.slice(..length), &Limits::default()).unwrap_err();
+            let error =
+                validate_produced(whole.slice(..length), &Limits::default(), crate::Compressed::Trusted)
+                    .unwrap_err();
             let expected =
                 if length == 0 { BatchErrorKind::InvalidRecord } else { BatchErrorKind::CorruptMessage };
             assert_eq!(error.kind(), expected, "{codec} cut at {length}: {error}");
@@ -402,7 +404,8 @@ fn every_truncation_and_every_flipped_bit_is_noticed() {
         for at in 0..whole.len() * 8 {
             let mut damaged = whole.to_vec();
             damaged[at / 8] ^= 1 << (at % 8);
-            let result = validate_produced(damaged.clone().into(), &Limits::default());
+            let result =
+                validate_produced(damaged.clone().into(), &Limits::default(), crate::Compressed::Trusted);
             // Base offset and leader epoch are the leader's to write.
             let outside = (0..8).contains(&(at / 8)) || (12..16).contains(&(at / 8));
             assert_eq!(result.is_ok(), outside, "{codec}, bit {at}");
@@ -498,7 +501,10 @@ fn control_records_are_written_and_read() {
         assert_eq!(batch.header.base_sequence, Sequence::NONE);
         assert_eq!(ControlRecord::of(&batch, &LIMITS).unwrap(), Some(ControlRecord::EndTransaction(marker)));
         assert_eq!(ControlRecord::of(&batch.emptied(), &LIMITS).unwrap(), None);
-        assert!(matches!(validate_produced(batch.bytes, &Limits::default()), Err(BatchError::ControlBatch)));
+        assert!(matches!(
+            validate_produced(batch.bytes, &Limits::default(), crate::Compressed::Trusted),
+            Err(BatchError::ControlBatch)
+        ));
     }
     assert_eq!(ControlRecord::of(&sample(Compression::NONE), &LIMITS).unwrap(), None);
 
@@ -624,7 +630,7 @@ proptest! {
                 headers,
             });
         }
-        let batch = validate_produced(builder.build().unwrap().bytes, &Limits::default()).unwrap();
+        let batch = validate_produced(builder.build().unwrap().bytes, &Limits::default(), crate::Compressed::Trusted).unwrap();
         let read: Vec<_> = batch.records(&LIMITS).unwrap().collect::<Result<_, _>>().unwrap();
         prop_assert_eq!(&read, &expected);
 
@@ -646,7 +652,7 @@ proptest! {
         let mut raw = with_records(count, &noise).to_vec();
         raw[22] = codec;
         let sealed = seal(raw);
-        let _ = validate_produced(sealed.clone(), &Limits { keys_required: true, ..Limits::default() });
+        let _ = validate_produced(sealed.clone(), &Limits { keys_required: true, ..Limits::default() }, crate::Compressed::Trusted);
         if let Ok(batch) = Batch::parse(sealed) {
             if let Ok(records) = batch.records(&LIMITS) {
                 let _ = records.count();
@@ -662,7 +668,8 @@ proptest! {
 #[test]
 fn what_clients_leave_unset_is_taken() {
     // Epoch and sequence 0 without a producer id.
-    let plain = validate_produced(patched(51, &[0; 6]), &Limits::default()).unwrap();
+    let plain =
+        validate_produced(patched(51, &[0; 6]), &Limits::default(), crate::Compressed::Trusted).unwrap();
     assert!(!plain.header.is_idempotent());
     // No max timestamp, over compressed records.
     let mut builder = BatchBuilder::new().compression(Compression { codec: Codec::Gzip, level: None });
@@ -670,7 +677,7 @@ fn what_clients_leave_unset_is_taken() {
         builder.push(Timestamp(time), None, Some(&[0; 500]), &[]);
     }
     let sent = builder.build().unwrap().with_max_timestamp(Timestamp::NONE);
-    let taken = validate_produced(sent.bytes, &Limits::default()).unwrap();
+    let taken = validate_produced(sent.bytes, &Limits::default(), crate::Compressed::Trusted).unwrap();
     assert_eq!(taken.header.max_timestamp, Timestamp(9));
     taken.verify_crc().unwrap();
 }

@@ -148,7 +148,7 @@ pub struct Inspected {
     pub invalid: Vec<(i32, HeaderError)>,
 }
 
-/// [`validate_produced_with`](crate::validate_produced_with), which reads the two headers in the same pass over the records.
+/// [`validate_produced`](crate::validate_produced), which reads the two headers in the same pass over the records.
 ///
 /// Idempotency keys are read only `with_keys`. Without them a [trusted](Compressed::Trusted) batch is not opened.
 /// Errors: those of the validation; [`BatchError::TooLarge`] also if the batch grows when it is compressed again.

@@ -47,7 +47,7 @@ pub use codec::{Codec, Compression, DecodeLimits};
 pub use control::{ControlRecord, EndTransactionMarker, Outcome};
 pub use error::{BatchError, BatchErrorKind};
 pub use header::{Attributes, BatchHeader, LOG_OVERHEAD, MAGIC, TimestampType};
-pub use produced::{Compressed, Limits, refused_records, validate_produced, validate_produced_with};
+pub use produced::{Compressed, Limits, refused_records, validate_produced};
 pub use producer_state::ProducerSnapshotEntry;
 pub use retain::Retained;
 pub use walk::{HeaderViews, RecordView, RecordViews};

@@ -81,7 +81,8 @@ fn we_read_what_they_write() {
             let mut bytes = BytesMut::new();
             let options = theirs::RecordEncodeOptions { version: 2, compression: their_codec(codec) };
             theirs::RecordBatchEncoder::encode(&mut bytes, &their_records(count), &options).unwrap();
-            let batch = validate_produced(bytes.freeze(), &Limits::default()).unwrap();
+            let batch =
+                validate_produced(bytes.freeze(), &Limits::default(), crate::Compressed::Trusted).unwrap();
             let ours = our_batch(count, codec);
             if codec == Codec::None {
                 assert_eq!(batch, ours);
@@ -131,7 +132,7 @@ fn the_golden_bytes_of_each_codec_are_read() {
     for (codec, hex) in GOLDEN {
         let bytes: Vec<u8> =
             (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect();
-        let batch = validate_produced(bytes.into(), &Limits::default()).unwrap();
+        let batch = validate_produced(bytes.into(), &Limits::default(), crate::Compressed::Trusted).unwrap();
         assert_eq!(batch.header.attributes.codec().unwrap(), codec);
         assert_eq!(batch.recompress(Compression::NONE, &LIMITS).unwrap(), plain, "{codec}");
     }

@@ -52,11 +52,6 @@ pub enum Compressed {
     Trusted,
 }
 
-/// [`validate_produced_with`] for a producer whose compressed batches are [trusted](Compressed::Trusted).
-pub fn validate_produced(records: Bytes, limits: &Limits) -> Result<Batch, BatchError> {
-    validate_produced_with(records, limits, Compressed::Trusted)
-}
-
 /// Checks what a producer sent for one partition: exactly one well-formed batch that this topic takes.
 ///
 /// Costs the header, one pass for the CRC, and one walk over the records: without allocation if they are plain, and as
@@ -66,7 +61,7 @@ pub fn validate_produced(records: Bytes, limits: &Limits) -> Result<Batch, Batch
 ///
 /// Errors: any [`BatchError`] but [`BatchError::NoRecords`], [`BatchError::Compress`] and
 /// [`BatchError::MalformedControlRecord`].
-pub fn validate_produced_with(
+pub fn validate_produced(
     records: Bytes,
     limits: &Limits,
     compressed: Compressed,
@@ -74,7 +69,7 @@ pub fn validate_produced_with(
     validate_visiting(records, limits, compressed, |_| {})
 }
 
-/// [`validate_produced_with`], which shows `visit` each record that it looks at.
+/// [`validate_produced`], which shows `visit` each record that it looks at.
 pub(crate) fn validate_visiting(
     records: Bytes,
     limits: &Limits,

@@ -7,8 +7,11 @@ use crate::{Bearer, Greeting, InvalidMessage, Mechanism, Plain};
 /// The header's first word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuthScheme {
+    /// A user and a password.
     Basic,
+    /// A token.
     Bearer,
+    /// A SCRAM proof.
     Scram(Mechanism),
 }
 
@@ -19,7 +22,14 @@ pub enum Authorization {
     /// `Bearer TOKEN` (RFC 6750).
     Bearer(Bearer),
     /// `MECHANISM base64(client-first-message) base64(client-final-message)`; see [`stateless`](crate::stateless).
-    Scram { mechanism: Mechanism, client_first: Vec<u8>, client_final: Vec<u8> },
+    Scram {
+        /// The hash function.
+        mechanism: Mechanism,
+        /// The client's first message.
+        client_first: Vec<u8>,
+        /// The client's final message, with its proof.
+        client_final: Vec<u8>,
+    },
 }
 
 /// Why a header cannot be parsed.

@@ -6,7 +6,6 @@
 //! Start with [`Credential`], what is kept of a password; then [`Greeting`], the server's side of the exchange.
 
 mod authorization;
-mod compat;
 mod credential;
 mod exchange;
 #[cfg(feature = "server")]

@@ -154,7 +154,7 @@ mod tests {
     #[test]
     fn the_header_is_what_openssl_computes() {
         let expected = "1800000000.dbc0b814d6f521966eb6b64fdd478667b811c8cec0b3e2289520cbd578822c7a";
-        assert_eq!(secrets("\u{feff}\r\n 0123456789abcdef \r\n").proof(NOW), expected);
+        assert_eq!(secrets("\u{feff}\r\n 0123456789abcdef \r\n").prove(Purpose::Node, NOW), expected);
     }
 
     #[test]
@@ -171,20 +171,26 @@ mod tests {
     fn the_first_secret_is_used_and_all_are_accepted() {
         let (old, new) = (secrets("old old old old old"), secrets("new new new new new"));
         let both = secrets("new new new new new\nold old old old old");
-        assert!(both.accepts(&old.proof(NOW), NOW) && both.accepts(&new.proof(NOW), NOW));
-        assert!(new.accepts(&both.proof(NOW), NOW) && !old.accepts(&both.proof(NOW), NOW));
+        assert!(
+            both.verify(Purpose::Node, &old.prove(Purpose::Node, NOW), NOW)
+                && both.verify(Purpose::Node, &new.prove(Purpose::Node, NOW), NOW)
+        );
+        assert!(
+            new.verify(Purpose::Node, &both.prove(Purpose::Node, NOW), NOW)
+                && !old.verify(Purpose::Node, &both.prove(Purpose::Node, NOW), NOW)
+        );
     }
 
     #[test]
     fn a_header_counts_whole_and_for_a_quarter_of_an_hour() {
         let secrets = secrets("0123456789abcdef");
-        let proof = secrets.proof(NOW);
-        let accepted =
-            [-901, -900, 900, 901].map(|seconds| secrets.accepts(&proof, Timestamp(NOW.0 + seconds * 1000)));
+        let proof = secrets.prove(Purpose::Node, NOW);
+        let accepted = [-901, -900, 900, 901]
+            .map(|seconds| secrets.verify(Purpose::Node, &proof, Timestamp(NOW.0 + seconds * 1000)));
         assert_eq!(accepted, [false, true, true, false]);
-        assert!((0..proof.len()).all(|length| !secrets.accepts(&proof[..length], NOW)));
-        assert!(!secrets.accepts(&proof.replace("1800000000", "1800000001"), NOW));
-        assert!(!secrets.accepts(&format!("{}.00", i64::MIN), NOW));
+        assert!((0..proof.len()).all(|length| !secrets.verify(Purpose::Node, &proof[..length], NOW)));
+        assert!(!secrets.verify(Purpose::Node, &proof.replace("1800000000", "1800000001"), NOW));
+        assert!(!secrets.verify(Purpose::Node, &format!("{}.00", i64::MIN), NOW));
     }
 
     #[test]
@@ -196,11 +202,15 @@ mod tests {
                 let file: Vec<u8> = format!("\u{feff}{secret}{end}").encode_utf16().flat_map(unit).collect();
                 let wide = Secrets::parse(&file).unwrap();
                 assert!(
-                    clean.accepts(&wide.proof(NOW), NOW) && wide.accepts(&clean.proof(NOW), NOW),
+                    clean.verify(Purpose::Node, &wide.prove(Purpose::Node, NOW), NOW)
+                        && wide.verify(Purpose::Node, &clean.prove(Purpose::Node, NOW), NOW),
                     "{end:?}"
                 );
                 if end.is_empty() {
-                    assert_eq!(wide.proof(NOW), sign(&Hmac::new_from_slice(&file).unwrap(), NOW.0 / 1000));
+                    assert_eq!(
+                        wide.prove(Purpose::Node, NOW),
+                        sign(&Hmac::new_from_slice(&file).unwrap(), NOW.0 / 1000)
+                    );
                 }
             }
         }

@@ -54,7 +54,7 @@ impl BrokerInspectionService for InspectionApi {
         request: Request<v1::InspectPartitionsRequest>,
     ) -> Result<Response<v1::InspectPartitionsResponse>, Status> {
         let partitions = self.gate.read_blocking(&self.permits, request, |ops, context, request| {
-            ops.records.inspect(context, &request.partitions)
+            ops.records.inspect(context, &request.partitions, semel_partition::Isolation::ReadCommitted)
         });
         Ok(Response::new(v1::InspectPartitionsResponse { partitions: partitions.await? }))
     }

@@ -10,7 +10,6 @@ mod api;
 mod authentication;
 mod auto_reassign;
 mod cluster;
-mod compat;
 mod context;
 mod fetch;
 mod fetch_many;
@@ -28,9 +27,6 @@ mod shard_log;
 pub use admission::ENVELOPE_BYTES;
 pub use api::GrpcApi;
 pub use authentication::AuthenticationApi;
-#[allow(deprecated)]
-pub use compat::{Tickets, admit};
-pub use context::of_head as context_of_head;
-pub use context::{CLIENT_ID, context};
+pub use context::{CLIENT_ID, context, of_head as context_of_head};
 pub use gate::{Gate, InFlight, stopping};
 pub use local::LocalLog;

@@ -57,11 +57,10 @@ pub(crate) fn fetch(
         return Reply::now(refuse_follower(&call, request));
     }
     let now = sessions.clock.monotonic_stamp();
-    let mut session =
-        match sessions.cache.begin_watched((&call.context).into(), &mut request, call.version, now) {
-            Ok(session) => session,
-            Err(error_code) => return Reply::now(FetchResponse { error_code, ..Default::default() }),
-        };
+    let mut session = match sessions.cache.begin((&call.context).into(), &mut request, call.version, now) {
+        Ok(session) => session,
+        Err(error_code) => return Reply::now(FetchResponse { error_code, ..Default::default() }),
+    };
     let isolation = isolation(request.isolation_level);
     let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
     if let Some(changes) = session.changes() {

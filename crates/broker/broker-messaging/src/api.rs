@@ -89,7 +89,7 @@ impl MessagingApi {
 
     /// Begins to serve. Must be called once, within a runtime.
     /// With `log`, the partitions that this broker leads are reached without a connection.
-    pub fn open_with(
+    pub fn open(
         &self,
         operations: Operations,
         log: Option<LocalLog>,

@@ -21,7 +21,6 @@ mod api;
 mod append;
 mod call;
 mod codec;
-mod compat;
 mod deadline;
 mod direct;
 mod error;

@@ -87,7 +87,7 @@ impl Inspection {
         request: &DescribeActivityRequest,
     ) -> Result<DescribeActivityResponse, Failure> {
         let mut uncommitted =
-            self.records.inspect_as(context, &request.uncommitted, Isolation::ReadUncommitted)?;
+            self.records.inspect(context, &request.uncommitted, Isolation::ReadUncommitted)?;
         uncommitted.retain(|partition| partition.error.is_none());
         let (rights, _timed) = (self.access.of(context), self.quotas.time(context));
         let group = request

@@ -13,7 +13,6 @@
 //! Start with [`Partitions`], then [`Partition`].
 
 mod cleaner;
-mod compat;
 mod directory;
 mod disk_monitor;
 mod disk_space;

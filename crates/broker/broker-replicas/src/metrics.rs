@@ -53,6 +53,7 @@ pub struct PartitionMetrics {
     pub(crate) schema_invalid: IntCounter,
     pub(crate) schema_unchecked: IntCounter,
     pub(crate) registry_outage: RegistryOutage,
+    /// The producers whose writes were refused lately.
     pub refused: crate::RefusedProducers,
     pub(crate) read_checks: ReadChecks,
     pub(crate) stepped_out: IntCounter,

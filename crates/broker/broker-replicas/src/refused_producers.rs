@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use semel_model::ProducerId;
 use semel_runtime::budget::Principal;
 
-use crate::{recent::Recent, reserve::anonymous};
+use crate::recent::Recent;
 
 /// Longer than clients repeat a batch by default.
 const LIFETIME: Duration = Duration::from_secs(600);
@@ -31,23 +31,13 @@ impl RefusedProducers {
         Self { by_principal: Mutex::default() }
     }
 
-    /// [`note_early_of`](Self::note_early_of) a client without a login.
-    pub fn note_early(&self, id: ProducerId, now: Duration) {
-        self.note_early_of(&anonymous(), id, now);
-    }
-
-    /// [`note_rejected_of`](Self::note_rejected_of) a client without a login.
-    pub fn note_rejected(&self, id: ProducerId, now: Duration) {
-        self.note_rejected_of(&anonymous(), id, now);
-    }
-
     /// Its batch came before the partition could take it, so one that was sent behind it may overtake its retry.
-    pub fn note_early_of(&self, principal: &Principal, id: ProducerId, now: Duration) {
+    pub fn note_early(&self, principal: &Principal, id: ProducerId, now: Duration) {
         self.note(principal, now, |own| own.early.insert(id, now));
     }
 
     /// Its batch was rejected for an idempotency key or an expected offset, so it may raise its epoch and send others again.
-    pub fn note_rejected_of(&self, principal: &Principal, id: ProducerId, now: Duration) {
+    pub fn note_rejected(&self, principal: &Principal, id: ProducerId, now: Duration) {
         self.note(principal, now, |own| own.rejected.insert(id, now));
     }
 

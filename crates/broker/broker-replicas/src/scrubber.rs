@@ -161,7 +161,7 @@ fn scrub_segment(
 ) -> Result<(), ReadError> {
     // Each round but the last notes other damage, or finds that the log has changed meanwhile.
     while let Some(scrub) = partition.tend(|_, log| log.scrub(base)).transpose()?.flatten() {
-        let damaged = scrub.run_paced(go_on).map_err(|cause| {
+        let damaged = scrub.run(go_on).map_err(|cause| {
             let path = partition.directory().dir.path().join(partition.name());
             StorageError { doing: "check a segment in", path, cause }
         })?;

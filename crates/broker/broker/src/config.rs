@@ -166,6 +166,9 @@ pub struct File {
     /// See [`Config::stop_patience`].
     #[serde(default = "File::default_stop_patience_seconds")]
     pub stop_patience_seconds: u64,
+    /// The HTTP API, which is off by default.
+    #[serde(default)]
+    pub rest: crate::rest::RestConfig,
     /// Kafka clients' address; default 0.0.0.0:9092.
     #[serde(default = "Listener::kafka")]
     pub kafka: Listener,
@@ -342,8 +345,7 @@ pub(crate) mod tests {
         let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../deploy/broker.toml");
         let load = |pairs: &[(&str, &str)]| {
             let variables = pairs.iter().map(|(name, value)| (format!("SEMEL_{name}"), (*value).to_owned()));
-            let file: File = semel_node::config::load_with(Some(&path), "SEMEL_", variables).unwrap();
-            file.broker()
+            File::load(&path, variables, None).unwrap().0.broker()
         };
         let second = load(&[
             ("NODE_ID", "2"),
@@ -364,7 +366,7 @@ pub(crate) mod tests {
     #[test]
     fn the_example_in_deploy_is_valid() {
         let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../deploy/broker.toml");
-        let file: File = semel_node::config::load_with(Some(&path), "NONE_", []).unwrap();
+        let (file, _) = File::load(&path, [], None).unwrap();
         assert_eq!(file.broker().validate(), Ok(()));
         assert_eq!(file.node_id, 1);
     }

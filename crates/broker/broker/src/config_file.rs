@@ -13,31 +13,13 @@ use crate::{
     error::StartError,
     kafka_listener,
     listeners::ListenerPlans,
-    rest::{self, RestConfig},
-    startup,
+    rest, startup,
 };
 
 impl File {
     /// Reads the file and the `SEMEL_` variables. Kafka's settings for the node's id, directories, listeners, rack and quorum fill
     /// in the keys that are absent, and are not among [`File::settings`], but for named listeners.
     pub fn load(
-        path: &Path,
-        variables: impl IntoIterator<Item = (String, String)>,
-    ) -> Result<(Self, Report), semel_node::config::ConfigError> {
-        WholeFile::load(path, variables, None).map(|(whole, report)| (whole.file, report))
-    }
-}
-
-/// [`File`], with the tables that it cannot gain without breaking code that constructs it.
-#[derive(serde::Deserialize)]
-pub(crate) struct WholeFile {
-    pub(crate) rest: RestConfig,
-    #[serde(flatten)]
-    pub(crate) file: File,
-}
-
-impl WholeFile {
-    pub(crate) fn load(
         path: &Path,
         variables: impl IntoIterator<Item = (String, String)>,
         rest_flag: Option<&str>,
@@ -73,10 +55,8 @@ impl WholeFile {
         topology.listeners.secure_grpc(&mut sources, has_run);
         topology.listeners.derive_grpc_hosts(&mut sources);
         rest::settle_address(&mut sources, rest_flag, "0.0.0.0");
-        if rest::is_configured(&mut sources) {
-            return sources.finish();
-        }
-        sources.finish().map(|(file, report)| (Self { rest: RestConfig::default(), file }, report))
+        rest::ignore_keys_without_listener(&mut sources);
+        sources.finish()
     }
 }
 

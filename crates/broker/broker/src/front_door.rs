@@ -121,7 +121,7 @@ impl FrontDoor {
     ) {
         self.leader.open(leader);
         self.api.gate.open(Arc::new(operations.clone()));
-        self.messaging.open_with(operations, Some(self.api.local_log()), registry);
+        self.messaging.open(operations, Some(self.api.local_log()), registry);
     }
 
     /// See [`Gate::close`].

@@ -7,7 +7,7 @@ use semel_kafka_gateway::ListenerConfig;
 use semel_metadata::{
     ClusterImage,
     config::{Effective, StaticConfigs, broker::*, resolve_broker},
-    listeners::{GRPC, Override, TLS_DIR, token_settings},
+    listeners::{GRPC, OAUTHBEARER_SETTINGS, Override, TLS_DIR},
 };
 use semel_node::identity::{
     node,
@@ -154,7 +154,7 @@ impl Planner<'_> {
         mechanisms.dedup();
         own.entry(SASL_ENABLED_MECHANISMS.name().to_owned()).or_insert_with(|| mechanisms.join(","));
         if let Some(first) = kafka.iter().find(|one| takes_tokens(&one.settings)) {
-            for name in token_settings() {
+            for name in OAUTHBEARER_SETTINGS {
                 own.entry(name.to_owned())
                     .or_insert_with(|| first.settings.text(name).unwrap_or_default().to_owned());
             }

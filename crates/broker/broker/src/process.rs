@@ -12,11 +12,7 @@ use semel_node::{
 use semel_runtime::{critical, health::Health, metrics::Registry, shutdown};
 use tokio_util::sync::CancellationToken;
 
-use crate::{
-    Broker, File, FrontDoor, Limits, StartError, Surroundings,
-    config_file::WholeFile,
-    rest::{RestConfig, RestListener},
-};
+use crate::{Broker, File, FrontDoor, Limits, StartError, Surroundings, rest::RestListener};
 
 /// A Semel broker: stores partitions and serves Kafka and gRPC clients.
 #[derive(Parser)]
@@ -53,8 +49,8 @@ pub fn main() -> ExitCode {
 
 fn run(arguments: &Arguments) -> anyhow::Result<()> {
     shutdown::handle_signals()?;
-    let (WholeFile { file, rest }, mut report) =
-        WholeFile::load(&arguments.config, semel_node::config::variables(), arguments.rest.as_deref())?;
+    let (file, mut report) =
+        File::load(&arguments.config, semel_node::config::variables(), arguments.rest.as_deref())?;
     let broker = file.broker();
     let advertised = broker.grpc_advertised.as_deref();
     let usage = tls::Usage { advertised, is_client: true, is_strict: arguments.check_config };
@@ -65,7 +61,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let program =
         semel_runtime::telemetry::Program::node("semel-broker", "broker").with_node_id(file.node_id);
     if arguments.check_config {
-        report.warn(semel_runtime::telemetry::check_as(&file.telemetry, &program)?);
+        report.warn(semel_runtime::telemetry::check(&file.telemetry, &program)?);
         report.print(Role::Broker, &broker.settings)?;
         return Ok(broker.check(file.tls.is_some())?);
     }
@@ -73,9 +69,9 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     identity.install(usage)?;
     let runtime = semel_runtime::build(None, "semel-broker").context("cannot start the runtime")?;
     let entered = runtime.enter();
-    let telemetry = semel_runtime::telemetry::init_as(&file.telemetry, &program)?;
+    let telemetry = semel_runtime::telemetry::init(&file.telemetry, &program)?;
     report.log_warnings();
-    let served = runtime.block_on(serve(&file, &rest, &telemetry));
+    let served = runtime.block_on(serve(&file, &telemetry));
     telemetry.shutdown();
     drop(entered);
     // Dropping it would wait for a name lookup that hangs.
@@ -83,11 +79,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     served
 }
 
-async fn serve(
-    file: &File,
-    rest: &RestConfig,
-    telemetry: &semel_runtime::telemetry::Guard,
-) -> anyhow::Result<()> {
+async fn serve(file: &File, telemetry: &semel_runtime::telemetry::Guard) -> anyhow::Result<()> {
     let stop = shutdown::on_signal()?;
     let (registry, health) = (Registry::new(), Health::new());
     telemetry.export_metrics(&registry);
@@ -97,9 +89,9 @@ async fn serve(
     let http = bind("HTTP", file.http.listen.clone()).await?;
     let grpc = bind("gRPC", file.grpc.listen.clone()).await?;
     let (http_address, grpc_address) = (http.local_addr()?, grpc.local_addr()?);
-    let rest = match &rest.listen {
+    let rest = match &file.rest.listen {
         Some(listen) => Some(
-            RestListener::bind(listen, &rest.allowed_hosts, &rest.allowed_origins)
+            RestListener::bind(listen, &file.rest.allowed_hosts, &file.rest.allowed_origins)
                 .await
                 .context("cannot listen for the HTTP API")?,
         ),

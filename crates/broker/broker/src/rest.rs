@@ -35,13 +35,11 @@ pub fn settle_address(sources: &mut Sources, flag: Option<&str>, host: &str) {
     }
 }
 
-/// Whether the listener is on. If it is not, its other keys are dropped with a warning.
-pub(crate) fn is_configured(sources: &mut Sources) -> bool {
-    let is_on = sources.origin(LISTEN).is_some();
-    if !is_on {
+/// Drops the other keys with a warning if the listener is off.
+pub(crate) fn ignore_keys_without_listener(sources: &mut Sources) {
+    if sources.origin(LISTEN).is_none() {
         for key in [ALLOWED_HOSTS, ALLOWED_ORIGINS] {
             sources.ignore(key, "rest.listen is not set");
         }
     }
-    is_on
 }

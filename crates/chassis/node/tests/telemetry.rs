@@ -95,11 +95,11 @@ fn one_trace_crosses_a_call_and_reaches_the_collector() {
         otlp_endpoint: Some(format!("http://{collector_address}")),
         ..TelemetryConfig::default()
     };
-    assert!(matches!(telemetry::init(&config), Err(TelemetryError::NoRuntime)));
+    assert!(matches!(telemetry::init(&config, &Default::default()), Err(TelemetryError::NoRuntime)));
     let guard = {
         let _entered = runtime.enter();
-        let guard = telemetry::init(&config).unwrap();
-        assert!(matches!(telemetry::init(&config), Err(TelemetryError::Twice(_))));
+        let guard = telemetry::init(&config, &Default::default()).unwrap();
+        assert!(matches!(telemetry::init(&config, &Default::default()), Err(TelemetryError::Twice(_))));
         guard
     };
     assert!(guard.exports());

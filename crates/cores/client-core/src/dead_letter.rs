@@ -4,30 +4,48 @@ use bytes::Bytes;
 use semel_model::{Offset, PartitionIndex, Timestamp};
 use semel_record::{RecordHeader, escaping};
 
+/// The original record's topic.
 pub const TOPIC: &str = "semel.dead-letter.topic";
+/// The original record's partition.
 pub const PARTITION: &str = "semel.dead-letter.partition";
+/// The original record's offset.
 pub const OFFSET: &str = "semel.dead-letter.offset";
+/// The original record's timestamp.
 pub const TIMESTAMP: &str = "semel.dead-letter.timestamp";
+/// The group or queue that failed to process it.
 pub const GROUP: &str = "semel.dead-letter.group";
+/// The text of the last failure.
 pub const ERROR: &str = "semel.dead-letter.error";
+/// The kind of failure.
 pub const CAUSE: &str = "semel.dead-letter.cause";
+/// The number of attempts.
 pub const ATTEMPTS: &str = "semel.dead-letter.attempts";
+/// Whether an attempt may have had its effect.
 pub const UNCERTAIN: &str = "semel.dead-letter.uncertain";
 
 /// The longest text in a header; the record itself may need the room.
 const TEXT_BYTES_MAX: usize = 4096;
 
-/// Where a record is from, and why it failed. The client's `DeadLetter` describes the fields.
+/// Where a record is from, and why it failed.
 #[derive(Debug)]
 pub struct Headers {
+    /// See [`TOPIC`].
     pub topic: String,
+    /// See [`PARTITION`].
     pub partition: Option<PartitionIndex>,
+    /// See [`OFFSET`].
     pub offset: Option<Offset>,
+    /// See [`TIMESTAMP`].
     pub timestamp: Option<Timestamp>,
+    /// See [`GROUP`].
     pub group: Option<String>,
+    /// See [`ERROR`].
     pub error: String,
+    /// See [`CAUSE`].
     pub cause: String,
+    /// See [`ATTEMPTS`].
     pub attempts: u32,
+    /// See [`UNCERTAIN`].
     pub is_uncertain: bool,
 }
 

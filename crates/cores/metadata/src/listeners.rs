@@ -12,7 +12,7 @@ pub const GRPC: &str = "GRPC";
 pub const TLS_DIR: &str = "semel.tls.dir";
 
 /// What verifies the tokens of OAUTHBEARER.
-pub const OAUTHBEARER_SETTINGS: [&str; 7] = [
+pub const OAUTHBEARER_SETTINGS: [&str; 10] = [
     SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS.name(),
     SASL_OAUTHBEARER_EXPECTED_AUDIENCE.name(),
     SASL_OAUTHBEARER_EXPECTED_ISSUER.name(),
@@ -20,16 +20,10 @@ pub const OAUTHBEARER_SETTINGS: [&str; 7] = [
     SASL_OAUTHBEARER_JWKS_ENDPOINT_URL.name(),
     SASL_OAUTHBEARER_SUB_CLAIM_NAME.name(),
     SEMEL_OAUTHBEARER_JWKS_CA_FILE.name(),
+    SEMEL_OAUTHBEARER_ADDITIONAL_ISSUERS.name(),
+    SEMEL_OAUTHBEARER_AUDIENCE_CLAIM_NAME.name(),
+    SEMEL_OAUTHBEARER_REQUIRED_CLAIMS.name(),
 ];
-
-/// All settings that verify tokens. [`OAUTHBEARER_SETTINGS`] cannot grow, because its length is part of a released type.
-pub fn token_settings() -> impl Iterator<Item = &'static str> {
-    OAUTHBEARER_SETTINGS.into_iter().chain([
-        SEMEL_OAUTHBEARER_ADDITIONAL_ISSUERS.name(),
-        SEMEL_OAUTHBEARER_AUDIENCE_CLAIM_NAME.name(),
-        SEMEL_OAUTHBEARER_REQUIRED_CLAIMS.name(),
-    ])
-}
 
 const OTHER_SETTINGS: [&str; 5] = [
     CONNECTIONS_MAX_REAUTH_MS.name(),
@@ -59,11 +53,11 @@ impl<'a> Override<'a> {
     #[must_use]
     pub fn parse(name: &'a str) -> Option<Self> {
         let rest = name.strip_prefix("listener.name.")?;
-        let mut settings = OTHER_SETTINGS.into_iter().chain(token_settings());
+        let mut settings = OTHER_SETTINGS.into_iter().chain(OAUTHBEARER_SETTINGS);
         let (middle, setting) =
             settings.find_map(|setting| Some((rest.strip_suffix(setting)?.strip_suffix('.')?, setting)))?;
         let is_of_sasl =
-            setting == CONNECTIONS_MAX_REAUTH_MS.name() || token_settings().any(|name| name == setting);
+            setting == CONNECTIONS_MAX_REAUTH_MS.name() || OAUTHBEARER_SETTINGS.contains(&setting);
         let shorter = MECHANISMS.iter().find_map(|one| middle.strip_suffix(one)).filter(|_| is_of_sasl);
         Some(Self { listener: shorter.unwrap_or(middle), has_mechanism: shorter.is_some(), setting })
     }

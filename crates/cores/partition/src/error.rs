@@ -48,14 +48,6 @@ pub enum Error {
         /// `min.insync.replicas`, or all replicas if they are fewer.
         needed: usize,
     },
-    /// The in-sync replicas became too few after the append.
-    #[error("{in_sync} replicas are in sync after the append, {needed} are needed")]
-    NotEnoughReplicasAfterAppend {
-        /// The leader included.
-        in_sync: usize,
-        /// `min.insync.replicas`, or all replicas if they are fewer.
-        needed: usize,
-    },
     /// A batch that does not follow the producer's last one and is none of the last five.
     #[error(
         "sequence {sequence} of producer {producer_id} epoch {producer_epoch} is out of order, expected {expected}"
@@ -168,7 +160,6 @@ impl Error {
             Self::StalePartitionEpoch { .. } => ErrorCode::InvalidUpdateVersion,
             Self::KafkaStorageError => ErrorCode::KafkaStorageError,
             Self::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
-            Self::NotEnoughReplicasAfterAppend { .. } => ErrorCode::NotEnoughReplicasAfterAppend,
             Self::OutOfOrderSequenceNumber { .. } => ErrorCode::OutOfOrderSequenceNumber,
             Self::InvalidProducerEpoch { .. } => ErrorCode::InvalidProducerEpoch,
             Self::InvalidTxnState { .. } | Self::TransactionNotVerified { .. } => ErrorCode::InvalidTxnState,

@@ -30,7 +30,6 @@ pub mod acks;
 pub mod alter_partition;
 pub mod append;
 pub mod assignment;
-mod compat;
 mod completeness;
 pub mod config;
 pub mod error;

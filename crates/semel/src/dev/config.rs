@@ -143,6 +143,7 @@ impl Node {
             rack: self.rack.clone().filter(|rack| !rack.is_empty()),
             // There is no other broker.
             stop_patience_seconds: 0,
+            rest: self.rest.clone(),
             kafka: self.kafka.clone(),
             grpc: self.grpc.clone(),
             http: self.http.clone(),

@@ -105,13 +105,8 @@ pub struct Controller {
 
 impl Controller {
     /// Opens the store and starts the loop and the connections to the other voters. Must be called within a tokio
-    /// runtime; blocks while the store is opened.
-    pub fn start(config: Config, environment: Environment) -> Result<Self, StartError> {
-        Self::start_with(config, &StaticConfigs::new(), environment)
-    }
-
-    /// As [`start`](Self::start), with the settings that its file gives by Kafka's names.
-    pub fn start_with(
+    /// runtime; blocks while the store is opened. `settings` are those of its file, by Kafka's names.
+    pub fn start(
         config: Config,
         settings: &StaticConfigs,
         environment: Environment,
@@ -193,22 +188,6 @@ impl Controller {
         })
     }
 
-    /// The services other nodes call, to be added to a gRPC server.
-    #[must_use]
-    pub fn grpc_services(&self) -> (RaftServiceServer<RaftRpc>, ControllerServiceServer<ControllerRpc>) {
-        let raft = RaftRpc {
-            inbox: self.inbox.clone(),
-            own_id: self.own_id,
-            cluster_id: Arc::clone(&self.cluster_id),
-            stopped: self.stopped.clone(),
-            has_told: Arc::default(),
-        };
-        (
-            RaftServiceServer::new(raft).max_decoding_message_size(MESSAGE_BYTES_MAX),
-            ControllerServiceServer::new(self.rpc()).max_decoding_message_size(grpc::MESSAGE_BYTES_MAX),
-        )
-    }
-
     fn rpc(&self) -> ControllerRpc {
         ControllerRpc {
             clock: Arc::clone(&self.clock),
@@ -220,10 +199,19 @@ impl Controller {
         }
     }
 
-    /// [`grpc_services`](Self::grpc_services) and the services that later releases brought, added to `server`.
+    /// Adds the services that other nodes call to `server`.
     #[must_use]
-    pub fn serve_on(&self, server: grpc::Server) -> grpc::Server {
-        let (raft, controller) = self.grpc_services();
+    pub fn add_to(&self, server: grpc::Server) -> grpc::Server {
+        let raft = RaftRpc {
+            inbox: self.inbox.clone(),
+            own_id: self.own_id,
+            cluster_id: Arc::clone(&self.cluster_id),
+            stopped: self.stopped.clone(),
+            has_told: Arc::default(),
+        };
+        let raft = RaftServiceServer::new(raft).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let controller =
+            ControllerServiceServer::new(self.rpc()).max_decoding_message_size(grpc::MESSAGE_BYTES_MAX);
         let history =
             HistoryServiceServer::new(self.rpc()).max_decoding_message_size(grpc::MESSAGE_BYTES_MAX);
         let availability = AvailabilityServiceServer::new(self.rpc());

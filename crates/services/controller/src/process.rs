@@ -51,7 +51,7 @@ fn run() -> anyhow::Result<ExitCode> {
     let identity = Identity::load(Role::Controller, &settings.given(), settings.tls.as_ref())?;
     report.warn(identity.warnings());
     if checks {
-        report.warn(semel_runtime::telemetry::check_as(&settings.telemetry(), &settings.program())?);
+        report.warn(semel_runtime::telemetry::check(&settings.telemetry(), &settings.program())?);
         report.print(Role::Controller, &settings.given())?;
         // The listener's name may resolve only where the controller will run.
         settings.controller(SocketAddr::from(([127, 0, 0, 1], 1)))?;
@@ -102,7 +102,7 @@ fn recover(settings: &settings::Settings, accepts_loss: bool) -> anyhow::Result<
 }
 
 async fn serve(settings: settings::Settings, report: &Report) -> anyhow::Result<ExitCode> {
-    let telemetry = semel_runtime::telemetry::init_as(&settings.telemetry(), &settings.program())?;
+    let telemetry = semel_runtime::telemetry::init(&settings.telemetry(), &settings.program())?;
     report.log_warnings();
     let (registry, health) = (Registry::new(), Health::new());
     telemetry.export_metrics(&registry);
@@ -111,13 +111,10 @@ async fn serve(settings: settings::Settings, report: &Report) -> anyhow::Result<
     let http_listener = net::bind(settings.http_listen()).await?;
     let (grpc_address, http_address) = (grpc_listener.local_addr()?, http_listener.local_addr()?);
     let config = settings.controller(grpc_address)?;
-    let controller = Controller::start_with(
-        config,
-        &settings.given(),
-        Environment::real(registry.clone(), health.clone()),
-    )?;
+    let controller =
+        Controller::start(config, &settings.given(), Environment::real(registry.clone(), health.clone()))?;
     let server = grpc::Server::new(grpc::ServerConfig::of_node(&settings.given()), &registry, &health);
-    let serving = controller.serve_on(server).serve(grpc_listener, stop.clone());
+    let serving = controller.add_to(server).serve(grpc_listener, stop.clone());
     let grpc = tokio::spawn(critical::server("gRPC server", &stop, serving));
     let routes = http::router(registry, health.clone());
     let http = tokio::spawn(critical::server(

@@ -68,18 +68,6 @@ pub enum StoreError {
         #[source]
         cause: sled::Error,
     },
-    /// No longer returned.
-    #[deprecated = "failures of the Raft log are `StoreError::Log`"]
-    #[error("cannot read from the store")]
-    Read(#[source] sled::Error),
-    /// No longer returned.
-    #[deprecated = "failures of the Raft log are `StoreError::Log`"]
-    #[error("cannot write to the store")]
-    Write(#[source] sled::Error),
-    /// No longer returned.
-    #[deprecated = "failures of the Raft log are `StoreError::Log`"]
-    #[error("cannot sync the store")]
-    Sync(#[source] sled::Error),
     /// A store of format version 1 has a key that Semel does not write.
     #[error("the store has a malformed key")]
     Key,
@@ -182,7 +170,7 @@ fn open_log<D: Disk>(
         tracing::info!(directory = %dir.display(), values = values.len(), "migrating the store to format version 2");
         RaftStore::create(disk.clone(), dir, values)?
     } else if is_marked || has(semel_raft_store::FILE_NAME) {
-        match RaftStore::open_with(disk.clone(), dir, on_damage == OnDamage::TakeIfShort) {
+        match RaftStore::open(disk.clone(), dir, on_damage == OnDamage::TakeIfShort) {
             Err(error) if on_damage == OnDamage::SetAside && is_damage(&error) => {
                 let aside = set_aside(disk, dir, has).map_err(in_directory(dir))?;
                 tracing::error!(

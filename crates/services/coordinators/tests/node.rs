@@ -28,12 +28,16 @@ impl Node {
         let address = grpc_address.to_string();
         let voters = BTreeMap::from([(ControllerId(1), address.clone())]);
         let config = semel_controller::Config::new(ControllerId(1), folder.path().join("controller"), voters);
-        let controller =
-            Controller::start(config, Environment::real(registry.clone(), health.clone())).unwrap();
+        let controller = Controller::start(
+            config,
+            &Default::default(),
+            Environment::real(registry.clone(), health.clone()),
+        )
+        .unwrap();
         let door = FrontDoor::new();
         let server = grpc::Server::new(grpc::ServerConfig::default(), &registry, &health);
         let stop = CancellationToken::new();
-        let server = tokio::spawn(door.add_to(controller.serve_on(server)).serve(listener, stop.clone()));
+        let server = tokio::spawn(door.add_to(controller.add_to(server)).serve(listener, stop.clone()));
         let config = semel_broker::Config {
             id: BrokerId(0),
             log_dirs: vec![folder.path().join("log")],

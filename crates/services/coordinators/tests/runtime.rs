@@ -109,7 +109,7 @@ async fn shards_move_between_coordinators_and_nothing_is_lost() {
     // RUST_LOG shows what happens.
     let quiet =
         semel_runtime::telemetry::TelemetryConfig { log_filter: "off".to_owned(), ..Default::default() };
-    let _telemetry = semel_runtime::telemetry::init(&quiet);
+    let _telemetry = semel_runtime::telemetry::init(&quiet, &Default::default());
     let node = Node::start().await;
     let (first, health) = node.coordinator(1);
     let ready = health.subscribe().wait_for(semel_runtime::health::Snapshot::is_ready).await.map(drop);

@@ -64,7 +64,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let config = file.config()?;
     let program = semel_runtime::telemetry::Program::node(NAME, "registry");
     if arguments.check_config {
-        report.warn(semel_runtime::telemetry::check_as(&file.telemetry, &program)?);
+        report.warn(semel_runtime::telemetry::check(&file.telemetry, &program)?);
         let _ = write!(std::io::stdout(), "{}", report.describe(&file.settings));
         for warning in report.warnings() {
             let _ = writeln!(std::io::stderr(), "warning: {}", semel_model::input::escaped(warning));
@@ -76,7 +76,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     semel_runtime::raise_open_files();
     let runtime = semel_runtime::build(None, NAME).context("cannot start the runtime")?;
     let entered = runtime.enter();
-    let telemetry = semel_runtime::telemetry::init_as(&file.telemetry, &program)?;
+    let telemetry = semel_runtime::telemetry::init(&file.telemetry, &program)?;
     report.log_warnings();
     let served = runtime.block_on(serve(&file, config, &telemetry));
     telemetry.shutdown();

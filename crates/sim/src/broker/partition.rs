@@ -144,7 +144,7 @@ impl Running {
                 store.log.enable_seals();
             }
             if name.topic.as_str() == ORDERS {
-                store.keep_keys(world.settings.key_window, &self.key_budget, now)?;
+                store.keep_keys(1, world.settings.key_window, &self.key_budget, now)?;
             }
             Ok((store, recovery))
         });

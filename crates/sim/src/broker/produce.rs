@@ -45,7 +45,7 @@ pub(super) fn write(
     to: ToWrite<'_>,
     trouble: &mut Option<WriteError>,
 ) -> Result<(), Refused> {
-    let written = store.write_checked(to);
+    let written = store.write(to);
     written.map(drop).map_err(|error| {
         let code = error.code();
         *trouble = Some(error);
@@ -111,7 +111,7 @@ impl Running {
             Err(Refused::Code(ErrorCode::NotEnoughReplicas))
         } else {
             let options = ProduceOptions { kafka, veto: None };
-            store.produce_with(verifications, produced, options, || (stream, call), &mut |store, to| {
+            store.produce(verifications, produced, options, || (stream, call), &mut |store, to| {
                 write(store, to, &mut trouble)
             })
         };

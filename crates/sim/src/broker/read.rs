@@ -120,7 +120,7 @@ impl Running {
         if world.has(Flaw::UndecidedShown) {
             spec.isolation = Isolation::ReadUncommitted;
         }
-        let mut read = match hosted.store.read(&spec) {
+        let mut read = match hosted.store.find(&spec, false).map(|(read, _)| read) {
             Err(FetchError::Tiered(_)) => return self.read_tiered(fetch, world),
             read => read?,
         };

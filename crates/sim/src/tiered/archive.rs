@@ -29,7 +29,14 @@ impl Simulation {
                 self.as_leader(broker, id, |store, world| {
                     let Some((batch, marker)) = next_batch(&store.replica, world) else { return Ok(None) };
                     let (end, epoch) = (store.replica.log_end_offset(), store.replica.leader_epoch());
-                    match store.write(&batch, marker.as_ref(), end, epoch, world.true_time()) {
+                    match store.write(semel_store::ToWrite {
+                        batch: &batch,
+                        marker: marker.as_ref(),
+                        base_offset: end,
+                        leader_epoch: epoch,
+                        now: world.true_time(),
+                        keys: None,
+                    }) {
                         Err(WriteError::Append(AppendError::Storage(cause)) | WriteError::Aborted(cause)) => {
                             Err(cause)
                         }

@@ -35,7 +35,7 @@ impl<D: Disk> PartitionLog<D> {
     /// Errors: see [`AppendError`]; whatever the error, the log is as it was, or refuses everything from then on.
     ///
     /// `keys` are the batch's keyed records, if the caller has their digests already.
-    pub fn append_keyed(
+    pub fn append(
         &mut self,
         batch: &Batch,
         keys: Option<&[KeyedRecord]>,

@@ -44,7 +44,7 @@
 //! - A segment that was compacted still ends where the next one begins: each keeps its last batch, emptied if need be.
 //! - Whoever holds a [`Slice`] can read it, whatever happens to the log.
 //!
-//! Start with [`PartitionLog`]: `open_with`, [`append_keyed`](PartitionLog::append_keyed),
+//! Start with [`PartitionLog`]: `open`, [`append`](PartitionLog::append),
 //! [`read`](PartitionLog::read), [`flush_ticket`](PartitionLog::flush_ticket). Then [`LogDir`], and
 //! [`plan_cleaning`](PartitionLog::plan_cleaning) for compaction.
 //!
@@ -57,7 +57,6 @@ mod append;
 mod aside;
 mod checkpoint;
 mod cleaner;
-mod compat;
 mod config;
 mod copy_state;
 mod corrupt;
@@ -114,10 +113,9 @@ pub use error::{AppendError, Reach, ReadError, StorageError};
 pub use flush::FlushTicket;
 pub use hold::{HeldSlice, LogHold};
 pub use journal::{Journal, JournalTicket, Replayed, Routing};
-pub use log_dir::NotedEnd;
 pub use log_dir::{
-    DirectoryId, Identity, LogDir, LogDirError, METADATA_CHECKPOINT, MetaProperties, Opened, PartitionDir,
-    pick,
+    DirectoryId, Identity, LogDir, LogDirError, METADATA_CHECKPOINT, MetaProperties, NotedEnd, Opened,
+    PartitionDir, pick,
 };
 pub use lookup::TimestampOffset;
 pub use manifest::{ListedLog, ListedLogs};
@@ -125,16 +123,13 @@ pub use names::PartitionName;
 pub use partition::{PartitionLog, ProducersNow};
 pub use producers::ProducersAt;
 pub use read::Slice;
-pub use recover::OpenOptions;
-pub use recover::{Known, Recovery};
+pub use recover::{Known, OpenOptions, Recovery};
 pub use relocate::{Relocation, Segments, SwitchError, finish_relocations};
-pub use retention::RetentionLimits;
-pub use retention::{Deleted, Expired, RetentionError};
+pub use retention::{Deleted, Expired, RetentionError, RetentionLimits};
 pub use scrub::Scrub;
 pub use seal::short_segments;
 pub use snapshot::{decode as decode_snapshot, encode as encode_snapshot};
-pub use truncate::TruncateError;
-pub use truncate::{StartOverOptions, TruncateOptions};
+pub use truncate::{StartOverOptions, TruncateError, TruncateOptions};
 pub use txn_index::AbortedTransaction;
 
 #[cfg(test)]

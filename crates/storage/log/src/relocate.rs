@@ -225,7 +225,7 @@ impl<'a, D: Disk> Relocation<'a, D> {
         };
         let options = OpenOptions { known, is_start_exact: false };
         let (mut log, _) =
-            PartitionLog::open_with(self.to.disk().clone(), path, old.config.clone(), options, now)?;
+            PartitionLog::open(self.to.disk().clone(), path, old.config.clone(), options, now)?;
         if log.log_end_offset() != end {
             return Err(
                 StorageError::invalid("open", &log.files.dir, "the copy has a different end offset").into()

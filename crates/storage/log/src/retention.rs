@@ -123,7 +123,7 @@ impl<D: Disk> PartitionLog<D> {
     ///
     /// A segment is as old as its largest timestamp says; if that lies in the future, as old as its file, so that one
     /// record with a wrong clock does not keep a log for ever (KAFKA-20609).
-    pub fn expired_by(
+    pub fn expired_segments(
         &self,
         now: Timestamp,
         high_watermark: Offset,
@@ -165,7 +165,7 @@ impl<D: Disk> PartitionLog<D> {
     /// Moves the log's start to `bound` if only the records behind that keep their segment from expiring; whether it moved. For a
     /// leader whose followers may need the space before they can copy those.
     pub fn expire_before(&mut self, now: Timestamp, bound: Offset) -> Result<bool, RetentionError> {
-        let expired = self.expired_by(now, self.log_end_offset(), RetentionLimits::of(&self.config))?;
+        let expired = self.expired_segments(now, self.log_end_offset(), RetentionLimits::of(&self.config))?;
         let last = expired
             .active_too
             .then_some(self.segments.active.base_offset)
@@ -186,7 +186,7 @@ impl<D: Disk> PartitionLog<D> {
         high_watermark: Offset,
         producers: ProducersNow<'_>,
     ) -> Result<Deleted, RetentionError> {
-        let mut expired = self.expired_by(now, high_watermark, RetentionLimits::of(&self.config))?;
+        let mut expired = self.expired_segments(now, high_watermark, RetentionLimits::of(&self.config))?;
         let last = expired
             .active_too
             .then_some(self.segments.active.base_offset)
@@ -195,7 +195,7 @@ impl<D: Disk> PartitionLog<D> {
             && let bound = self.deletable_end(end)
             && bound < end
         {
-            expired = self.expired_by(now, bound, RetentionLimits::of(&self.config))?;
+            expired = self.expired_segments(now, bound, RetentionLimits::of(&self.config))?;
         }
         if expired.active_too {
             let active = self.segments.active.base_offset;

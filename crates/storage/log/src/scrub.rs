@@ -101,7 +101,7 @@ impl<D: Disk> Scrub<D> {
     /// Reads the segment up to damage that is not known yet: the offsets from the first bad batch to the next whole
     /// one, or to the segment's end if none is found. Run it again, from the log, for what else there may be.
     /// `go_on` is told the size of each batch before it is read; once it says no, the run ends as if the rest were whole.
-    pub fn run_paced(&self, go_on: &mut dyn FnMut(usize) -> bool) -> io::Result<Option<OffsetRange>> {
+    pub fn run(&self, go_on: &mut dyn FnMut(usize) -> bool) -> io::Result<Option<OffsetRange>> {
         let Some(file) = self.file.as_deref() else { return Ok(self.if_new(self.offsets)) };
         if let Some((_, all)) = self.head.filter(|(crc, _)| is_foreign(file, *crc)) {
             return Ok(self.if_new(all));
@@ -523,7 +523,7 @@ impl<D: Disk> PartitionLog<D> {
     pub(crate) fn scrub_now(&mut self, base_offset: Offset) -> Result<(), ReadError> {
         while let Some(scrub) = self.scrub(base_offset)? {
             let damaged =
-                scrub.run_paced(&mut |_| true).map_err(|cause| self.files.read_failed(base_offset, cause))?;
+                scrub.run(&mut |_| true).map_err(|cause| self.files.read_failed(base_offset, cause))?;
             if !self.scrubbed(&scrub, damaged) {
                 return self.repair_indexes(&scrub);
             }

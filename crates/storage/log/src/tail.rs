@@ -170,7 +170,7 @@ mod tests {
                 assert!(load(&log, last.base_offset, 1000, last.log_end_offset).is_some());
                 let end = last.log_end_offset.get();
                 if cut < 6 {
-                    log.truncate_to(Offset((end - cut).max(0)), NOW).unwrap();
+                    log.truncate(Offset((end - cut).max(0)), crate::TruncateOptions::default(), NOW).unwrap();
                 } else if cut > 20 {
                     log.trim_tail();
                 }

@@ -24,14 +24,14 @@ use crate::{
 };
 
 /// The options of [`PartitionLog::truncate`].
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct TruncateOptions {
     /// Whether the records that go are kept in a directory beside the log. An offset before the log's start then leaves it empty.
     pub keeps_records: bool,
 }
 
 /// The options of [`PartitionLog::start_over`].
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct StartOverOptions {
     /// Whether the idempotency keys stay: they are the leader's, and reach to the new start or beyond.
     pub keeps_keys: bool,

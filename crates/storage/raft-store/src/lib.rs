@@ -13,7 +13,6 @@
 //! It knows nothing of what the values mean, and takes no lock: its caller owns the directory. Start with [`RaftStore`];
 //! `format.rs` draws the bytes.
 
-mod compat;
 mod format;
 mod synced;
 #[cfg(test)]
@@ -119,7 +118,7 @@ impl<D: Disk> RaftStore<D> {
     /// `may_be_short` accepts a file that has lost its end, for a recovery. It counts as short until the next write.
     ///
     /// Errors: [`Error::Io`], also if there is none; [`Error::Damaged`]; [`Error::Version`].
-    pub fn open_with(disk: D, dir: &Path, may_be_short: bool) -> Result<Self, Error> {
+    pub fn open(disk: D, dir: &Path, may_be_short: bool) -> Result<Self, Error> {
         let path = dir.join(FILE_NAME);
         let bytes = disk.read(&path, u64::MAX).map_err(failed("read", &path))?;
         let Replayed { values, number, end } = replay(&bytes, &path)?;

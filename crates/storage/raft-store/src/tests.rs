@@ -14,7 +14,7 @@ fn fresh(seed: u64) -> (SimDisk, RaftStore<SimDisk>) {
 }
 
 fn open(disk: &SimDisk) -> Result<RaftStore<SimDisk>, Error> {
-    RaftStore::open(disk.clone(), Path::new(DIR))
+    RaftStore::open(disk.clone(), Path::new(DIR), false)
 }
 
 fn path() -> PathBuf {
@@ -152,7 +152,7 @@ fn a_file_that_was_cut_short_or_put_back_is_refused_until_it_is_recovered() {
         assert!(matches!(open(&disk), Err(Error::Damaged { .. })), "{length}");
     }
     disk.write_atomic(&path(), &older).unwrap();
-    let mut store = RaftStore::open_with(disk.clone(), Path::new(DIR), true).unwrap();
+    let mut store = RaftStore::open(disk.clone(), Path::new(DIR), true).unwrap();
     assert!(matches!(open(&disk), Err(Error::Damaged { .. })), "a look at it accepts nothing");
     put(&mut store, Key::Snapshot, b"recovered");
     assert_eq!(contents(&open(&disk).unwrap()).len(), 2);

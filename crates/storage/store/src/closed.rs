@@ -243,8 +243,7 @@ impl ClosedLog {
         let is_start_exact =
             self.known.clean && self.history.tip.is_some_and(|tip| tip.leader_epoch != LeaderEpoch::NONE);
         let options = semel_log::OpenOptions { known: self.known, is_start_exact };
-        let (mut log, recovery) =
-            PartitionLog::open_with(dir.disk().clone(), at.path, opening.log, options, now)?;
+        let (mut log, recovery) = PartitionLog::open(dir.disk().clone(), at.path, opening.log, options, now)?;
         log.attach(dir.journal(), opening.id);
         log.set_cleaned_to(self.cleaned_to);
         log.set_awaits_checkpoint(!Regression::RollNotSynced.is_planted());
@@ -283,7 +282,7 @@ impl ClosedLog {
         };
         // Nothing tells from where on it has other records than those that were committed.
         let high_watermark = if is_outdated { log.log_start_offset() } else { high_watermark };
-        let mut store = Store::open_as(
+        let mut store = Store::open(
             self.history.mirror,
             opening.broker,
             opening.replica,

@@ -17,7 +17,7 @@ use crate::Store;
 /// A control batch has one record of a few bytes.
 pub(crate) const CONTROL: DecodeLimits = DecodeLimits { decompressed_bytes_max: 64 << 10 };
 
-/// A batch that was checked and is to be written there now, by [`Store::write_checked`] and whatever its shell does with each.
+/// A batch that was checked and is to be written there now, by [`Store::write`] and whatever its shell does with each.
 #[derive(Clone, Copy, Debug)]
 pub struct ToWrite<'a> {
     /// As it came.

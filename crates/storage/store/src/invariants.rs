@@ -84,8 +84,20 @@ mod tests {
     fn each_read_and_write_takes_a_broken_replica_offline() {
         type Operation = fn(&mut Store<SimDisk>) -> Option<ErrorCode>;
         let operations: [Operation; 4] = [
-            |store| store.write(&batch(), None, Offset(4), EPOCH, NOW).err().map(|error| error.code()),
-            |store| store.read(&spec(0)).err().map(|error| error.code()),
+            |store| {
+                store
+                    .write(crate::ToWrite {
+                        batch: &batch(),
+                        marker: None,
+                        base_offset: Offset(4),
+                        leader_epoch: EPOCH,
+                        now: NOW,
+                        keys: None,
+                    })
+                    .err()
+                    .map(|error| error.code())
+            },
+            |store| store.find(&spec(0), false).map(|(read, _)| read).err().map(|error| error.code()),
             |store| store.feed(EPOCH, Offset(0), 100).err().map(|error| error.code()),
             |store| {
                 store.replica.take_role(&state(2, LeaderEpoch(4)), &mut Verifications::<()>::default(), NOW);
@@ -109,7 +121,18 @@ mod tests {
     fn a_write_elsewhere_than_at_the_log_end_is_not_made() {
         for offset in [3, 5] {
             let mut store = leader();
-            assert!(store.write(&batch(), None, Offset(offset), EPOCH, NOW).is_err());
+            assert!(
+                store
+                    .write(crate::ToWrite {
+                        batch: &batch(),
+                        marker: None,
+                        base_offset: Offset(offset),
+                        leader_epoch: EPOCH,
+                        now: NOW,
+                        keys: None
+                    })
+                    .is_err()
+            );
             assert_eq!(store.replica.broken_invariant().unwrap().rule, "base offset == log end");
             assert_eq!(store.log.log_end_offset(), Offset(4));
         }
@@ -117,7 +140,7 @@ mod tests {
 
     #[test]
     fn a_read_ends_behind_its_offset_and_within_its_bound() {
-        let slice = leader().read(&spec(1)).unwrap().slice.unwrap();
+        let slice = leader().find(&spec(1), false).map(|(read, _)| read).unwrap().slice.unwrap();
         for (offset, bound, rule) in [
             (1, 3, None),
             (3, 3, Some("fetch offset < end of read")),

@@ -16,7 +16,7 @@ use crate::Store;
 impl<D: Disk> Store<D> {
     /// Keeps idempotency keys for `window`: after each opening of a topic that checks them, and when its settings change. `now` is the
     /// wall clock's time. The broker begins so many `indexes` in this step. After an error the log refuses everything.
-    pub fn keep_keys_among(
+    pub fn keep_keys(
         &mut self,
         indexes: usize,
         window: Millis,

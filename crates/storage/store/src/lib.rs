@@ -11,14 +11,13 @@
 //! - what readers of committed records must be told of an aborted transaction is noted before anybody can read it;
 //! - a follower's log is its leader's up to its end, or is cut until it is, before a batch is taken.
 //!
-//! Start with [`ClosedLog::open`], then [`Store::write_checked`] (a leader's) and [`follow`] (a follower's). What leads to a write is in
+//! Start with [`ClosedLog::open`], then [`Store::write`] (a leader's) and [`follow`] (a follower's). What leads to a write is in
 //! [`produced`] (clients' batches) and [`coordinated`] (those of coordinators); [`read`] is a consumer's fetch. Reads and writes check
 //! the [`invariants`] of offsets, in production too.
 
 mod checkpoints;
 mod closed;
 mod compaction;
-mod compat;
 pub mod coordinated;
 mod delete_records;
 mod error_code;
@@ -42,6 +41,16 @@ mod tiered;
 
 use std::sync::Arc;
 
+pub use checkpoints::Checkpoints;
+pub use closed::{ClosedLog, History, OpenError, Opening};
+pub use coordinated::{Coordinated, Ending, Refusal, ToWrite};
+pub use delete_records::DeleteRecordsError;
+pub use error_code::{append_error_code, batch_error_code, read_error_code};
+pub use feed::Fed;
+pub use first_copy::Standing;
+pub use follow::FollowError;
+pub use lifecycle::Health;
+pub use produced::{Claim, Protocol};
 use semel_env::Disk;
 use semel_log::{
     AbortedTransaction, AppendError, FlushTicket, Journal, JournalTicket, LogDir, PartitionLog, ProducersAt,
@@ -51,18 +60,6 @@ use semel_metadata::mirror::MirrorRole;
 use semel_model::{BrokerId, Offset, Timestamp};
 use semel_partition::{Applied, Config, RecoveredLog, Replica, acks::WaitError};
 use semel_record::ControlRecord;
-
-pub use checkpoints::Checkpoints;
-pub use closed::History;
-pub use closed::{ClosedLog, OpenError, Opening};
-pub use coordinated::{Coordinated, Ending, Refusal, ToWrite};
-pub use delete_records::DeleteRecordsError;
-pub use error_code::{append_error_code, batch_error_code, read_error_code};
-pub use feed::Fed;
-pub use first_copy::Standing;
-pub use follow::FollowError;
-pub use lifecycle::Health;
-pub use produced::{Claim, Protocol};
 
 /// How far back before a producer snapshot batches are read, for what it lacks: see [`Replica::recall`].
 const RECALL_BYTES: u32 = 4 << 20;
@@ -134,7 +131,7 @@ impl WriteError {
 
 impl<D: Disk> Store<D> {
     /// The replica of a log that was just opened and recovered, without a role yet. `high_watermark` is that of the last checkpoint.
-    fn open_as(
+    pub fn open(
         mirror: MirrorRole,
         broker: BrokerId,
         config: Config,
@@ -183,14 +180,14 @@ impl<D: Disk> Store<D> {
     /// Appends a batch that the replica has just checked, where and under the leadership that it said.
     ///
     /// A broken invariant is reported as [`AppendError::LogFailed`].
-    pub fn write_checked(&mut self, to: ToWrite<'_>) -> Result<Written, WriteError> {
+    pub fn write(&mut self, to: ToWrite<'_>) -> Result<Written, WriteError> {
         let ToWrite { batch, marker, keys, base_offset, leader_epoch, now } = to;
         let marker = marker.filter(|_| keys.is_none());
         self.enforce(self.check_before_write(base_offset)).map_err(|_| AppendError::LogFailed)?;
         self.align_keys().map_err(AppendError::from)?;
         let Self { replica, log } = self;
         let producers = || replica.snapshot_rows();
-        let appended = log.append_keyed(batch, keys, base_offset, leader_epoch, now, &producers)?;
+        let appended = log.append(batch, keys, base_offset, leader_epoch, now, &producers)?;
         let applied = replica.apply(&batch.header.stamped(base_offset, leader_epoch), marker, now);
         self.note_aborted(&applied)?;
         self.enforce_invariants().map_err(|_| AppendError::LogFailed)?;

@@ -116,7 +116,7 @@ mod tests {
         assert_eq!(store.known_after_failure().recovery_point, Some(Offset(3)));
         assert_eq!(store.close().unwrap(), Some(Offset(4)));
         assert_eq!(
-            store.read(&spec(0)).err().map(|error| error.code()),
+            store.find(&spec(0), false).map(|(read, _)| read).err().map(|error| error.code()),
             Some(ErrorCode::NotLeaderOrFollower)
         );
         assert!(store.flush_ticket().is_none());

@@ -207,7 +207,7 @@ mod tests {
             (spec(-1), Err(ErrorCode::OffsetOutOfRange)),
             (ReadSpec { leader_epoch: Some(LeaderEpoch(2)), ..spec(5) }, Err(ErrorCode::FencedLeaderEpoch)),
         ] {
-            let read = leader().read(&spec).map_err(|error| error.code());
+            let read = leader().find(&spec, false).map(|(read, _)| read).map_err(|error| error.code());
             let read = read.map(|read| (read.slice.map(|slice| slice.next_offset.0), read.more_follows));
             assert_eq!(read, expected, "{spec:?}");
         }

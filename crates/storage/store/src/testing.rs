@@ -26,15 +26,38 @@ pub(crate) fn batch() -> Batch {
 pub(crate) fn leader() -> Store<SimDisk> {
     let disk = SimDisk::new(1);
     disk.create_dir_all("/t-0".as_ref()).unwrap();
-    let (log, _) =
-        PartitionLog::open(disk, "/t-0".into(), semel_log::Config::default(), Known::default(), NOW).unwrap();
-    let mut store = Store::open(BrokerId(1), Config::default(), log, Offset::ZERO, NOW).unwrap();
+    let (log, _) = PartitionLog::open(
+        disk,
+        "/t-0".into(),
+        semel_log::Config::default(),
+        semel_log::OpenOptions { known: Known::default(), is_start_exact: false },
+        NOW,
+    )
+    .unwrap();
+    let mut store = Store::open(
+        semel_metadata::mirror::MirrorRole::NONE,
+        BrokerId(1),
+        Config::default(),
+        log,
+        Offset::ZERO,
+        NOW,
+    )
+    .unwrap();
     store.replica.take_role(&state(1, EPOCH), &mut Verifications::<()>::default(), NOW);
     for offset in 0..4 {
         if let Some(ticket) = store.flush_ticket() {
             store.flushed(&ticket);
         }
-        store.write(&batch(), None, Offset(offset), EPOCH, NOW).unwrap();
+        store
+            .write(crate::ToWrite {
+                batch: &batch(),
+                marker: None,
+                base_offset: Offset(offset),
+                leader_epoch: EPOCH,
+                now: NOW,
+                keys: None,
+            })
+            .unwrap();
     }
     store
 }

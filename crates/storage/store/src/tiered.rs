@@ -144,14 +144,15 @@ impl<D: Disk> Store<D> {
         let (start, log_end) = (replica.tier.end().max(log.log_start_offset()), log.log_end_offset());
         let active = |log: &semel_log::PartitionLog<D>| log.segments().last().unwrap_or(log_end);
         // While uploads fail, more segments would not help.
-        if start >= active(log) && log.expired_by(now, log_end, RetentionLimits::of(log.config()))?.active_too
+        if start >= active(log)
+            && log.expired_segments(now, log_end, RetentionLimits::of(log.config()))?.active_too
         {
             log.roll(now, &|| replica.snapshot_rows())?;
         }
         let end = match lag {
             Some((age, bytes)) => log
                 .segments()
-                .nth(log.expired_by(now, log_end, RetentionLimits { age, bytes })?.segments.len()),
+                .nth(log.expired_segments(now, log_end, RetentionLimits { age, bytes })?.segments.len()),
             None => Some(active(log)),
         };
         Ok(OffsetRange { start, end: end.unwrap_or(start).max(start) })
@@ -169,7 +170,7 @@ impl<D: Disk> Store<D> {
             tiered.is_none_or(|one| one.max_timestamp >= Timestamp(0) && now.since(one.max_timestamp) > *age)
         };
         let limits = RetentionLimits { age: limits.age.filter(has_passed), ..limits };
-        let expired = self.log.expired_by(now, self.upload_bound(), limits)?;
+        let expired = self.log.expired_segments(now, self.upload_bound(), limits)?;
         Ok(match expired.segments.len() {
             _ if expired.active_too => self.log.log_end_offset(),
             0 => Offset::ZERO,

@@ -72,7 +72,7 @@ fn apply(store: &mut Store<SimDisk>, image: &ClusterImage) {
 
 fn copy(store: &mut Store<SimDisk>, offset: i64) -> Result<(), Refusal> {
     store.append_mirrored((LeaderEpoch(0), Phase::Copying), &[batch(offset)], NOW, &mut |store, to| {
-        store.write_checked(to).unwrap();
+        store.write(to).unwrap();
         Ok(())
     })
 }
@@ -100,7 +100,16 @@ fn a_leader_forgets_them_at_the_cutover() {
     assert!(copy(&mut store, CUT.0).is_err(), "the log stands still");
     apply(&mut store, &image(Phase::Promoted, ME, 1));
     assert_eq!(duplicates(&store), [Ok(None); 2]);
-    store.write(&batch(CUT.0), None, CUT, LeaderEpoch(1), NOW).unwrap();
+    store
+        .write(semel_store::ToWrite {
+            batch: &batch(CUT.0),
+            marker: None,
+            base_offset: CUT,
+            leader_epoch: LeaderEpoch(1),
+            now: NOW,
+            keys: None,
+        })
+        .unwrap();
     apply(&mut store, &image(Phase::CopyingBack, ME, 1));
     assert_eq!(duplicates(&store), [Ok(Some(CUT)), Ok(None)]);
 }
@@ -117,7 +126,18 @@ fn the_sources_history_takes_no_room_in_the_producer_table() {
 fn retries_are_recognised_below_the_cut_after_an_unclean_election() {
     let dir = directory();
     let mut store = open(&dir, ClosedLog::NEW, &image(Phase::Promoted, ME, 2));
-    (0..CUT.0).for_each(|at| _ = store.write(&batch(at), None, Offset(at), LeaderEpoch(2), NOW).unwrap());
+    (0..CUT.0).for_each(|at| {
+        _ = store
+            .write(semel_store::ToWrite {
+                batch: &batch(at),
+                marker: None,
+                base_offset: Offset(at),
+                leader_epoch: LeaderEpoch(2),
+                now: NOW,
+                keys: None,
+            })
+            .unwrap()
+    });
     assert_eq!(duplicates(&store), [Ok(Some(Offset(0))), Ok(Some(Offset(1)))]);
 }
 
@@ -144,7 +164,16 @@ fn neither_a_snapshot_nor_the_log_brings_them_back() {
             (0..CUT.0).for_each(|offset| copy(&mut store, offset).unwrap());
             if is_written {
                 apply(&mut store, &image(Phase::Promoted, ME, 1));
-                store.write(&batch(CUT.0), None, CUT, LeaderEpoch(1), NOW).unwrap();
+                store
+                    .write(semel_store::ToWrite {
+                        batch: &batch(CUT.0),
+                        marker: None,
+                        base_offset: CUT,
+                        leader_epoch: LeaderEpoch(1),
+                        now: NOW,
+                        keys: None,
+                    })
+                    .unwrap();
             }
             let ticket = store.flush_ticket().unwrap();
             store.synced(&dir, &ticket, ticket.sync()).unwrap();

@@ -102,8 +102,25 @@ impl Cluster {
             semel_log::Config { segment_bytes: 2000, file_delete_delay_ms: Millis(0), ..Default::default() };
         // The oldest checkpoint there may be: everything is read.
         let known = Known { recovery_point: Some(Offset::ZERO), ..Known::default() };
-        let (log, _) = PartitionLog::open(node.disk.clone(), PathBuf::from(DIR), config, known, now).unwrap();
-        node.store = Some(Store::open(broker(index), Config::default(), log, Offset::ZERO, now).unwrap());
+        let (log, _) = PartitionLog::open(
+            node.disk.clone(),
+            PathBuf::from(DIR),
+            config,
+            semel_log::OpenOptions { known, is_start_exact: false },
+            now,
+        )
+        .unwrap();
+        node.store = Some(
+            Store::open(
+                semel_metadata::mirror::MirrorRole::NONE,
+                broker(index),
+                Config::default(),
+                log,
+                Offset::ZERO,
+                now,
+            )
+            .unwrap(),
+        );
         node.life += 1;
         node.flows = None;
         self.tell(index);
@@ -197,7 +214,16 @@ impl Cluster {
         let batch = builder.build().unwrap();
         let verdict = store.replica.check_append(&batch.header, &AppendContext::client(Acks::All)).unwrap();
         let Verdict::Append { base_offset, leader_epoch } = verdict else { panic!("{verdict:?}") };
-        store.write(&batch, None, base_offset, leader_epoch, now).unwrap();
+        store
+            .write(semel_store::ToWrite {
+                batch: &batch,
+                marker: None,
+                base_offset,
+                leader_epoch,
+                now,
+                keys: None,
+            })
+            .unwrap();
     }
 
     fn follow(&mut self, index: usize) {
@@ -294,10 +320,26 @@ fn a_follower_knows_of_an_abort_whose_segment_the_same_copy_closes() {
     let leader = cluster.nodes[0].store.as_mut().unwrap();
     let mut records = BatchBuilder::new().producer(id, epoch, Sequence(0)).transactional();
     records.push(now, None, Some(b"aborted"), &[]);
-    leader.write(&records.build().unwrap(), None, Offset(0), LeaderEpoch(0), now).unwrap();
+    leader
+        .write(semel_store::ToWrite {
+            batch: &records.build().unwrap(),
+            marker: None,
+            base_offset: Offset(0),
+            leader_epoch: LeaderEpoch(0),
+            now,
+            keys: None,
+        })
+        .unwrap();
     let abort = EndTransactionMarker { outcome: Outcome::Abort, coordinator_epoch: CoordinatorEpoch(0) };
     leader
-        .write(&end_txn_marker(abort, id, epoch, now), Some(&abort), Offset(1), LeaderEpoch(0), now)
+        .write(semel_store::ToWrite {
+            batch: &end_txn_marker(abort, id, epoch, now),
+            marker: Some(&abort),
+            base_offset: Offset(1),
+            leader_epoch: LeaderEpoch(0),
+            now,
+            keys: None,
+        })
         .unwrap();
     (0..40).for_each(|_| cluster.append());
 
@@ -311,6 +353,6 @@ fn a_follower_knows_of_an_abort_whose_segment_the_same_copy_closes() {
     follower.replicate(&all.into(), now).unwrap();
     assert_eq!(follower.log.aborted_transactions(Offset::ZERO, end, 9).unwrap(), aborted);
     // An entry in a later segment's index would go with that segment.
-    follower.log.truncate_to(Offset(2), now).unwrap();
+    follower.log.truncate(Offset(2), semel_log::TruncateOptions::default(), now).unwrap();
     assert_eq!(follower.log.aborted_transactions(Offset::ZERO, Offset(2), 9).unwrap(), aborted);
 }

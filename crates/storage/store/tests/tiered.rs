@@ -39,8 +39,16 @@ fn open(disk: &SimDisk, broker: BrokerId) -> Store<SimDisk> {
     disk.create_dir_all("/t-0".as_ref()).unwrap();
     disk.sync_dir("/".as_ref()).unwrap();
     let config = semel_log::Config { retention_ms: Some(Millis(100)), ..semel_log::Config::default() };
-    let (log, _) = PartitionLog::open(disk.clone(), "/t-0".into(), config, Known::default(), NOW).unwrap();
+    let (log, _) = PartitionLog::open(
+        disk.clone(),
+        "/t-0".into(),
+        config,
+        semel_log::OpenOptions { known: Known::default(), is_start_exact: false },
+        NOW,
+    )
+    .unwrap();
     let mut store = Store::open(
+        semel_metadata::mirror::MirrorRole::NONE,
         broker,
         Config { transaction_verification: false, ..Config::default() },
         log,
@@ -65,7 +73,16 @@ fn transactional(epoch: i16, sequence: i32) -> Batch {
 /// Each batch gets a segment of its own, and is committed.
 fn write(store: &mut Store<SimDisk>, batch: &Batch, marker: Option<&EndTransactionMarker>) {
     store.log.roll(NOW, &|| store.replica.snapshot_rows()).unwrap();
-    store.write(batch, marker, store.log.log_end_offset(), LeaderEpoch(1), NOW).unwrap();
+    store
+        .write(semel_store::ToWrite {
+            batch,
+            marker,
+            base_offset: store.log.log_end_offset(),
+            leader_epoch: LeaderEpoch(1),
+            now: NOW,
+            keys: None,
+        })
+        .unwrap();
     let ticket = store.flush_ticket().unwrap();
     ticket.sync().unwrap();
     store.flushed(&ticket);
@@ -125,7 +142,7 @@ fn a_tiered_offset_is_never_out_of_range() {
                 served_by: ServedBy::AnyReplica,
                 is_proven: true,
             };
-            match store.read(&spec) {
+            match store.find(&spec, false).map(|(read, _)| read) {
                 Ok(read) => format!("local, starts at {}", read.log_start_offset),
                 Err(FetchError::Tiered(_)) => "tiered".to_owned(),
                 Err(error) => format!("{:?}", error.code()),

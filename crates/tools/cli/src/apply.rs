@@ -8,6 +8,7 @@ use serde::{Deserialize, Deserializer, de::Error as _};
 use serde_json::{Value, json};
 
 use crate::{
+    consent::Confirm,
     failure::Failure,
     flags::setting_number,
     json::whole_number,
@@ -27,6 +28,8 @@ pub struct ApplyArgs {
     /// standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
+    #[command(flatten)]
+    pub(crate) confirm: Confirm,
 }
 
 /// A topic as it shall be. What isn't said is the cluster's default for a new topic, and stays as it is for another.
@@ -81,7 +84,7 @@ pub(crate) async fn apply(cluster: &Cluster, args: &ApplyArgs, io: &mut Io) -> R
     };
     let wanted: Vec<Wanted> =
         wanted.map_err(|error| Failure::other(format!("{}: {error}", args.file.display())))?;
-    let dry_run = io.options.dry_run;
+    let dry_run = io.flags.dry_run;
     if io.will_ask() && !dry_run {
         io.confirm(&losses(cluster, &wanted).await?)?;
     }

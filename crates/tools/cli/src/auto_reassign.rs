@@ -8,8 +8,8 @@ use semel_client::reassign_v1::{AlterAutoReassignRequest, AutoMove, DescribeAuto
 use serde_json::{Value, json};
 
 use crate::{
-    Global,
     failure::Failure,
+    global::Global,
     output::{Io, Table, list, size},
 };
 

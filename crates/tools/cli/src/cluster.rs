@@ -12,8 +12,10 @@ use semel_model::BrokerId;
 use serde_json::{Value, json};
 
 use crate::{
-    Global, balance,
+    balance,
+    consent::{Confirm, Yes},
     failure::{Failure, none_on},
+    global::Global,
     health::{self, HealthArgs},
     moves::Pace,
     output::{Io, Table, count, many, size},
@@ -40,13 +42,15 @@ pub enum ClusterCommand {
         /// The controller's node id
         id: u64,
         /// Its gRPC address, as the other nodes reach it
-        #[arg(value_name = "HOST:PORT")]
+        #[arg(value_name = "HOST:PORT", value_parser = |text: &str| semel_model::input::address(text, crate::global::CONTROLLER_PORT))]
         address: String,
     },
     /// Remove a controller from the quorum's voters
     RemoveController {
         /// The controller's node id
         id: u64,
+        #[command(flatten)]
+        confirm: Confirm,
     },
     /// Show or change the finalized feature versions
     Features {
@@ -56,12 +60,16 @@ pub enum ClusterCommand {
         /// Allow a version lower than the finalized one
         #[arg(long, requires = "set")]
         allow_downgrade: bool,
+        #[command(flatten)]
+        confirm: Confirm,
     },
     /// Finalize an upgrade by raising metadata.version. Every node must run this release, and earlier releases can no longer join
     Upgrade {
         /// Only check whether every node supports it
         #[arg(long)]
         dry_run: bool,
+        #[command(flatten)]
+        yes: Yes,
     },
     /// Reassign partitions to even out replicas and leaders across brokers
     Rebalance {
@@ -84,6 +92,8 @@ pub enum ClusterCommand {
         /// Unregister it even if it has replicas; their partitions lose them
         #[arg(long)]
         force: bool,
+        #[command(flatten)]
+        confirm: Confirm,
     },
     /// Prepare to scale down: drain the brokers and remove the voters above a given count
     MakeWay(MakeWayArgs),
@@ -109,6 +119,20 @@ pub enum ClusterCommand {
     },
 }
 
+impl ClusterCommand {
+    pub(crate) fn confirm(&self) -> Confirm {
+        match self {
+            Self::RemoveController { confirm, .. }
+            | Self::Features { confirm, .. }
+            | Self::Unregister { confirm, .. } => *confirm,
+            Self::Upgrade { yes, .. }
+            | Self::MakeWay(MakeWayArgs { yes, .. })
+            | Self::Settle(SettleArgs { yes, .. }) => (*yes).into(),
+            _ => Confirm::default(),
+        }
+    }
+}
+
 pub(crate) async fn run(command: ClusterCommand, global: &Global, io: &mut Io) -> Result<(), Failure> {
     // Each connects for itself: `settle` waits for a cluster that is being started.
     let cluster = || global.connect();
@@ -123,14 +147,14 @@ pub(crate) async fn run(command: ClusterCommand, global: &Global, io: &mut Io) -
             let voter = v1::change_voters_request::Voter { id, grpc_address: address };
             add_controller(&cluster().await?, voter, Wait::new(global.timeout), io).await
         }
-        ClusterCommand::RemoveController { id } => remove_controller(&cluster().await?, id, io).await,
-        ClusterCommand::Features { set, allow_downgrade } => {
+        ClusterCommand::RemoveController { id, .. } => remove_controller(&cluster().await?, id, io).await,
+        ClusterCommand::Features { set, allow_downgrade, .. } => {
             features(&cluster().await?, set, allow_downgrade, io).await
         }
-        ClusterCommand::Upgrade { dry_run } => upgrade::run(&cluster().await?, dry_run, io).await,
+        ClusterCommand::Upgrade { dry_run, .. } => upgrade::run(&cluster().await?, dry_run, io).await,
         ClusterCommand::Rebalance { pace } => balance::rebalance(&cluster().await?, pace, io).await,
         ClusterCommand::Drain { broker, pace } => balance::drain(&cluster().await?, broker, pace, io).await,
-        ClusterCommand::Unregister { broker, force } => {
+        ClusterCommand::Unregister { broker, force, .. } => {
             balance::unregister(&cluster().await?, broker, force, io).await
         }
         ClusterCommand::Watch { count, wait } => {

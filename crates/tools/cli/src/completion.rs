@@ -4,7 +4,11 @@ use clap::Args;
 use clap_complete::Shell;
 use serde_json::json;
 
-use crate::{Global, Output, failure::Failure, options::refine, output::Io};
+use crate::{
+    failure::Failure,
+    global::{Global, Output},
+    output::Io,
+};
 
 /// The arguments of `completion`.
 #[derive(Args, Debug)]
@@ -13,8 +17,12 @@ pub struct CompletionArgs {
     shell: Shell,
 }
 
-pub(crate) fn run(args: &CompletionArgs, global: &Global, io: &mut Io) -> Result<(), Failure> {
-    let mut command = io.options.declaration.map_or_else(crate::command, |declare| refine(declare()));
+pub(crate) fn run(
+    args: &CompletionArgs,
+    mut command: clap::Command,
+    global: &Global,
+    io: &mut Io,
+) -> Result<(), Failure> {
     // Into memory, because the generator panics when a write fails.
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut command, "semel", &mut script);

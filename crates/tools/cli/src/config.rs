@@ -14,8 +14,9 @@ use semel_model::BrokerId;
 use serde_json::{Value, json};
 
 use crate::{
-    Global,
+    consent::Yes,
     failure::Failure,
+    global::Global,
     losses::{backup_loss, retention_losses},
     output::{Io, Table, list},
     setting_warnings::{warn_of_empty_dead_letters, warn_of_inert_settings, warn_of_topic_settings},
@@ -57,8 +58,10 @@ pub enum ConfigCommand {
         #[allow(missing_docs)]
         target: ConfigTarget,
         /// Check the change, and change nothing
-        #[arg(long)]
+        #[arg(long, visible_alias = "dry-run")]
         validate_only: bool,
+        #[command(flatten)]
+        yes: Yes,
     },
     /// Remove settings that were set at run time
     Unset {
@@ -69,8 +72,10 @@ pub enum ConfigCommand {
         #[allow(missing_docs)]
         target: ConfigTarget,
         /// Check the change, and change nothing
-        #[arg(long)]
+        #[arg(long, visible_alias = "dry-run")]
         validate_only: bool,
+        #[command(flatten)]
+        yes: Yes,
     },
 }
 
@@ -119,11 +124,11 @@ pub(crate) async fn run(command: ConfigCommand, global: &Global, io: &mut Io) ->
                 _ => print(&rows, false, io),
             }
         }
-        ConfigCommand::Set { settings, target, validate_only } => {
+        ConfigCommand::Set { settings, target, validate_only, .. } => {
             let changes = settings.into_iter().map(|(name, value)| (name, Some(value))).collect();
             change(&cluster, &target.resource(), changes, validate_only, io).await
         }
-        ConfigCommand::Unset { names, target, validate_only } => {
+        ConfigCommand::Unset { names, target, validate_only, .. } => {
             let resource = target.resource();
             if let Some(name) = names.iter().find(|name| declared(&resource, name).is_none()) {
                 return Err(unknown(name, &resource));

@@ -7,53 +7,25 @@ use semel_client::{Admin, Cluster, Isolation, v1};
 use semel_model::PartitionIndex;
 
 use crate::{
-    ClusterCommand, Command, Global, GroupCommand, TopicCommand, TxnCommand, UserCommand, balance,
+    balance,
+    cluster::ClusterCommand,
+    command::Command,
     dry_run::print_dry_run,
     election,
     failure::Failure,
+    global::Global,
+    group::GroupCommand,
     lookup::named_or_all,
     moves,
     output::{Io, count, list, many},
     position::Position,
     queue::losses,
-    topic::chosen,
-    trash, user,
+    topic::{TopicCommand, chosen},
+    trash,
+    txn::TxnCommand,
+    user,
+    user::UserCommand,
 };
-
-/// The commands that may destroy something, by their words after `semel`. Each gets `--yes`, and `--dry-run` unless it has one.
-pub(crate) const DESTRUCTIVE: &[&str] = &[
-    "import",
-    "topic apply",
-    "topic alter",
-    "topic delete",
-    "topic delete-records",
-    "topic elect-leaders",
-    "topic purge",
-    "topic reassign",
-    "topic restore",
-    "group delete",
-    "group reset-offsets",
-    "queue delete",
-    "queue discard",
-    "schema delete",
-    "schema import",
-    "mirror cutover",
-    "mirror delete",
-    "txn abort",
-    "user delete",
-    "acl apply",
-    "acl remove",
-    "acl replace",
-    "config set",
-    "config unset",
-    "cluster features",
-    "cluster make-way",
-    "cluster remove-controller",
-    "cluster settle",
-    "cluster unregister",
-    "cluster upgrade",
-    "profile delete",
-];
 
 /// What a command would do.
 #[derive(Default)]
@@ -68,9 +40,16 @@ struct Actions {
 ///
 /// Errors: the user declined, or the command itself would fail.
 pub(crate) async fn clear(command: &Command, global: &Global, io: &mut Io) -> Result<bool, Failure> {
-    let has_own_dry_run = matches!(command, Command::Topic(TopicCommand::Apply(_)) | Command::Profile(_));
-    if io.options.dry_run && !has_own_dry_run {
-        if let Command::Topic(TopicCommand::ElectLeaders { topics, unclean: true }) = command
+    let has_own_dry_run = matches!(
+        command,
+        Command::Topic(TopicCommand::Apply(_))
+            | Command::Profile(_)
+            | Command::Queue(_)
+            | Command::Schema(_)
+            | Command::Mirror(_)
+    );
+    if io.flags.dry_run && !has_own_dry_run {
+        if let Command::Topic(TopicCommand::ElectLeaders { topics, unclean: true, .. }) = command
             && let Some(planned) = election::plan(&global.connect().await?, topics).await?
         {
             return election::print_dry_run(&planned, io).map(|()| false);
@@ -91,7 +70,7 @@ async fn actions(command: &Command, global: &Global) -> Result<Actions, Failure>
     let description = match command {
         Command::Topic(command) => return of_topic(command, global).await,
         Command::Cluster(command) => return of_cluster(command, global).await,
-        Command::Group(GroupCommand::Delete { group: id }) => {
+        Command::Group(GroupCommand::Delete { group: id, .. }) => {
             let group = global.connect().await?.group(id);
             if !group.describe().await?.members.is_empty() {
                 return Err(Failure::advised(
@@ -132,7 +111,7 @@ async fn actions(command: &Command, global: &Global) -> Result<Actions, Failure>
             }
             Some(format!("abort the {transaction}"))
         }
-        Command::User(UserCommand::Delete { name }) => {
+        Command::User(UserCommand::Delete { name, .. }) => {
             user::find(&global.connect().await?.admin(), name).await?;
             Some(format!("delete user {name}"))
         }
@@ -145,7 +124,7 @@ async fn of_topic(command: &TopicCommand, global: &Global) -> Result<Actions, Fa
     let mut actions = Actions::default();
     let all = &mut actions.descriptions;
     match command {
-        TopicCommand::Delete { topics, if_exists } => {
+        TopicCommand::Delete { topics, if_exists, .. } => {
             let admin = global.connect().await?.admin();
             let mut found = Vec::new();
             for name in topics {
@@ -158,7 +137,7 @@ async fn of_topic(command: &TopicCommand, global: &Global) -> Result<Actions, Fa
             }
             *all = deletions(&admin, &found).await;
         }
-        TopicCommand::Purge { topic, id } => {
+        TopicCommand::Purge { topic, id, .. } => {
             for one in trash::named(&global.connect().await?, topic, id.as_deref()).await? {
                 all.push(format!(
                     "purge deleted topic {topic} ({}), so that it cannot be restored",
@@ -183,7 +162,7 @@ async fn of_topic(command: &TopicCommand, global: &Global) -> Result<Actions, Fa
         TopicCommand::DeleteRecords { topic, partition, before, .. } => {
             *all = record_losses(&global.connect().await?, topic, partition, *before).await?;
         }
-        TopicCommand::ElectLeaders { topics, unclean } => {
+        TopicCommand::ElectLeaders { topics, unclean, .. } => {
             *all = elections(&global.connect().await?, topics, *unclean).await?;
             actions.are_harmless = !unclean;
         }
@@ -211,7 +190,7 @@ async fn of_topic(command: &TopicCommand, global: &Global) -> Result<Actions, Fa
 
 async fn of_cluster(command: &ClusterCommand, global: &Global) -> Result<Actions, Failure> {
     let descriptions = match command {
-        ClusterCommand::RemoveController { id } => {
+        ClusterCommand::RemoveController { id, .. } => {
             let controllers = global.connect().await?.admin().describe_cluster().await?.controllers;
             if !controllers.iter().any(|one| one.id == *id) {
                 return Err(Failure::advised(
@@ -225,11 +204,11 @@ async fn of_cluster(command: &ClusterCommand, global: &Global) -> Result<Actions
                 many(left as i64, "voter")
             )]
         }
-        ClusterCommand::Unregister { broker, force } => {
+        ClusterCommand::Unregister { broker, force, .. } => {
             let held = balance::check_unregister(&global.connect().await?, *broker, *force).await?;
             vec![format!("unregister broker {broker}, which holds {}", many(held as i64, "replica"))]
         }
-        ClusterCommand::Features { set, allow_downgrade } if !set.is_empty() => {
+        ClusterCommand::Features { set, allow_downgrade, .. } if !set.is_empty() => {
             let features = set.iter().map(|(name, level)| v1::update_features_request::Feature {
                 name: name.clone(),
                 level: *level,

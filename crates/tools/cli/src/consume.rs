@@ -2,7 +2,7 @@
 
 mod printer;
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, str::FromStr as _, time::Duration};
 
 use clap::{Args, ValueEnum as _};
 use indicatif::ProgressBar;
@@ -12,16 +12,17 @@ use tokio_stream::{StreamExt as _, StreamMap};
 
 use self::printer::Printer;
 use crate::{
-    Global,
     failure::Failure,
     flags,
+    flags::Spelled,
     format::Template,
+    global::Global,
     interrupt::{Cleanup, stop_signal},
     output::{Io, many, progress_bar},
     part::Parts,
     position::Position,
     produce::Delimiter,
-    registry,
+    registry_flags::{HEADING, RegistryArgs},
     topic::{IsolationArg, chosen},
     uncommitted::{PartitionKey, UncommittedCheck},
 };
@@ -47,9 +48,9 @@ pub struct ConsumeArgs {
         long,
         value_name = "POSITION",
         default_value = "beginning",
-        allow_hyphen_values = true
-    )]
-    from: Position,
+        allow_hyphen_values = true,
+ value_parser = flags::spelled(Position::from_str))]
+    from: Spelled<Position>,
     /// Where to stop in each partition, exclusive; the same forms as --from
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
     to: Option<Position>,
@@ -64,8 +65,8 @@ pub struct ConsumeArgs {
     exit_at_end: bool,
     /// The output format: %t topic, %p partition, %o offset, %k key, %s or %v value, %K key length, %S value length (-1 for
     /// null), %R value length as 4 bytes, %T timestamp in ms, %h headers, %% percent sign; escapes: \n \r \t \xHH
-    #[arg(short, long, value_name = "FORMAT", conflicts_with_all = ["json", "key_delimiter", "delimiter"], value_parser = Template::parse)]
-    format: Option<Template>,
+    #[arg(short, long, value_name = "FORMAT", conflicts_with_all = ["json", "key_delimiter", "delimiter"], value_parser = flags::spelled(Template::parse))]
+    format: Option<Spelled<Template>>,
     /// Print each record as a line of JSON, in the format that `produce --json` reads
     #[arg(long, conflicts_with_all = ["key_delimiter", "delimiter", "null"])]
     json: bool,
@@ -78,21 +79,23 @@ pub struct ConsumeArgs {
     /// Print this for a null key or value
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     null: String,
-    /// The isolation level; the default includes records of aborted and open transactions
-    #[arg(long, value_enum, default_value_t)]
-    isolation: IsolationArg,
+    /// The isolation level; the default includes records of aborted and open transactions [default: uncommitted]
+    #[arg(long, value_enum)]
+    isolation: Option<IsolationArg>,
     /// Do not print progress or a summary
     #[arg(short, long)]
     quiet: bool,
     /// Print Avro, Protobuf and JSON Schema keys and values as JSON; this is the default if a registry is given
-    #[arg(long, value_name = "PART", value_enum, num_args = 0..=1, require_equals = true, default_missing_value = "all", help_heading = registry::HEADING)]
+    #[arg(long, value_name = "PART", value_enum, num_args = 0..=1, require_equals = true, default_missing_value = "all", help_heading = HEADING)]
     decode: Option<Parts>,
+    #[command(flatten)]
+    registry: RegistryArgs,
 }
 
 pub(crate) async fn run(mut args: ConsumeArgs, global: &Global, io: &mut Io) -> Result<(), Failure> {
     let mut seen = BTreeSet::new();
     args.topics.retain(|topic| seen.insert(topic.clone()));
-    if io.options.is_given("decode")
+    if args.decode.is_some()
         && let Some(word) = args.topics.iter().find(|word| Parts::from_str(word, true).is_ok())
     {
         io.tell_line(&format!(
@@ -100,33 +103,30 @@ pub(crate) async fn run(mut args: ConsumeArgs, global: &Global, io: &mut Io) -> 
         ));
     }
     // rpk's spelling of --json.
-    args.json |= io.options.raw("format") == Some("json");
-    if io
-        .options
-        .raw("format")
-        .is_some_and(|text| Template::tokens(text).any(|(_, has_modifier)| has_modifier))
-    {
+    let format = args.format.as_ref().map(|format| &*format.text);
+    args.json |= format == Some("json");
+    if format.is_some_and(|text| Template::tokens(text).any(|(_, has_modifier)| has_modifier)) {
         io.tell_line(
             r"warning: --format prints braces as text and does not support rpk's modifiers; use --json for headers and binary data; to hide this warning, write { as \x7b",
         );
     }
-    match io.options.raw("from") {
-        Some(from) if from.starts_with("e@") => {
+    match &args.from.text {
+        from if from.starts_with("e@") => {
             io.tell_line("warning: -o sets where to start; to stop at this time as kcat does, use --to")
         }
-        Some(from) if from.starts_with('+') => {
+        from if from.starts_with('+') => {
             io.tell_line("warning: +N is the absolute offset N, not relative to the log start as in rpk")
         }
         _ => {}
     }
     let cluster = global.connect().await?;
     // Whoever chose read_uncommitted knows what it shows.
-    let is_unaware = args.isolation == IsolationArg::Uncommitted && !io.options.is_given("isolation");
+    let is_unaware = args.isolation.is_none();
     let mut uncommitted = UncommittedCheck::new(&args.topics, is_unaware);
     if let Some(group) = &args.group {
         return share(&args, global, io, &cluster, group, uncommitted).await;
     }
-    args.from = args.from.for_reading(cluster.now(), io);
+    args.from.value = args.from.value.for_reading(cluster.now(), io);
     args.to = args.to.map(|to| to.for_reading(cluster.now(), io));
     let (mut readers, bounded) = start(&cluster, &args).await?;
     let mut printer = Printer::new(&args, global, io)?;
@@ -198,7 +198,10 @@ async fn share(
     mut uncommitted: UncommittedCheck,
 ) -> Result<(), Failure> {
     let mut printer = Printer::new(args, global, io)?;
-    let config = ConsumerConfig { isolation: args.isolation.into(), ..ConsumerConfig::group(group) };
+    let config = ConsumerConfig {
+        isolation: args.isolation.unwrap_or_default().into(),
+        ..ConsumerConfig::group(group)
+    };
     let mut consumer = cluster.consumer(config).map_err(|error| Failure::other(error.to_string()))?;
     consumer.subscribe(args.topics.iter().map(String::as_str))?;
     let limit = args.count.unwrap_or(u64::MAX);
@@ -289,7 +292,7 @@ type Readers = StreamMap<PartitionKey, semel_client::Reader>;
 
 /// A reader for each partition that has something to read, and how many offsets lie ahead if that is known.
 async fn start(cluster: &Cluster, args: &ConsumeArgs) -> Result<(Readers, Option<u64>), Failure> {
-    let isolation = Isolation::from(args.isolation);
+    let isolation = Isolation::from(args.isolation.unwrap_or_default());
     let ends = args.exit_at_end || args.to.is_some();
     let mut reads = Vec::new();
     let mut ahead = 0_u64;
@@ -302,7 +305,7 @@ async fn start(cluster: &Cluster, args: &ConsumeArgs) -> Result<(Readers, Option
         let resolve = async |position: Position| -> Result<Offset, Failure> {
             Ok(position.resolve(cluster, topic, partition, isolation).await?)
         };
-        let from = resolve(args.from).await?;
+        let from = resolve(args.from.value).await?;
         let until = match args.to {
             None => None,
             Some(to) => Some(resolve(to).await?),

@@ -10,8 +10,8 @@ use semel_client::{
 use serde_json::json;
 
 use crate::{
-    Global,
     failure::Failure,
+    global::Global,
     interrupt::{Cleanup, stop_signal},
     output::{Io, many},
 };

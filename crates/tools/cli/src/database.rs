@@ -12,9 +12,9 @@ use semel_sql::{
 use serde_json::{Value, json};
 
 use crate::{
-    Global, Output,
     failure::Failure,
     flags,
+    global::{Global, Output},
     interrupt::{Cleanup, stop_signal},
     output::{Io, Table, count, many},
 };

@@ -2,7 +2,7 @@
 
 use semel_troubleshoot::explain::quoted;
 
-use crate::Global;
+use crate::global::Global;
 
 /// Kafka's names of denials, with the resource as `semel acl explain` takes it.
 const DENIALS: [(&str, &str); 4] = [

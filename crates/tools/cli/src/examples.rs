@@ -296,19 +296,16 @@ mod tests {
 
     #[test]
     fn every_command_has_an_example_and_every_example_parses() {
-        let leaves = leaves(&crate::command(), "");
+        let leaves = leaves(&crate::tests::declaration(), "");
         for (path, examples) in EXAMPLES.iter().filter(|(path, _)| !OF_THE_BINARY.contains(path)) {
             assert!(leaves.iter().any(|leaf| leaf == path), "there is no command `semel {path}`");
             for example in *examples {
                 let start = example.find("semel ").filter(|_| example.contains(path)).expect(example);
                 let words = shlex::split(example[start..].split(['|', '>', ')']).next().unwrap()).unwrap();
-                if let Err(error) = crate::parse::<crate::FullCli>(words) {
+                if let Err(error) = crate::parse::<crate::tests::Cli>(words) {
                     panic!("{example}: {error}");
                 }
             }
-        }
-        for path in crate::confirm::DESTRUCTIVE.iter().filter(|path| !OF_THE_BINARY.contains(path)) {
-            assert!(leaves.iter().any(|leaf| leaf == path), "there is no command `semel {path}`");
         }
     }
 }

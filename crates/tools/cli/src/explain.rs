@@ -2,13 +2,18 @@
 
 use std::time::Duration;
 
-use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
+use clap::{Args, Subcommand};
 use semel_client::{Cluster, jobs_v1::DescribeQueuesRequest};
 use semel_model::input::escaped;
 use semel_troubleshoot::explain::{Cause, Error, Explanation, Finding, Kind, Options, quoted};
 use tokio::task::JoinSet;
 
-use crate::{DEFAULT_SERVER, Global, failure::Failure, flags, output::Io};
+use crate::{
+    failure::Failure,
+    flags,
+    global::{DEFAULT_SERVER, Global},
+    output::Io,
+};
 
 /// How long the search for a queue may delay the report about a group.
 const HINT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -21,7 +26,6 @@ pub enum ExplainCommand {
         /// The group's id
         group: String,
         #[command(flatten)]
-        #[allow(missing_docs)] // clap would print it as the help of the flags
         thresholds: ExplainThresholds,
     },
     /// Explain why a topic cannot be written or read
@@ -29,7 +33,6 @@ pub enum ExplainCommand {
         /// The topic
         topic: String,
         #[command(flatten)]
-        #[allow(missing_docs)]
         thresholds: ExplainThresholds,
     },
     /// Explain why a transaction does not end, or who fenced its producer
@@ -37,26 +40,16 @@ pub enum ExplainCommand {
         /// The transactional id
         id: String,
         #[command(flatten)]
-        #[allow(missing_docs)]
         thresholds: ExplainThresholds,
     },
-}
-
-/// `semel explain` with all its subcommands. [`ExplainCommand`] cannot grow, because programs may match all its variants.
-#[derive(Debug)]
-#[non_exhaustive]
-pub enum AnyExplain {
-    Released(ExplainCommand),
-    Queue(QueueArgs),
-}
-
-#[derive(Args, Debug)]
-pub struct QueueArgs {
-    /// The queue's name
-    queue: String,
-    /// How long a job may be ready, a transaction may last, or no worker may call, before it is reported as stuck, such as 2m; a bare number is seconds
-    #[arg(long, value_name = "DURATION", default_value_t = Options::default().stuck_after.as_secs(), value_parser = flags::any_seconds)]
-    stuck_after: u64,
+    /// Explain why the jobs of a work queue do not finish
+    Queue {
+        /// The queue's name
+        queue: String,
+        /// How long a job may be ready, a transaction may last, or no worker may call, before it is reported as stuck, such as 2m; a bare number is seconds
+        #[arg(long, value_name = "DURATION", default_value_t = Options::default().stuck_after.as_secs(), value_parser = flags::any_seconds)]
+        stuck_after: u64,
+    },
 }
 
 /// The thresholds of `semel explain`.
@@ -67,75 +60,23 @@ pub struct ExplainThresholds {
     stuck_after: u64,
 }
 
-/// Declares `queue` in the released `explain`, and leaves other commands as they are.
-pub(crate) fn with_queue(command: clap::Command) -> clap::Command {
-    if command.get_name() != "explain" {
-        return command;
-    }
-    let queue = QueueArgs::augment_args(clap::Command::new("queue"));
-    command.subcommand(queue.about("Explain why the jobs of a work queue do not finish"))
-}
-
-/// It only parses: the released commands and [`with_queue`] declare what it takes.
-impl Subcommand for AnyExplain {
-    fn augment_subcommands(root: clap::Command) -> clap::Command {
-        root
-    }
-
-    fn augment_subcommands_for_update(root: clap::Command) -> clap::Command {
-        root
-    }
-
-    fn has_subcommand(name: &str) -> bool {
-        name == "explain"
-    }
-}
-
-impl FromArgMatches for AnyExplain {
-    fn from_arg_matches(root: &ArgMatches) -> Result<Self, clap::Error> {
-        let missing = || clap::Error::new(clap::error::ErrorKind::MissingSubcommand);
-        let explain = root.subcommand_matches("explain").ok_or_else(missing)?;
-        match explain.subcommand_matches("queue") {
-            Some(queue) => QueueArgs::from_arg_matches(queue).map(Self::Queue),
-            None => ExplainCommand::from_arg_matches(explain).map(Self::Released),
-        }
-    }
-
-    fn update_from_arg_matches(&mut self, root: &ArgMatches) -> Result<(), clap::Error> {
-        Self::from_arg_matches(root).map(|parsed| *self = parsed)
-    }
-}
-
-pub(crate) async fn run_any(command: AnyExplain, global: &Global, io: &mut Io) -> Result<(), Failure> {
-    let QueueArgs { queue, stuck_after } = match command {
-        AnyExplain::Released(command) => return run(command, global, io).await,
-        AnyExplain::Queue(args) => args,
-    };
-    let cluster = connect(global).await?;
-    let explanation = semel_troubleshoot::explain::queue(&cluster, &queue, &options(stuck_after, global))
-        .await?
-        .ok_or_else(|| {
-            let advice = format!("list the existing ones: semel queue list{}", global.server_flag());
-            Failure::advised(format!("queue {queue} does not exist"), advice)
-        })?;
-    if io.is_json {
-        return io.json(&serde_json::json!(explanation));
-    }
-    io.print(&render(&explanation.summary, &explanation.findings, &explanation.gaps))
-}
-
 pub(crate) async fn run(command: ExplainCommand, global: &Global, io: &mut Io) -> Result<(), Failure> {
     let cluster = connect(global).await?;
-    let options = |thresholds: ExplainThresholds| options(thresholds.stuck_after, global);
     let explained = match command {
         ExplainCommand::Group { group, thresholds } => {
-            semel_troubleshoot::explain::group(&cluster, &group, &options(thresholds)).await
+            semel_troubleshoot::explain::group(&cluster, &group, &options(thresholds.stuck_after, global))
+                .await
         }
         ExplainCommand::Topic { topic, thresholds } => {
-            semel_troubleshoot::explain::topic(&cluster, &topic, &options(thresholds)).await
+            semel_troubleshoot::explain::topic(&cluster, &topic, &options(thresholds.stuck_after, global))
+                .await
         }
         ExplainCommand::Txn { id, thresholds } => {
-            semel_troubleshoot::explain::transaction(&cluster, &id, &options(thresholds)).await
+            semel_troubleshoot::explain::transaction(&cluster, &id, &options(thresholds.stuck_after, global))
+                .await
+        }
+        ExplainCommand::Queue { queue, stuck_after } => {
+            semel_troubleshoot::explain::queue(&cluster, &queue, &options(stuck_after, global)).await
         }
     };
     let group = match &explained {
@@ -199,6 +140,7 @@ fn failure(error: Error, global: &Global) -> Failure {
         Error::NotFound { kind: Kind::Group, .. } => "group",
         Error::NotFound { kind: Kind::Topic, .. } => "topic",
         Error::NotFound { kind: Kind::Txn, .. } => "txn",
+        Error::NotFound { kind: Kind::Queue, .. } => "queue",
     };
     Failure::advised(
         error.to_string(),

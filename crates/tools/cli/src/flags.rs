@@ -1,6 +1,6 @@
 //! Value parsers for flags: durations, sizes and whole numbers, with or without units.
 
-use std::{ops::RangeInclusive, time::Duration};
+use std::{fmt, ops::RangeInclusive, time::Duration};
 
 use crate::output::size;
 
@@ -9,8 +9,31 @@ pub(crate) const DAY_SECONDS: u64 = 86_400;
 /// A century in seconds: no limit in practice, and safe to add to any clock.
 pub(crate) const CENTURY_SECONDS: u64 = 36_500 * DAY_SECONDS;
 
+/// The section of each help that has the flags of all commands.
+pub(crate) const GLOBAL_HEADING: &str = "Global options";
+
+/// A value with the text that it was read from, for warnings about other tools' syntax.
+#[derive(Clone)]
+pub(crate) struct Spelled<T> {
+    pub(crate) text: String,
+    pub(crate) value: T,
+}
+
+impl<T: fmt::Debug> fmt::Debug for Spelled<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.value.fmt(f)
+    }
+}
+
+/// Keeps the text beside what `parse` makes of it.
+pub(crate) fn spelled<T, E>(
+    parse: fn(&str) -> Result<T, E>,
+) -> impl Fn(&str) -> Result<Spelled<T>, E> + Clone {
+    move |text| Ok(Spelled { text: text.to_owned(), value: parse(text)? })
+}
+
 /// A duration as whole seconds; a bare number is seconds.
-pub(crate) fn seconds(range: RangeInclusive<u64>) -> impl Fn(&str) -> Result<u64, String> + Clone {
+pub fn seconds(range: RangeInclusive<u64>) -> impl Fn(&str) -> Result<u64, String> + Clone {
     move |text| whole_units(text, Duration::from_secs(1), "seconds", &range)
 }
 

@@ -7,8 +7,9 @@ use clap::Subcommand;
 use serde_json::json;
 
 use crate::{
-    Global,
+    consent::Confirm,
     failure::Failure,
+    global::Global,
     output::Io,
     reset::{self, ResetArgs},
 };
@@ -29,16 +30,18 @@ pub enum GroupCommand {
     Delete {
         /// The group's id
         group: String,
+        #[command(flatten)]
+        confirm: Confirm,
     },
 }
 
 pub(crate) async fn run(command: GroupCommand, global: &Global, io: &mut Io) -> Result<(), Failure> {
     let cluster = global.connect().await?;
     match command {
-        GroupCommand::List => list::run(&cluster, global.timeout(), io).await,
+        GroupCommand::List => list::run(&cluster, global, io).await,
         GroupCommand::Describe { group } => describe::run(&cluster, &group, io).await,
         GroupCommand::ResetOffsets(args) => reset::run(&cluster, &args, io).await,
-        GroupCommand::Delete { group } => {
+        GroupCommand::Delete { group, .. } => {
             cluster.group(&group).delete().await?;
             io.report(&format!("deleted group {group}"), &json!({"group_id": group, "deleted": true}))
         }

@@ -11,9 +11,9 @@ use semel_model::input::escaped;
 use serde_json::{Value, json};
 
 use crate::{
-    Global,
     certificate::ClientCertificate,
     failure::Failure,
+    global::Global,
     output::{Io, Table, many, span},
     setting_warnings::warn_of_few_internal_replicas,
 };

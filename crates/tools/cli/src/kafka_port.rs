@@ -8,7 +8,10 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{BROKER_PORT, Global, failure::Failure};
+use crate::{
+    failure::Failure,
+    global::{BROKER_PORT, Global},
+};
 
 /// An ApiVersions v0 request, which needs no login: size, API key, version, correlation id and an empty client id.
 const API_VERSIONS: &[u8] = b"\0\0\0\x0a\0\x12\0\0port\0\0";

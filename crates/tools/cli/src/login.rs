@@ -1,7 +1,4 @@
-//! The flags by which a command logs in, and `semel whoami`.
-//!
-//! They are not clap's global flags: `user set` and `quota` have flags of the same names, and clap would merge the values. Each
-//! command on the way gets its own copy instead, unless the name is taken there.
+//! The flags by which a command logs in.
 
 use std::{
     ffi::OsString,
@@ -9,40 +6,59 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use clap::{Arg, ArgMatches, ValueHint, builder::OsStringValueParser, parser::ValueSource};
+use clap::{
+    Arg, ArgMatches, Args, FromArgMatches, ValueHint, builder::OsStringValueParser, parser::ValueSource,
+};
 use semel_client::Credentials;
-use serde_json::json;
 
-use crate::{GLOBAL_HEADING, Global, failure::Failure, output::Io};
+use crate::{failure::Failure, flags::GLOBAL_HEADING, output::Io};
 
 const MECHANISMS: [&str; 3] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"];
 const PASSWORD_VARIABLE: &str = "SEMEL_PASSWORD";
 const SECRET_BYTES_MAX: u64 = 1 << 20;
 
-/// Each flag's name, with its value's name, its variable and its help.
-const FLAGS: [[&str; 4]; 6] = [
-    ["user", "NAME", "SEMEL_USER", "Log in as this user"],
-    [
-        "password-file",
-        "FILE",
-        "SEMEL_PASSWORD_FILE",
-        "A file with the user's password; by default SEMEL_PASSWORD is used, or you are prompted at a terminal",
-    ],
-    ["mechanism", "NAME", "SEMEL_MECHANISM", "The SASL mechanism; PLAIN needs TLS [default: SCRAM-SHA-512]"],
-    [
-        "token-file",
-        "FILE",
-        "SEMEL_TOKEN_FILE",
-        "Log in with the bearer token in this file, which is read again when it changes",
-    ],
-    [
-        "node-secret-file",
-        "FILE",
-        "SEMEL_NODE_SECRET_FILE",
-        "Authenticate as a node, with full access, using the nodes' semel.node.secret.file",
-    ],
-    ["client-id", "ID", "SEMEL_CLIENT_ID", "The client.id, for quotas and logs"],
-];
+/// One flag of the login.
+#[derive(Clone, Copy)]
+pub(crate) struct Flag {
+    /// It differs from the ids of commands' own flags, which are the names of their fields.
+    id: &'static str,
+    value_name: &'static str,
+    variable: &'static str,
+    help: &'static str,
+}
+
+pub(crate) const USER: Flag =
+    Flag { id: "login-user", value_name: "NAME", variable: "SEMEL_USER", help: "Log in as this user" };
+pub(crate) const PASSWORD_FILE: Flag = Flag {
+    id: "login-password-file",
+    value_name: "FILE",
+    variable: "SEMEL_PASSWORD_FILE",
+    help: "A file with the user's password; by default SEMEL_PASSWORD is used, or you are prompted at a terminal",
+};
+const MECHANISM: Flag = Flag {
+    id: "login-mechanism",
+    value_name: "NAME",
+    variable: "SEMEL_MECHANISM",
+    help: "The SASL mechanism; PLAIN needs TLS [default: SCRAM-SHA-512]",
+};
+const TOKEN_FILE: Flag = Flag {
+    id: "login-token-file",
+    value_name: "FILE",
+    variable: "SEMEL_TOKEN_FILE",
+    help: "Log in with the bearer token in this file, which is read again when it changes",
+};
+const NODE_SECRET_FILE: Flag = Flag {
+    id: "login-node-secret-file",
+    value_name: "FILE",
+    variable: "SEMEL_NODE_SECRET_FILE",
+    help: "Authenticate as a node, with full access, using the nodes' semel.node.secret.file",
+};
+const CLIENT_ID: Flag = Flag {
+    id: "login-client-id",
+    value_name: "ID",
+    variable: "SEMEL_CLIENT_ID",
+    help: "The client.id, for quotas and logs",
+};
 
 /// The values of the login's flags from one source: the command line, the variables or a profile.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -63,14 +79,14 @@ pub(crate) struct LoginSources {
     /// `SEMEL_PASSWORD`.
     pub(crate) password: Option<String>,
     pub(crate) profile: LoginFlags,
+    /// Whether the command has a `--password-file` of its own, and that was typed.
+    has_other_password_file: bool,
 }
 
 /// The login that counts.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Login {
     pub(crate) credentials: Option<Credentials>,
-    /// The password as earlier releases read it from the same file, if that differs.
-    legacy_credentials: Option<Credentials>,
     pub(crate) client_id: Option<String>,
     /// If the login is by password.
     pub(crate) user: Option<String>,
@@ -102,59 +118,85 @@ impl Secret {
     }
 }
 
-/// Adds the flags whose names `command` does not use itself.
-pub(crate) fn add_flags(mut command: clap::Command) -> clap::Command {
-    for [name, value_name, variable, help] in FLAGS {
-        if command.get_arguments().any(|arg| arg.get_long() == Some(name)) {
-            continue;
-        }
-        let arg = Arg::new(id(name)).long(name).value_name(value_name).env(variable);
-        let arg = match value_name {
-            _ if name == "mechanism" => arg.value_parser(MECHANISMS).ignore_case(true),
-            "FILE" => arg.value_parser(OsStringValueParser::new()).value_hint(ValueHint::FilePath),
-            _ => arg,
+impl Flag {
+    fn arg(self) -> Arg {
+        let arg =
+            Arg::new(self.id).long(&self.id["login-".len()..]).value_name(self.value_name).env(self.variable);
+        let arg = if self.value_name == "FILE" {
+            arg.value_parser(OsStringValueParser::new()).value_hint(ValueHint::FilePath)
+        } else {
+            arg
         };
-        command = command.arg(arg.help(help).help_heading(GLOBAL_HEADING));
+        arg.help(self.help).help_heading(GLOBAL_HEADING).global(true)
     }
-    command
+
+    /// For a command that has a flag of this name itself: clap then leaves the global one out.
+    pub(crate) fn shadowed(self) -> Arg {
+        self.arg().long(self.id).hide(true)
+    }
+}
+
+impl Args for LoginSources {
+    fn augment_args(command: clap::Command) -> clap::Command {
+        let mechanism = MECHANISM.arg().value_parser(MECHANISMS).ignore_case(true);
+        command.args([
+            USER.arg(),
+            PASSWORD_FILE.arg(),
+            mechanism,
+            TOKEN_FILE.arg(),
+            NODE_SECRET_FILE.arg(),
+            CLIENT_ID.arg(),
+        ])
+    }
+
+    fn augment_args_for_update(command: clap::Command) -> clap::Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for LoginSources {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let is_typed = |matches: &ArgMatches, id| {
+            matches.try_contains_id(id).is_ok() && matches.value_source(id) == Some(ValueSource::CommandLine)
+        };
+        // An empty variable is how scripts unset it.
+        let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+        let mut levels = std::iter::successors(Some(matches), |level| Some(level.subcommand()?.1));
+        Ok(Self {
+            command_line: LoginFlags::read(|Flag { id, .. }| {
+                matches.get_raw(id)?.next().filter(|_| is_typed(matches, id)).map(ToOwned::to_owned)
+            }),
+            variables: LoginFlags::read(|flag| variable(flag.variable)),
+            password: variable(PASSWORD_VARIABLE).and_then(|password| password.into_string().ok()),
+            profile: LoginFlags::default(),
+            has_other_password_file: levels.any(|level| is_typed(level, "password_file")),
+        })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|parsed| *self = parsed)
+    }
 }
 
 impl LoginSources {
-    /// From the matches of the whole command line. A flag that is given later wins; an empty variable is none.
-    pub(crate) fn of(root: &ArgMatches) -> Self {
-        let flags = |source| {
-            let value = |name| {
-                let levels = std::iter::successors(Some(root), |level| Some(level.subcommand()?.1));
-                let values = levels.filter_map(|level| {
-                    let value = level.try_get_raw(id(name)).ok()??.next()?;
-                    (level.value_source(id(name)) == Some(source)).then(|| value.to_owned())
-                });
-                values.last().filter(|value| source == ValueSource::CommandLine || !value.is_empty())
-            };
-            let text = |name| value(name).map(|value: OsString| value.to_string_lossy().into_owned());
-            LoginFlags {
-                user: text("user"),
-                password_file: value("password-file").map(PathBuf::from),
-                mechanism: text("mechanism").map(|name| name.to_ascii_uppercase()),
-                token_file: value("token-file").map(PathBuf::from),
-                node_secret_file: value("node-secret-file").map(PathBuf::from),
-                client_id: text("client-id"),
-            }
-        };
-        Self {
-            command_line: flags(ValueSource::CommandLine),
-            variables: flags(ValueSource::EnvVariable),
-            password: std::env::var(PASSWORD_VARIABLE).ok().filter(|password| !password.is_empty()),
-            profile: LoginFlags::default(),
-        }
-    }
-
     fn all(&self) -> [&LoginFlags; 3] {
         [&self.command_line, &self.variables, &self.profile]
     }
 }
 
 impl LoginFlags {
+    fn read(value: impl Fn(Flag) -> Option<OsString>) -> Self {
+        let text = |flag| value(flag).map(|value| value.to_string_lossy().into_owned());
+        Self {
+            user: text(USER),
+            password_file: value(PASSWORD_FILE).map(PathBuf::from),
+            mechanism: text(MECHANISM).map(|name| name.to_ascii_uppercase()),
+            token_file: value(TOKEN_FILE).map(PathBuf::from),
+            node_secret_file: value(NODE_SECRET_FILE).map(PathBuf::from),
+            client_id: text(CLIENT_ID),
+        }
+    }
+
     /// How many kinds of login it names.
     pub(crate) fn kinds(&self) -> usize {
         [self.user.is_some(), self.token_file.is_some(), self.node_secret_file.is_some()]
@@ -170,8 +212,7 @@ impl LoginFlags {
 }
 
 /// Chooses the login and reads its secret, once for all connections of a command.
-pub(crate) fn resolve(io: &mut Io) -> Result<Login, Failure> {
-    let sources = io.options.login.clone();
+pub(crate) fn resolve(sources: &LoginSources, io: &mut Io) -> Result<Login, Failure> {
     let chosen = sources.all().into_iter().find(|flags| flags.kinds() > 0).cloned().unwrap_or_default();
     if chosen.kinds() > 1 {
         return Err(Failure::advised(
@@ -186,19 +227,13 @@ pub(crate) fn resolve(io: &mut Io) -> Result<Login, Failure> {
             "put it before the command: semel --user NAME --password-file FILE COMMAND",
         ));
     }
-    let mut legacy_credentials = None;
     let secret = match &chosen {
         LoginFlags { user: Some(user), .. } if user.is_empty() => {
             return Err(Failure::other("the user name is empty"));
         }
         LoginFlags { user: Some(user), .. } => {
-            let text = password(user, &sources, io)?;
-            let (password, legacy) =
-                (semel_model::input::password(&text), text.trim_end_matches(['\r', '\n']));
-            if legacy != password {
-                legacy_credentials = Some(by_password(user, legacy, &sources)?);
-            }
-            Some(Secret::Password { user: user.clone(), password: password.to_owned() })
+            let password = semel_model::input::password(&password(user, sources, io)?).to_owned();
+            Some(Secret::Password { user: user.clone(), password })
         }
         LoginFlags { token_file: Some(file), .. } => Some(Secret::token(file, io)?),
         LoginFlags { node_secret_file: Some(file), .. } => {
@@ -209,35 +244,14 @@ pub(crate) fn resolve(io: &mut Io) -> Result<Login, Failure> {
         _ => None,
     };
     let credentials = match secret.clone() {
-        Some(Secret::Password { user, password }) => Some(by_password(&user, &password, &sources)?),
+        Some(Secret::Password { user, password }) => Some(by_password(&user, &password, sources)?),
         Some(Secret::Token(token)) => Some(Credentials::token(token)),
         Some(Secret::TokenFile(file)) => Some(Credentials::token_file(file)),
         Some(Secret::Node(secrets)) => Some(Credentials::node_secret(secrets)),
         None => None,
     };
     let client_id = sources.all().into_iter().find_map(|flags| flags.client_id.clone());
-    Ok(Login { credentials, legacy_credentials, client_id, user: chosen.user, secret })
-}
-
-/// Earlier releases stored the blank lines of a password file as part of the password. Such a file must still log in.
-pub(crate) async fn fall_back_to_legacy_password(global: &mut Global, io: &mut Io) {
-    let Some(credentials) = global.login.legacy_credentials.take() else { return };
-    if !matches!(global.connect().await, Err(Failure::Client(error)) if error.is_unauthenticated()) {
-        return;
-    }
-    global.login.credentials = Some(credentials);
-    if global.connect().await.is_ok() {
-        io.tell_line("warning: the stored password includes blank lines from its file; set it again with `semel user set`");
-    }
-}
-
-pub(crate) async fn who_am_i(global: &Global, io: &mut Io) -> Result<(), Failure> {
-    let caller = global.connect().await?.admin().who_am_i().await?;
-    let principal = (!caller.node).then_some(caller.principal);
-    if io.is_json {
-        return io.json(&json!({"principal": principal, "node": caller.node}));
-    }
-    io.print(&format!("{}\n", semel_model::input::escaped(principal.as_deref().unwrap_or("node"))))
+    Ok(Login { credentials, client_id, user: chosen.user, secret })
 }
 
 fn by_password(user: &str, password: &str, sources: &LoginSources) -> Result<Credentials, Failure> {
@@ -270,10 +284,9 @@ fn password(user: &str, sources: &LoginSources, io: &mut Io) -> Result<String, F
     match file {
         Some(file) if file != "-" || !io.is_interactive => io.read(file),
         // Whoever took the flag of `user set` for the login's would give their own password to the other user.
-        _ if io.is_interactive && !io.options.is_given("password_file") => crate::user::read_hidden(
-            &format!("Password to log in as {}: ", semel_model::input::escaped(user)),
-            io,
-        ),
+        _ if io.is_interactive && !sources.has_other_password_file => {
+            io.read_hidden(&format!("Password to log in as {}: ", semel_model::input::escaped(user)))
+        }
         _ => Err(Failure::advised(
             format!("there is no password to log in as {user}"),
             format!(
@@ -281,11 +294,6 @@ fn password(user: &str, sources: &LoginSources, io: &mut Io) -> Result<String, F
             ),
         )),
     }
-}
-
-/// A flag's clap id, which no derived flag has: theirs are the names of fields, as `user` and `password_file`.
-fn id(name: &'static str) -> &'static str {
-    if name == "user" { "login-user" } else { name }
 }
 
 impl fmt::Debug for Secret {

@@ -6,7 +6,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use semel_model::input::escaped;
 use serde_json::Value;
 
-use crate::{Options, failure::Failure};
+use crate::{consent::Confirm, failure::Failure};
 
 /// The streams of a command, and how it treats the user at their other end.
 pub(crate) struct Io {
@@ -22,12 +22,13 @@ pub(crate) struct Io {
     pub(crate) is_interactive: bool,
     /// Whether standard output is JSON, which has escapes of its own.
     pub(crate) is_json: bool,
-    pub(crate) options: Options,
+    /// The command's `--yes` and `--dry-run`.
+    pub(crate) flags: Confirm,
 }
 
 impl Io {
     /// The process's own.
-    pub(crate) fn real(options: Options) -> Self {
+    pub(crate) fn real() -> Self {
         Self {
             stdin: Some(Box::new(io::stdin())),
             out: Box::new(BufWriter::with_capacity(256 << 10, io::stdout())),
@@ -36,7 +37,7 @@ impl Io {
             shown: io::stdout().is_terminal(),
             is_interactive: io::stdin().is_terminal() && io::stderr().is_terminal(),
             is_json: false,
-            options,
+            flags: Confirm::default(),
         }
     }
 
@@ -54,7 +55,7 @@ impl Io {
             shown: false,
             is_interactive: false,
             is_json: false,
-            options: Options::default(),
+            flags: Confirm::default(),
         }
     }
 
@@ -88,8 +89,15 @@ impl Io {
         source.and_then(read).map_err(|cause| Failure::Read { name, cause })
     }
 
+    /// Reads a line from the terminal without echo.
+    pub(crate) fn read_hidden(&mut self, prompt: &str) -> Result<String, Failure> {
+        self.tell(prompt);
+        let line = console::Term::stderr().read_secure_line();
+        line.map_err(|cause| Failure::Read { name: "the password".to_owned(), cause })
+    }
+
     pub(crate) fn will_ask(&self) -> bool {
-        self.is_interactive && self.options.asks
+        self.is_interactive && !self.flags.yes.is_given
     }
 
     /// Asks a user at a terminal whether to go on with `actions`, if there are any. Errors: the answer is not yes.

@@ -33,10 +33,10 @@ use self::{
     keys::KeyArgs,
 };
 use crate::{
-    Global,
     failure::Failure,
     flags,
     format::{TemplateError, unescape},
+    global::Global,
     input::find,
     interrupt::{Cleanup, stop_signal},
     json::{self, Encode, Form},
@@ -195,9 +195,14 @@ impl Oddities {
     }
 }
 
-pub(crate) async fn run(args: ProduceArgs, global: &Global, io: &mut Io) -> Result<(), Failure> {
-    if let Some(Delimiter(delimiter)) =
-        args.key_delimiter.as_ref().filter(|_| !io.options.has_long_key_delimiter)
+/// `has_long_key_delimiter`: whether `--key-delimiter` was spelled out. Its short form, `-k`, is the key in rpk and kcat.
+pub(crate) async fn run(
+    args: ProduceArgs,
+    has_long_key_delimiter: bool,
+    global: &Global,
+    io: &mut Io,
+) -> Result<(), Failure> {
+    if let Some(Delimiter(delimiter)) = args.key_delimiter.as_ref().filter(|_| !has_long_key_delimiter)
         && let Ok(text) = str::from_utf8(delimiter)
         && text.contains(char::is_alphanumeric)
     {

@@ -7,22 +7,22 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use clap::{Subcommand, parser::ValueSource};
+use clap::Subcommand;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::{
-    Global,
+    consent::Confirm,
     failure::Failure,
     flags,
+    global::Global,
     login::LoginFlags,
     output::{Io, Table},
-    registry::{RegistryFlags, URL_FLAG},
+    registry_flags::{RegistryArgs, RegistryFlags},
 };
 
 /// The subcommands of `profile`.
 #[derive(Subcommand, Debug)]
-#[non_exhaustive]
 pub enum ProfileCommand {
     /// List profiles
     #[command(visible_alias = "ls")]
@@ -41,6 +41,8 @@ pub enum ProfileCommand {
               value_parser = ["server", "tls-dir", "tls-server-name", "timeout", "user", "password-file", "mechanism", "token-file",
                               "node-secret-file", "client-id", "registry"])]
         unset: Vec<String>,
+        #[command(flatten)]
+        registry: RegistryArgs,
     },
     /// Choose the profile for commands without --profile or SEMEL_PROFILE
     Use {
@@ -56,6 +58,8 @@ pub enum ProfileCommand {
     Delete {
         /// The profile
         name: String,
+        #[command(flatten)]
+        confirm: Confirm,
     },
 }
 
@@ -109,48 +113,42 @@ impl From<toml::Value> for FlagText {
     }
 }
 
-/// `$XDG_CONFIG_HOME/semel/profiles.toml`, or the same below `~/.config`.
-pub(crate) fn default_file() -> Option<PathBuf> {
-    // The XDG specification says to ignore a relative path.
-    let base = std::env::var_os("XDG_CONFIG_HOME").map(PathBuf::from).filter(|base| base.is_absolute());
-    Some(base.or_else(|| Some(std::env::home_dir()?.join(".config")))?.join("semel/profiles.toml"))
-}
-
 /// Fills in from the profile in use what neither a flag nor a variable gave.
 pub(crate) fn apply(global: &mut Global, io: &mut Io) -> Result<(), Failure> {
-    let path = match (io.options.profile_file.clone(), &io.options.profile) {
+    let path = match (global.profile_file.clone(), global.named_profile()) {
         // A container's user often has a home that it cannot enter.
         (Some(path), None) if !path.exists() => return Ok(()),
         (None, None) => return Ok(()),
         (path, _) => path.ok_or_else(no_home)?,
     };
     let file = ProfileFile::load(&path, io)?;
-    let Some(name) = file.in_use(io) else { return Ok(()) };
+    let Some(name) = file.in_use(global) else { return Ok(()) };
     let profile = file.get(&name, &path)?;
-    let is_open = |id| matches!(io.options.source(id), None | Some(ValueSource::DefaultValue));
-    if let Some(FlagText(server)) = profile.server.as_ref().filter(|_| is_open("server")) {
+    let given = global.given;
+    if let Some(FlagText(server)) =
+        profile.server.as_ref().filter(|_| !given.server && !given.server_variable)
+    {
         global.server = semel_model::input::list(server).map(str::to_owned).collect();
     }
-    if let Some(FlagText(timeout)) = profile.timeout.as_ref().filter(|_| is_open("timeout")) {
+    if let Some(FlagText(timeout)) = profile.timeout.as_ref().filter(|_| !given.timeout) {
         global.timeout = flags::seconds(1..=flags::DAY_SECONDS)(timeout)
             .map_err(|why| Failure::other(format!("{}: timeout of profile {name}: {why}", path.display())))?;
     }
 
     global.tls_dir = global.tls_dir.take().or_else(|| Some(located(profile.tls_dir.as_ref()?, &path)));
     global.tls_server_name = global.tls_server_name.take().or_else(|| profile.tls_server_name.clone());
-    io.options.login.profile = profile.login(&path);
+    global.login_sources.profile = profile.login(&path);
     // Another cluster's records must not be decoded with this profile's registry.
-    let is_same_cluster = io.options.profile.is_some()
+    let is_same_cluster = global.named_profile().is_some()
         || profile.server.as_ref().is_none_or(|FlagText(own)| {
             Global { server: vec![own.clone()], ..global.clone() }.servers().ok() == global.servers().ok()
         });
     if let Some(mut saved) = profile.registry.clone().filter(|_| is_same_cluster) {
         saved.files().for_each(|file| *file = located(file, &path));
-        io.options.registry = std::mem::take(&mut io.options.registry).or(saved);
+        global.saved_registry = Some(saved);
     }
     // Whoever names a profile may have forgotten the variable, and would act on the wrong cluster.
-    let is_overridden = io.options.source("server") == Some(ValueSource::EnvVariable);
-    if is_overridden && profile.server.is_some() && io.options.profile.is_some() {
+    if given.server_variable && profile.server.is_some() && global.named_profile().is_some() {
         io.tell_line(&format!(
             "SEMEL_SERVER={} overrides the server of profile {name}",
             global.server.join(",")
@@ -160,26 +158,26 @@ pub(crate) fn apply(global: &mut Global, io: &mut Io) -> Result<(), Failure> {
 }
 
 pub(crate) fn run(command: ProfileCommand, global: &Global, io: &mut Io) -> Result<(), Failure> {
-    let path = io.options.profile_file.clone().ok_or_else(no_home)?;
+    let path = global.profile_file.clone().ok_or_else(no_home)?;
     let mut file = ProfileFile::load(&path, io)?;
     let (message, result) = match command {
-        ProfileCommand::List => return file.print(None, &path, io),
+        ProfileCommand::List => return file.print(None, &path, global, io),
         ProfileCommand::Show { name } => {
-            let name = name.or_else(|| file.in_use(io)).ok_or_else(|| {
+            let name = name.or_else(|| file.in_use(global)).ok_or_else(|| {
                 Failure::advised(
                     "no profile is in use",
                     "give a profile name, or set a default: semel profile use NAME",
                 )
             })?;
             file.get(&name, &path)?;
-            return file.print(Some(&name), &path, io);
+            return file.print(Some(&name), &path, global, io);
         }
-        ProfileCommand::Set { name, unset } => {
+        ProfileCommand::Set { name, unset, registry } => {
             if name.trim().is_empty() {
                 return Err(Failure::other("a profile needs a name"));
             }
             let profile = file.profiles.entry(name.clone()).or_default();
-            profile.change(global, &unset, io)?;
+            profile.change(global, registry, &unset)?;
             let result = profile.json(&name, file.current.as_ref() == Some(&name));
             (format!("profile {name} saved in {}", path.display()), result)
         }
@@ -191,10 +189,10 @@ pub(crate) fn run(command: ProfileCommand, global: &Global, io: &mut Io) -> Resu
             file.current = name;
             (message, json!({"current": file.current}))
         }
-        ProfileCommand::Delete { name } => {
+        ProfileCommand::Delete { name, .. } => {
             file.get(&name, &path)?;
             let action = format!("delete profile {name}");
-            if io.options.dry_run {
+            if io.flags.dry_run {
                 return crate::dry_run::print_dry_run(&[action], io);
             }
             io.confirm(&[action])?;
@@ -235,8 +233,8 @@ impl ProfileFile {
         fs::rename(draft, path)
     }
 
-    fn in_use(&self, io: &Io) -> Option<String> {
-        io.options.profile.clone().or_else(|| self.current.clone())
+    fn in_use(&self, global: &Global) -> Option<String> {
+        global.named_profile().map(str::to_owned).or_else(|| self.current.clone())
     }
 
     fn get(&self, name: &str, path: &Path) -> Result<&Profile, Failure> {
@@ -252,8 +250,8 @@ impl ProfileFile {
     }
 
     /// Prints all profiles, or `only` that one.
-    fn print(&self, only: Option<&str>, path: &Path, io: &mut Io) -> Result<(), Failure> {
-        let in_use = self.in_use(io);
+    fn print(&self, only: Option<&str>, path: &Path, global: &Global, io: &mut Io) -> Result<(), Failure> {
+        let in_use = self.in_use(global);
         let shown = self.profiles.iter().filter(|(name, _)| only.is_none_or(|only| only == *name));
         let mut rows: Vec<Value> =
             shown.map(|(name, one)| one.json(name, in_use.as_ref() == Some(name))).collect();
@@ -290,15 +288,14 @@ impl ProfileFile {
 
 impl Profile {
     /// Takes over the global flags that are on the command line itself; variables are not saved.
-    fn change(&mut self, global: &Global, unset: &[String], io: &Io) -> Result<(), Failure> {
-        let is_given = |id| io.options.is_given(id);
-        let mut registry = io.options.registry.clone();
-        registry.url.take_if(|_| !is_given(URL_FLAG));
+    fn change(&mut self, global: &Global, registry: RegistryArgs, unset: &[String]) -> Result<(), Failure> {
+        let (given, RegistryArgs { flags: mut registry, is_url_given }) = (global.given, registry);
+        registry.url.take_if(|_| !is_url_given);
         let has_registry = registry != RegistryFlags::default();
         if unset.is_empty()
             && !has_registry
-            && !io.options.has_login_flag()
-            && !["server", "tls_dir", "tls_server_name", "timeout"].into_iter().any(is_given)
+            && !global.has_login_flag()
+            && !(given.server || given.tls_dir || given.tls_server_name || given.timeout)
         {
             return Err(Failure::other(
                 "nothing to save: give --server, --tls-dir, --tls-server-name, --timeout, --registry or a login flag",
@@ -309,16 +306,16 @@ impl Profile {
         self.tls_dir.take_if(|_| is_unset("tls-dir"));
         self.tls_server_name.take_if(|_| is_unset("tls-server-name"));
         self.timeout.take_if(|_| is_unset("timeout"));
-        if is_given("server") {
+        if given.server {
             self.server = Some(FlagText(global.servers()?.join(",")));
         }
-        if let Some(dir) = global.tls_dir.as_ref().filter(|_| is_given("tls_dir")) {
+        if let Some(dir) = global.tls_dir.as_ref().filter(|_| given.tls_dir) {
             self.tls_dir = Some(absolute(dir)?);
         }
-        if is_given("tls_server_name") {
+        if given.tls_server_name {
             self.tls_server_name.clone_from(&global.tls_server_name);
         }
-        if is_given("timeout") {
+        if given.timeout {
             self.timeout = Some(FlagText(format!("{}s", global.timeout)));
         }
         self.registry.take_if(|_| is_unset("registry"));
@@ -331,7 +328,7 @@ impl Profile {
             }
             self.registry = Some(registry.or(self.registry.take().unwrap_or_default()));
         }
-        self.change_login(&io.options.login.command_line, is_unset)
+        self.change_login(&global.login_sources.command_line, is_unset)
     }
 
     fn change_login(&mut self, given: &LoginFlags, is_unset: impl Fn(&str) -> bool) -> Result<(), Failure> {

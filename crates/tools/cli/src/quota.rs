@@ -11,9 +11,10 @@ use semel_metadata::config::quota::{
 use serde_json::{Value, json};
 
 use crate::{
-    Global,
     failure::Failure,
     flags,
+    global::Global,
+    login,
     output::{Io, Table, size},
 };
 
@@ -76,6 +77,7 @@ pub enum QuotaCommand {
 /// The clients that a quota is for.
 #[derive(Args, Debug)]
 #[group(required = true, multiple = true)]
+#[command(arg = login::USER.shadowed())]
 pub struct QuotaEntity {
     /// For this user; unauthenticated clients are ANONYMOUS. To log in, put your own --user before `quota`
     #[arg(long, value_name = "NAME")]

@@ -6,6 +6,7 @@ use semel_metadata::planner::Move;
 use serde_json::{Value, json};
 
 use crate::{
+    consent::Confirm,
     failure::Failure,
     moves::{self, Pace},
     output::{Io, Table, list, many},
@@ -25,11 +26,13 @@ pub struct ReassignArgs {
     /// Cancel the reassignment in progress
     #[arg(long, conflicts_with = "replicas")]
     pub(crate) cancel: bool,
+    #[command(flatten)]
+    pub(crate) confirm: Confirm,
 }
 
 pub(crate) async fn reassign(cluster: &Cluster, args: ReassignArgs, io: &mut Io) -> Result<(), Failure> {
     use v1::alter_partition_reassignments_request::Partition;
-    let ReassignArgs { topic, partition, replicas, cancel } = args;
+    let ReassignArgs { topic, partition, replicas, cancel, .. } = args;
     let asked = Partition { topic: topic.clone(), partition, replicas: replicas.clone() };
     let request =
         v1::AlterPartitionReassignmentsRequest { partitions: vec![asked], keep_replication_factor: false };

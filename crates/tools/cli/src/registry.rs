@@ -1,66 +1,22 @@
-//! The flags that select a schema registry, and the decision which credentials it receives.
+//! The connection to a schema registry, and the decision which credentials it receives.
 
 use std::{path::PathBuf, time::Duration};
 
-use clap::Args;
 use rustix::time::{ClockId, clock_gettime};
 use semel_model::Timestamp;
 use semel_registry_client::{Authorization, Error, ErrorKind, Registry, retry};
 use semel_sasl::node;
-use serde::{Deserialize, Serialize};
 
-use crate::{BROKER_PORT, Global, failure::Failure, login::Secret, output::Io, startup};
+use crate::{
+    failure::Failure,
+    global::{BROKER_PORT, Global},
+    login::Secret,
+    output::Io,
+    registry_flags::RegistryArgs,
+    startup,
+};
 
-pub(crate) const HEADING: &str = "Schema registry";
-/// The commands that take [`RegistryFlags`], by their words after `semel`.
-pub(crate) const COMMANDS: [&str; 4] = ["schema", "consume", "produce", "profile set"];
-/// The clap id of `--registry`.
-pub(crate) const URL_FLAG: &str = "registry";
 const DEFAULT_PORT: u16 = 8081;
-
-// Also the table `registry` of a profile. A doc comment would replace the command's description.
-#[derive(Args, Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-#[command(next_help_heading = HEADING)]
-#[group(skip)]
-#[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
-pub(crate) struct RegistryFlags {
-    /// The schema registry, Semel's or any with Confluent's REST API [default: Semel's, on port 8081 of the --server host]
-    #[arg(id = URL_FLAG, long, value_name = "URL,…", env = "SEMEL_REGISTRY_URL", hide_env_values = true, global = true)]
-    pub(crate) url: Option<String>,
-    /// Log in to the registry with this user name or API key
-    #[arg(
-        id = "registry-user",
-        long,
-        value_name = "NAME",
-        requires = "registry-password-file",
-        global = true
-    )]
-    user: Option<String>,
-    /// A file with that user's password or API secret
-    #[arg(
-        id = "registry-password-file",
-        long,
-        value_name = "FILE",
-        requires = "registry-user",
-        global = true
-    )]
-    password_file: Option<PathBuf>,
-    /// Log in to the registry with the bearer token in this file
-    #[arg(
-        id = "registry-token-file",
-        long,
-        value_name = "FILE",
-        conflicts_with = "registry-user",
-        global = true
-    )]
-    token_file: Option<PathBuf>,
-    /// Send the cluster login to the registry; by default only Semel's registry on a --server host receives it, over TLS or loopback
-    #[arg(id = "registry-forward-login", long, conflicts_with_all = ["registry-user", "registry-token-file"], global = true)]
-    forward_login: bool,
-    /// A PEM file with the registry's CAs, instead of the system's
-    #[arg(id = "registry-ca-file", long, value_name = "FILE", global = true)]
-    ca_file: Option<PathBuf>,
-}
 
 /// A registry whose flags have been checked, but which has not been contacted.
 pub(crate) struct RegistryConnector {
@@ -71,36 +27,9 @@ pub(crate) struct RegistryConnector {
     connect_wait: Duration,
 }
 
-impl RegistryFlags {
-    /// Fills in what is missing from `saved`, unless that describes another registry.
-    pub(crate) fn or(self, saved: Self) -> Self {
-        if self.url.is_some() && self.url != saved.url {
-            return self;
-        }
-        let (url, ca_file) = (saved.url.clone(), self.ca_file.clone().or(saved.ca_file.clone()));
-        Self { url, ca_file, ..if self.has_login() { self } else { saved } }
-    }
-
-    pub(crate) fn files(&mut self) -> impl Iterator<Item = &mut PathBuf> {
-        [&mut self.password_file, &mut self.token_file, &mut self.ca_file].into_iter().flatten()
-    }
-
-    pub(crate) fn json(&self) -> serde_json::Value {
-        let shown = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
-        serde_json::json!({
-            "url": self.url, "user": self.user, "password_file": shown(&self.password_file), "token_file": shown(&self.token_file),
-            "forward_login": self.forward_login, "ca_file": shown(&self.ca_file),
-        })
-    }
-
-    const fn has_login(&self) -> bool {
-        self.user.is_some() || self.token_file.is_some() || self.forward_login
-    }
-}
-
 impl RegistryConnector {
-    pub(crate) fn new(global: &Global, io: &mut Io) -> Result<Self, Failure> {
-        let flags = io.options.registry.clone();
+    pub(crate) fn new(args: &RegistryArgs, global: &Global, io: &mut Io) -> Result<Self, Failure> {
+        let flags = args.or(global.saved_registry.as_ref());
         let servers = global.servers()?;
         let urls = flags.url.clone().map_or_else(|| default_url(&servers, global), Ok)?;
         let mut registry = Registry::new(&urls, flags.ca_file.clone())?.with_timeout(global.timeout());
@@ -121,7 +50,7 @@ impl RegistryConnector {
             }
             (None, _) => {}
         }
-        let connect_wait = startup::wait_limit(global, io);
+        let connect_wait = startup::wait_limit(global);
         Ok(Self { registry, logged_in, is_default: flags.url.is_none(), connect_wait })
     }
 
@@ -144,8 +73,8 @@ impl RegistryConnector {
     }
 }
 
-pub(crate) async fn connect(global: &Global, io: &mut Io) -> Result<Registry, Failure> {
-    Ok(RegistryConnector::new(global, io)?.connect().await?)
+pub(crate) async fn connect(args: &RegistryArgs, global: &Global, io: &mut Io) -> Result<Registry, Failure> {
+    Ok(RegistryConnector::new(args, global, io)?.connect().await?)
 }
 
 /// Reads a registry's own credentials.

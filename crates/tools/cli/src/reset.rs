@@ -8,6 +8,7 @@ use semel_model::{Offset, PartitionIndex, Timestamp};
 use serde_json::json;
 
 use crate::{
+    consent::Yes,
     failure::Failure,
     output::{Io, Table, count},
     position::Position,
@@ -32,6 +33,8 @@ pub struct ResetArgs {
     /// Show what would be done, and change nothing
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    pub(crate) yes: Yes,
 }
 
 const RANGE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
@@ -120,7 +123,7 @@ fn check_range(offset: Offset, log: &Range<Offset>, partition: &str, io: &mut Io
     );
     let as_time =
         time::parse(&offset.to_string()).map(|parsed| parsed.time).filter(|time| RECENT.contains(time));
-    if let Some(time) = as_time.filter(|_| offset.get() / 2 > log.end.get() && !io.options.is_given("yes")) {
+    if let Some(time) = as_time.filter(|_| offset.get() / 2 > log.end.get() && !io.flags.yes.is_given) {
         let next = format!(
             "it looks like the time {}: for that, write --to @{offset}; for the offset, add --yes",
             time::format(time)

@@ -15,9 +15,12 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::{
-    Global, balance, drained,
+    balance,
+    consent::Yes,
+    drained,
     failure::Failure,
     flags,
+    global::Global,
     moves::{self, Pace},
     output::{Io, list, many},
     wait::{POLL_INTERVAL, Wait},
@@ -28,7 +31,7 @@ pub(crate) const SILENCE_MS_MAX: i64 = 5000;
 
 /// How many processes there shall be.
 #[derive(Args, Clone, Copy, Debug)]
-pub struct Size {
+pub(crate) struct Size {
     /// The number of brokers, with ids from 0
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
     brokers: i32,
@@ -50,6 +53,8 @@ pub struct MakeWayArgs {
     patience: u64,
     #[command(flatten)]
     pace: Pace,
+    #[command(flatten)]
+    pub(crate) yes: Yes,
 }
 
 /// What `settle` waits for, and what it does then.
@@ -71,11 +76,13 @@ pub struct SettleArgs {
     upgrade: bool,
     #[command(flatten)]
     pace: Pace,
+    #[command(flatten)]
+    pub(crate) yes: Yes,
 }
 
 /// Empties the brokers that are to go, and takes the vote of such controllers. Changes nothing if that can't be.
 pub(crate) async fn make_way(cluster: &Cluster, args: MakeWayArgs, io: &mut Io) -> Result<(), Failure> {
-    let MakeWayArgs { size, pace, rolling, patience } = args;
+    let MakeWayArgs { size, pace, rolling, patience, .. } = args;
     let mut wait = Wait::new(patience);
     while rolling && let Some(lacks) = in_danger(cluster, size).await? {
         let failure = || {
@@ -283,7 +290,7 @@ async fn give_votes(cluster: &Cluster, args: &SettleArgs, deadline: Instant) -> 
             }
             let grpc_address = semel_model::input::address(
                 &template.replace("{id}", &id.to_string()),
-                crate::CONTROLLER_PORT,
+                crate::global::CONTROLLER_PORT,
             )
             .map_err(|error| Failure::chain(&error))?;
             if args.pace.dry_run {

@@ -6,8 +6,8 @@ use semel_client::{Error, Tried};
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    Global,
     failure::Failure,
+    global::Global,
     output::{Io, span},
 };
 
@@ -18,7 +18,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns when a server answers, when waiting cannot help, or when the time is up. The command then reports what it finds.
 pub(crate) async fn wait_for_node(global: &Global, io: &mut Io) {
-    let limit = wait_limit(global, io);
+    let limit = wait_limit(global);
     if limit.is_zero() {
         return;
     }
@@ -39,8 +39,8 @@ pub(crate) async fn wait_for_node(global: &Global, io: &mut Io) {
     let _ = timeout(limit, waiting).await;
 }
 
-pub(crate) fn wait_limit(global: &Global, io: &Io) -> Duration {
-    io.options.connect_wait.unwrap_or(WAIT_DEFAULT.min(global.timeout()))
+pub(crate) fn wait_limit(global: &Global) -> Duration {
+    global.connect_wait.map_or(WAIT_DEFAULT.min(global.timeout()), Duration::from_secs)
 }
 
 /// Whether nothing listens yet, or the broker says that it is starting. A wrong name or certificate will stay wrong.

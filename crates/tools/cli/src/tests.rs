@@ -12,7 +12,7 @@ use semel_client::{
     v1::{self, ErrorCode},
 };
 
-use crate::{FullCli as Cli, output::Io, run_with};
+use crate::{global::Global, output::Io, run::run_on};
 
 mod dlq;
 mod input;
@@ -53,26 +53,42 @@ struct Ran {
     err: String,
 }
 
+/// The command line without what the binary adds to it.
+#[derive(clap::Parser, Debug)]
+#[command(name = "semel", version, about = "Talk to a Semel cluster")]
+pub(crate) struct Cli {
+    #[command(flatten)]
+    global: Global,
+    #[command(subcommand)]
+    command: crate::Command,
+}
+
+pub(crate) fn declaration() -> clap::Command {
+    crate::refine(<Cli as clap::CommandFactory>::command())
+}
+
 async fn semel_with(servers: &[String], args: &[&str], stdin: &[u8]) -> Ran {
-    semel_as(servers, args, stdin, |_| {}).await
+    semel_as(servers, args, stdin, |_, _| {}).await
 }
 
 /// `setup` changes the surroundings. Without `servers` there is no `--server`.
-async fn semel_as(servers: &[String], args: &[&str], stdin: &[u8], setup: impl FnOnce(&mut Io)) -> Ran {
+async fn semel_as(
+    servers: &[String],
+    args: &[&str],
+    stdin: &[u8],
+    setup: impl FnOnce(&mut Io, &mut Global),
+) -> Ran {
     let server = (!servers.is_empty()).then(|| format!("--server={}", servers.join(",")));
     let line = ["semel"].into_iter().chain(server.as_deref()).chain(args.iter().copied());
-    let (cli, options) = crate::parse::<Cli>(line).unwrap_or_else(|error| panic!("{error}"));
+    let (Cli { mut global, command }, invocation) =
+        crate::parse::<Cli>(line).unwrap_or_else(|error| panic!("{error}"));
     let (out, err) = (Shared::default(), Shared::default());
     let mut io = Io::fake(Cursor::new(stdin.to_vec()), out.clone(), err.clone());
-    io.options = options;
-    // Not the profiles of whoever runs the tests.
-    (io.options.profile, io.options.profile_file) = (None, None);
-    (io.options.login.variables, io.options.login.password) = Default::default();
-    if !io.options.is_given("registry") {
-        io.options.registry.url = None;
-    }
-    setup(&mut io);
-    let code = run_with(cli.command, cli.global, io).await;
+    // Not the profiles and the login of whoever runs the tests.
+    global.profile.take_if(|_| !global.given.profile);
+    (global.profile_file, global.login_sources.variables, global.login_sources.password) = Default::default();
+    setup(&mut io, &mut global);
+    let code = run_on(command, global, &invocation, io).await;
     Ran { code, out: out.text(), err: err.text() }
 }
 
@@ -639,16 +655,17 @@ async fn a_reader_that_goes_away_ends_it_quietly() {
     let fake = FakeCluster::start(1).await;
     fake.create_topic("t", 1);
     fake.put("t", 0, [record("v", 1)]);
-    let cli = Cli::try_parse_from(["semel", "--server", &fake.addresses()[0], "consume", "t"]).unwrap();
+    let (cli, invocation) =
+        crate::parse::<Cli>(["semel", "--server", &fake.addresses()[0], "consume", "t"]).unwrap();
     let err = Shared::default();
     let io = Io::fake(Cursor::new(Vec::new()), Closed, err.clone());
-    assert_eq!(run_with(cli.command, cli.global, io).await, 0);
+    assert_eq!(run_on(cli.command, cli.global, &invocation, io).await, 0);
     assert_eq!(err.text(), "");
 }
 
 #[test]
 fn a_command_that_makes_no_sense_is_refused_with_2() {
-    crate::command().debug_assert();
+    declaration().debug_assert();
     for line in [
         "topic create",
         "topic alter t",

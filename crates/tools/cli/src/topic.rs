@@ -3,16 +3,19 @@
 use std::ops::Range;
 
 use clap::{Args, Subcommand};
-use semel_client::v1::describe_configs_response::{Entry, Source};
-use semel_client::{At, Cluster, ConfigChange, Isolation, OffsetQuery, Resource, v1};
+use semel_client::{
+    At, Cluster, ConfigChange, Isolation, OffsetQuery, Resource, v1,
+    v1::describe_configs_response::{Entry, Source},
+};
 use semel_model::PartitionIndex;
 use serde_json::{Value, json};
 
 use crate::{
-    Global,
     apply::{self, ApplyArgs},
+    consent::{Confirm, Yes},
     failure::Failure,
     flags,
+    global::Global,
     lookup::named_or_all,
     losses::{replica_loss, retention_losses},
     output::{Io, Table, count, list, many, size, span},
@@ -52,6 +55,8 @@ pub enum TopicCommand {
         /// Do not fail for a topic that does not exist
         #[arg(long)]
         if_exists: bool,
+        #[command(flatten)]
+        confirm: Confirm,
     },
     /// List deleted topics that can still be restored
     Deleted,
@@ -64,6 +69,8 @@ pub enum TopicCommand {
         /// Only the deleted topic with this id
         #[arg(long, value_name = "ID", allow_hyphen_values = true)]
         id: Option<String>,
+        #[command(flatten)]
+        confirm: Confirm,
     },
     /// Change a topic's configuration or its replication factor
     Alter(AlterArgs),
@@ -76,6 +83,8 @@ pub enum TopicCommand {
         /// RECORDS MAY BE LOST; --dry-run shows how many
         #[arg(long)]
         unclean: bool,
+        #[command(flatten)]
+        confirm: Confirm,
     },
     /// Reassign a partition to other brokers
     Reassign(ReassignArgs),
@@ -92,7 +101,7 @@ pub enum TopicCommand {
         #[arg(long, value_name = "PARTITION=BROKER,…", value_parser = assignment)]
         assign: Vec<Assignment>,
         /// Validate the request, and change nothing
-        #[arg(long)]
+        #[arg(long, visible_alias = "dry-run")]
         validate_only: bool,
     },
     /// Show a topic's configuration and where each value comes from
@@ -139,6 +148,8 @@ pub enum TopicCommand {
         /// The first record to keep: an offset, latest, -N to keep the last N, -7d to keep a week, or @TIME
         #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
         before: Position,
+        #[command(flatten)]
+        confirm: Confirm,
     },
 }
 
@@ -169,7 +180,7 @@ pub struct CreateArgs {
     #[arg(long)]
     if_not_exists: bool,
     /// Validate the request, and change nothing
-    #[arg(long)]
+    #[arg(long, visible_alias = "dry-run")]
     validate_only: bool,
 }
 
@@ -196,8 +207,10 @@ pub struct AlterArgs {
           conflicts_with_all = ["set", "unset", "append", "subtract"])]
     replication_factor: Option<u16>,
     /// Validate the request, and change nothing
-    #[arg(long)]
+    #[arg(long, visible_alias = "dry-run")]
     validate_only: bool,
+    #[command(flatten)]
+    yes: Yes,
 }
 
 /// The isolation level.
@@ -260,6 +273,22 @@ impl TopicCommand {
     }
 }
 
+impl TopicCommand {
+    pub(crate) fn confirm(&self) -> Confirm {
+        match self {
+            Self::Apply(ApplyArgs { confirm, .. })
+            | Self::Delete { confirm, .. }
+            | Self::Restore(RestoreArgs { confirm, .. })
+            | Self::Purge { confirm, .. }
+            | Self::ElectLeaders { confirm, .. }
+            | Self::Reassign(ReassignArgs { confirm, .. })
+            | Self::DeleteRecords { confirm, .. } => *confirm,
+            Self::Alter(args) => args.yes.into(),
+            _ => Confirm::default(),
+        }
+    }
+}
+
 pub(crate) async fn run(command: TopicCommand, global: &Global, io: &mut Io) -> Result<(), Failure> {
     let cluster = global.connect().await?;
     match command {
@@ -267,12 +296,12 @@ pub(crate) async fn run(command: TopicCommand, global: &Global, io: &mut Io) -> 
         TopicCommand::Apply(args) => apply::apply(&cluster, &args, io).await,
         TopicCommand::List { internal } => print_topics(&cluster, internal, io).await,
         TopicCommand::Describe { topics } => describe(&cluster, &topics, io).await,
-        TopicCommand::Delete { topics, if_exists } => delete(&cluster, &topics, if_exists, io).await,
+        TopicCommand::Delete { topics, if_exists, .. } => delete(&cluster, &topics, if_exists, io).await,
         TopicCommand::Deleted => trash::list(&cluster, io).await,
         TopicCommand::Restore(args) => trash::restore(&cluster, args, io).await,
-        TopicCommand::Purge { topic, id } => trash::purge(&cluster, &topic, id.as_deref(), io).await,
+        TopicCommand::Purge { topic, id, .. } => trash::purge(&cluster, &topic, id.as_deref(), io).await,
         TopicCommand::Alter(args) => alter(&cluster, args, io).await,
-        TopicCommand::ElectLeaders { topics, unclean } => {
+        TopicCommand::ElectLeaders { topics, unclean, .. } => {
             crate::election::elect(&cluster, topics, unclean, io).await
         }
         TopicCommand::Reassign(args) => reassign::reassign(&cluster, args, io).await,
@@ -307,7 +336,7 @@ pub(crate) async fn run(command: TopicCommand, global: &Global, io: &mut Io) -> 
                 }
             }
         }
-        TopicCommand::DeleteRecords { topic, partition, all_partitions: _, before } => {
+        TopicCommand::DeleteRecords { topic, partition, all_partitions: _, before, .. } => {
             // No partition is named exactly if all are meant.
             let partitions = chosen(&cluster, &topic, &partition).await?;
             delete_records(&cluster, &topic, &partitions, before, io).await

@@ -9,6 +9,7 @@ use semel_model::{Offset, PartitionIndex, Timestamp};
 use serde_json::json;
 
 use crate::{
+    consent::Confirm,
     failure::Failure,
     output::{Io, Table, many},
     time, txn,
@@ -25,6 +26,8 @@ pub struct RestoreArgs {
     /// Also delete the existing topic with this name, in the same step
     #[arg(long)]
     pub(crate) replace: bool,
+    #[command(flatten)]
+    pub(crate) confirm: Confirm,
 }
 
 /// In words: until when a deleted topic can be restored.

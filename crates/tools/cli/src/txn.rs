@@ -12,8 +12,9 @@ use semel_troubleshoot::explain::mirror::{of_topic, precedes_cutover};
 use serde_json::json;
 
 use crate::{
-    Global,
+    consent::Confirm,
     failure::{Failure, none_on},
+    global::Global,
     lookup::named_or_all,
     open_transactions::{self, Owners, includes},
     output::{Io, Table, count, many, span},
@@ -60,6 +61,8 @@ pub enum TxnCommand {
         /// Its first offset, as find-hanging shows it
         #[arg(long, value_name = "OFFSET")]
         offset: Option<i64>,
+        #[command(flatten)]
+        confirm: Confirm,
     },
 }
 

@@ -8,8 +8,10 @@ use semel_metadata::config::quota::{Entity, Who};
 use serde_json::{Value, json};
 
 use crate::{
-    Global,
+    consent::Confirm,
     failure::Failure,
+    global::Global,
+    login,
     output::{Io, Table, many},
 };
 
@@ -19,6 +21,7 @@ pub enum UserCommand {
     /// List users
     List,
     /// Create a user, or change its password
+    #[command(arg = login::PASSWORD_FILE.shadowed())]
     Set {
         /// The user name, as in sasl.username
         name: String,
@@ -37,6 +40,8 @@ pub enum UserCommand {
     Delete {
         /// The user name
         name: String,
+        #[command(flatten)]
+        confirm: Confirm,
     },
 }
 
@@ -61,7 +66,7 @@ pub(crate) async fn run(command: UserCommand, global: &Global, io: &mut Io) -> R
             }
             if io.is_json { io.json(&results.into()) } else { Ok(()) }
         }
-        UserCommand::Delete { name } => {
+        UserCommand::Delete { name, .. } => {
             let user = find(&admin, &name).await?;
             let changes: Vec<_> = user.mechanisms.into_iter().map(ConfigChange::Delete).collect();
             admin.alter_configs(&Resource::User(user.name), &changes, false).await?;
@@ -120,16 +125,18 @@ async fn set(admin: &Admin, name: &str, file: &Path, io: &mut Io) -> Result<Valu
 
 /// Reads a password from the terminal without echo, twice.
 fn prompt(name: &str, io: &mut Io) -> Result<String, Failure> {
-    let password = read_hidden(&format!("Password for {}: ", semel_model::input::escaped(name)), io)?;
-    if !password.is_empty() && read_hidden("Repeat it: ", io)? != password {
+    let password = io.read_hidden(&format!("Password for {}: ", semel_model::input::escaped(name)))?;
+    if !password.is_empty() && io.read_hidden("Repeat it: ")? != password {
         return Err(Failure::other("the passwords differ; nothing was changed"));
     }
     Ok(password)
 }
 
-/// Reads a line from the terminal without echo.
-pub(crate) fn read_hidden(prompt: &str, io: &mut Io) -> Result<String, Failure> {
-    io.tell(prompt);
-    let line = console::Term::stderr().read_secure_line();
-    line.map_err(|cause| Failure::Read { name: "the password".to_owned(), cause })
+pub(crate) async fn who_am_i(global: &Global, io: &mut Io) -> Result<(), Failure> {
+    let caller = global.connect().await?.admin().who_am_i().await?;
+    let principal = (!caller.node).then_some(caller.principal);
+    if io.is_json {
+        return io.json(&json!({"principal": principal, "node": caller.node}));
+    }
+    io.print(&format!("{}\n", semel_model::input::escaped(principal.as_deref().unwrap_or("node"))))
 }

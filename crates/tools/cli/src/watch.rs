@@ -6,8 +6,8 @@ use semel_client::{Cluster, v1};
 use serde_json::{Value, json};
 
 use crate::{
-    Global,
     failure::Failure,
+    global::Global,
     interrupt::{Cleanup, stop_signal},
     output::{Io, list, many},
     topic::topic_json,

@@ -6,8 +6,7 @@ use clap::{Args, ValueEnum};
 use semel_node::transport::net;
 
 use crate::{
-    Config, Console, DEFAULT_PORT, Logins, OidcConfig, StartError, Upstream, auth::ProviderOptions,
-    schemas::access::RegistryOptions,
+    Config, Console, DEFAULT_PORT, Logins, OidcConfig, StartError, Upstream, schemas::access::RegistryOptions,
 };
 
 /// Options of `semel console`.
@@ -34,23 +33,8 @@ pub struct Arguments {
     /// How long a session is valid, such as 30m or 8h
     #[arg(long, value_name = "DURATION", default_value = "8h", value_parser = lifetime)]
     session_lifetime: Duration,
-    /// The OpenID Connect provider whose tokens the cluster accepts
-    #[arg(long, value_name = "URL", requires = "oidc_client_id")]
-    oidc_issuer: Option<String>,
-    /// The console's client id at the OpenID Connect provider
-    #[arg(long, value_name = "ID", requires = "oidc_issuer")]
-    oidc_client_id: Option<String>,
-    /// A file that contains the client secret; omit it for a public client
-    #[arg(long, value_name = "FILE", requires = "oidc_issuer")]
-    oidc_client_secret_file: Option<PathBuf>,
-    /// The scopes to request, separated by spaces [default: openid]
-    #[arg(long, value_name = "SCOPES", requires = "oidc_issuer")]
-    oidc_scope: Option<String>,
-    /// A PEM file with the provider's CA certificates, used instead of the system's
-    #[arg(long, value_name = "FILE", requires = "oidc_issuer")]
-    oidc_ca_file: Option<PathBuf>,
     #[command(flatten)]
-    provider: ProviderOptions,
+    oidc: Option<OidcConfig>,
     #[command(flatten)]
     registry: RegistryOptions,
 }
@@ -69,45 +53,25 @@ enum Method {
 
 impl Arguments {
     /// Checks the flags and binds the console's address.
-    pub async fn bind(mut self, upstream: Upstream) -> Result<Console, StartError> {
-        let options = std::mem::take(&mut self.provider);
-        let registry = std::mem::take(&mut self.registry);
-        let config = self.config(upstream)?;
-        Console::new(net::bind(&config.listen).await, &config, options, registry)
-    }
-
-    /// Errors: the flags of the login contradict each other, or [`Config`] has no field for one of them.
-    pub fn config(self, upstream: Upstream) -> Result<Config, StartError> {
-        if self.provider != ProviderOptions::default() {
-            return Err(StartError::Invalid("these --oidc flags require Arguments::bind".to_owned()));
-        }
-        if self.registry.url.is_some() {
-            return Err(StartError::Invalid("--registry requires Arguments::bind".to_owned()));
-        }
-        let oidc = self.oidc_issuer.zip(self.oidc_client_id).map(|(issuer, client_id)| OidcConfig {
-            issuer,
-            client_id,
-            client_secret_file: self.oidc_client_secret_file,
-            scope: self.oidc_scope.unwrap_or_else(|| "openid".to_owned()),
-            ca_file: self.oidc_ca_file,
-        });
-        Ok(Config {
+    pub async fn bind(self, upstream: Upstream) -> Result<Console, StartError> {
+        let config = Config {
             upstream,
             listen: self.listen,
             url: self.url,
             allowed_hosts: self.allow_host,
             https_dir: self.https_dir,
             read_only: self.read_only,
-            logins: logins(&self.login, oidc).map_err(|why| StartError::Invalid(why.to_owned()))?,
+            logins: logins(&self.login, self.oidc).map_err(|why| StartError::Invalid(why.to_owned()))?,
             session_lifetime: self.session_lifetime,
-        })
+        };
+        Console::new(net::bind(&config.listen).await, &config, self.registry)
     }
 }
 
 fn logins(methods: &[Method], oidc: Option<OidcConfig>) -> Result<Logins, &'static str> {
     let has = |method| methods.contains(&method);
     match methods {
-        [] if oidc.is_some() => Ok(Logins::Required { scram: false, oidc }),
+        [] if oidc.is_some() => Ok(Logins::Required { scram: false, oidc: oidc.map(Box::new) }),
         _ if has(Method::Oidc) != oidc.is_some() => {
             Err("--login oidc and --oidc-issuer must be used together")
         }
@@ -116,7 +80,7 @@ fn logins(methods: &[Method], oidc: Option<OidcConfig>) -> Result<Logins, &'stat
         _ if has(Method::Auto) || has(Method::None) => {
             Err("--login auto and --login none cannot be combined with another method")
         }
-        _ => Ok(Logins::Required { scram: has(Method::Scram), oidc }),
+        _ => Ok(Logins::Required { scram: has(Method::Scram), oidc: oidc.map(Box::new) }),
     }
 }
 
@@ -137,16 +101,7 @@ mod tests {
 
     #[test]
     fn methods_that_contradict_each_other_are_refused() {
-        let oidc = || {
-            let text = String::new;
-            Some(OidcConfig {
-                issuer: text(),
-                client_id: text(),
-                client_secret_file: None,
-                scope: text(),
-                ca_file: None,
-            })
-        };
+        let oidc = || Some(OidcConfig::default());
         assert!(matches!(logins(&[], None), Ok(Logins::Auto)));
         assert!(matches!(logins(&[], oidc()), Ok(Logins::Required { scram: false, oidc: Some(_) })));
         assert!(matches!(

@@ -4,6 +4,8 @@ use std::{path::PathBuf, time::Duration};
 
 use semel_client::TlsSettings;
 
+use crate::auth::OidcConfig;
+
 /// How a console is reached, and who may use it.
 #[derive(Debug)]
 pub struct Config {
@@ -48,23 +50,8 @@ pub enum Logins {
         /// By user and password.
         scram: bool,
         /// At an identity provider.
-        oidc: Option<OidcConfig>,
+        oidc: Option<Box<OidcConfig>>,
     },
-}
-
-/// The console as a client of an OpenID Connect provider.
-#[derive(Clone, Debug)]
-pub struct OidcConfig {
-    /// The provider's URL, below which its discovery document is.
-    pub issuer: String,
-    /// The console's id there.
-    pub client_id: String,
-    /// The file with its secret; `None`: it is a public client.
-    pub client_secret_file: Option<PathBuf>,
-    /// The scopes to request, separated by spaces.
-    pub scope: String,
-    /// The CAs of the provider; `None`: the system's.
-    pub ca_file: Option<PathBuf>,
 }
 
 impl Config {

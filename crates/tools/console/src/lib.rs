@@ -28,5 +28,6 @@ mod server;
 mod state;
 
 pub use arguments::Arguments;
-pub use config::{Config, Logins, OidcConfig, Upstream};
+pub use auth::OidcConfig;
+pub use config::{Config, Logins, Upstream};
 pub use server::{Console, DEFAULT_PORT, StartError};

@@ -11,7 +11,7 @@ use semel_tls::{Speaks, Tls};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Config, Logins, auth::ProviderOptions, routes, schemas::access::RegistryOptions, state::Shared};
+use crate::{Config, Logins, routes, schemas::access::RegistryOptions, state::Shared};
 
 /// The port of a console that is told no other.
 pub const DEFAULT_PORT: u16 = 9390;
@@ -54,7 +54,7 @@ impl Console {
     /// Checks the configuration and binds the address.
     pub async fn bind(config: Config) -> Result<Self, StartError> {
         let socket = net::bind(&config.listen).await;
-        Self::new(socket, &config, ProviderOptions::default(), RegistryOptions::default())
+        Self::new(socket, &config, RegistryOptions::default())
     }
 
     /// As [`bind`](Self::bind), but where the port is taken it takes a free one of the same host.
@@ -63,13 +63,12 @@ impl Console {
             (Err(_), Some((host, _))) => net::bind(&format!("{host}:0")).await,
             (bound, _) => bound,
         };
-        Self::new(socket, &config, ProviderOptions::default(), RegistryOptions::default())
+        Self::new(socket, &config, RegistryOptions::default())
     }
 
     pub(crate) fn new(
         socket: io::Result<TcpListener>,
         config: &Config,
-        provider: ProviderOptions,
         registry: RegistryOptions,
     ) -> Result<Self, StartError> {
         let socket = socket.map_err(StartError::Listen)?;
@@ -77,7 +76,7 @@ impl Console {
         let https = https.as_ref().map(Tls::load_listener).transpose()?.map(|tls| (tls, Speaks::ToAnybody));
         let listener = Listener::new(socket, https, LIMITS).map_err(StartError::Listen)?;
         let address = listener.address();
-        let mut shared = Shared::new(config, provider, address.port())?;
+        let mut shared = Shared::new(config, address.port())?;
         warn_of_exposure(config, address, &shared);
         let scheme = if listener.is_encrypted() { "https" } else { "http" };
         let own = || match address.ip().is_unspecified() {

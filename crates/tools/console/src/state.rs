@@ -9,7 +9,7 @@ use semel_runtime::budget::{Budget, Permit, Principal};
 
 use crate::{
     Config, Logins, StartError,
-    auth::{Provider, ProviderOptions, Session, Sessions},
+    auth::{Provider, Session, Sessions},
     error::{Failure, Result},
     guard::Site,
     schemas::access::RegistryAccess,
@@ -47,7 +47,7 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(config: &Config, options: ProviderOptions, port: u16) -> Result<Self, StartError> {
+    pub(crate) fn new(config: &Config, port: u16) -> Result<Self, StartError> {
         let (takes_passwords, oidc) = match &config.logins {
             Logins::Auto => (true, None),
             Logins::None => (false, None),
@@ -64,7 +64,7 @@ impl Shared {
             sessions: Sessions::new(config.session_lifetime),
             takes_passwords,
             oidc: oidc
-                .map(|oidc| Provider::new(oidc, options))
+                .map(|oidc| Provider::new(oidc))
                 .transpose()
                 .map_err(StartError::Invalid)?
                 .map(Arc::new),

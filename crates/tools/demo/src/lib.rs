@@ -27,11 +27,12 @@ use clap::Subcommand;
 
 /// The subcommands of `semel demo`.
 #[derive(Subcommand, Debug)]
-#[non_exhaustive]
 pub enum Demonstration {
-    /// The bank and its services.
-    #[command(flatten)]
-    Bank(Command),
+    /// Move money between accounts while processes are killed at random, then audit the balances
+    Bank(bank::Arguments),
+    /// One of the bank's services: `semel demo bank` starts them
+    #[command(hide = true)]
+    BankService(bank::ServiceArguments),
     /// Kill a service between storing an order and confirming it, and count duplicates without and with idempotency keys
     Orders(orders::Arguments),
     /// The order service: `semel demo orders` starts it
@@ -45,42 +46,13 @@ impl Demonstration {
     /// Runs it, with the result as a JSON object if `json`. Exit code 0: what it shows held.
     pub async fn run(self, tls: Option<&semel_client::TlsSettings>, json: bool) -> anyhow::Result<ExitCode> {
         match self {
-            Self::Bank(command) => run_with_output(command, tls, json).await,
+            Self::Bank(arguments) => bank::run(&arguments, tls, json).await,
+            Self::BankService(arguments) => bank::serve(&arguments, tls).await.map(|()| ExitCode::SUCCESS),
             Self::Restore(arguments) => bank::restore::run(&arguments, tls, json).await,
             Self::Orders(arguments) => orders::run(&arguments, tls, json).await,
             Self::OrdersService(arguments) => {
                 orders::serve(&arguments, tls).await.map(|()| ExitCode::SUCCESS)
             }
-        }
-    }
-}
-
-/// The bank's commands.
-#[derive(Subcommand, Debug)]
-pub enum Command {
-    /// Move money between accounts while processes are killed at random, then audit the balances
-    Bank(bank::Arguments),
-    /// One of the bank's services: `semel demo bank` starts them
-    #[command(hide = true)]
-    BankService(bank::ServiceArguments),
-}
-
-/// Runs a demonstration. Exit code 0: what it shows held.
-pub async fn run(command: Command, tls: Option<&semel_client::TlsSettings>) -> anyhow::Result<ExitCode> {
-    run_with_output(command, tls, false).await
-}
-
-/// [`run`], with the result as a JSON object if `json`.
-pub async fn run_with_output(
-    command: Command,
-    tls: Option<&semel_client::TlsSettings>,
-    json: bool,
-) -> anyhow::Result<ExitCode> {
-    match command {
-        Command::Bank(arguments) => bank::run(&arguments, tls, json).await,
-        Command::BankService(arguments) => {
-            bank::serve(&arguments, tls).await?;
-            Ok(ExitCode::SUCCESS)
         }
     }
 }

@@ -3,7 +3,6 @@
 //! There is no way to skip the signature, the issuer, the audience or the expiry. Keys come from the [`KeySet`] alone: the headers by which
 //! a token brings its own (`jwk`, `jku`, `x5c`, `x5u`) are never read.
 
-mod compat;
 mod keys;
 mod rules;
 #[cfg(test)]
@@ -14,8 +13,10 @@ use semel_model::{Millis, Timestamp};
 use serde_json::{Map, Value};
 
 use self::keys::Algorithm;
-pub use self::keys::{InvalidKeySet, KeySet};
-pub use self::rules::ClaimRules;
+pub use self::{
+    keys::{InvalidKeySet, KeySet},
+    rules::ClaimRules,
+};
 use crate::Bearer;
 
 /// The longest user name, in bytes.

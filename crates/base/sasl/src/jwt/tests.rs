@@ -42,7 +42,7 @@ fn token(seed: u8, header: &Value, claims: &Value) -> String {
 }
 
 fn verify(token: &str) -> Result<(), InvalidToken> {
-    validator().verify(token, keys(&json!({})).ok().as_ref(), NOW).map(drop)
+    validator().validate(&ClaimRules::default(), token, keys(&json!({})).ok().as_ref(), NOW).map(drop)
 }
 
 #[test]
@@ -78,7 +78,8 @@ fn every_algorithm_verifies_what_another_library_signed() {
     let tokens = vectors["tokens"].as_object().unwrap();
     assert_eq!(tokens.len(), 9);
     for (algorithm, token) in tokens {
-        let verified = |keys| validator().verify(token.as_str().unwrap(), Some(keys), NOW);
+        let verified =
+            |keys| validator().validate(&ClaimRules::default(), token.as_str().unwrap(), Some(keys), NOW);
         let expected = Verified { subject: "bob".to_owned(), expires: NOW.plus(Millis(90_000)) };
         assert_eq!(verified(&open), Ok(expected), "{algorithm}");
         assert_eq!(verified(&pinned).is_ok(), algorithm == "PS384", "{algorithm}");
@@ -114,7 +115,13 @@ fn claims() {
     }
     let by_client = Validator { subject_claim: "azp".to_owned(), ..validator() };
     let token = token(1, &json!({}), &json!({"azp": "shop"}));
-    assert_eq!(by_client.verify(&token, keys(&json!({})).ok().as_ref(), NOW).unwrap().subject, "shop");
+    assert_eq!(
+        by_client
+            .validate(&ClaimRules::default(), &token, keys(&json!({})).ok().as_ref(), NOW)
+            .unwrap()
+            .subject,
+        "shop"
+    );
 }
 
 #[test]
@@ -137,15 +144,19 @@ fn headers_and_signatures() {
     assert_eq!(verify(&good[..=good.rfind('.').unwrap()]), Err(Signature));
     assert_eq!(verify(&format!("{good}.a.b")), Err(Malformed));
     assert_eq!(verify("opaque"), Err(Malformed));
-    assert_eq!(validator().verify(&good, None, NOW), Err(UnknownKey));
+    assert_eq!(validator().validate(&ClaimRules::default(), &good, None, NOW), Err(UnknownKey));
     assert_eq!(verify(&token(2, &json!({"kid": "two"}), &json!({"iss": "elsewhere"}))), Err(Issuer));
 }
 
 #[test]
 fn only_signing_keys_are_read() {
     for usable in [json!({"use": "sig", "alg": "EdDSA"}), json!({"key_ops": ["verify"], "kid": null})] {
-        let verified =
-            validator().verify(&token(1, &json!({}), &json!({})), keys(&usable).ok().as_ref(), NOW);
+        let verified = validator().validate(
+            &ClaimRules::default(),
+            &token(1, &json!({}), &json!({})),
+            keys(&usable).ok().as_ref(),
+            NOW,
+        );
         assert!(verified.is_ok(), "{usable}");
     }
     for skipped in [

@@ -140,7 +140,15 @@ mod tests {
             cleanup_policy: CleanupPolicy { compact: true, delete: true },
             ..Config::default()
         };
-        let mut log = Log::open(RealDisk, dir.path().to_owned(), config, Known::default(), NOW).unwrap().0;
+        let mut log = Log::open(
+            RealDisk,
+            dir.path().to_owned(),
+            config,
+            semel_log::OpenOptions { known: Known::default(), is_start_exact: false },
+            NOW,
+        )
+        .unwrap()
+        .0;
         log.enable_seals();
         append(&mut log);
         (dir, log)
@@ -150,7 +158,7 @@ mod tests {
         for _ in 0..10 {
             let mut builder = BatchBuilder::new();
             builder.push(NOW, Some(b"k"), Some(b"v"), &[]);
-            log.append(&builder.build().unwrap(), log.log_end_offset(), LeaderEpoch(0), NOW, &Vec::new)
+            log.append(&builder.build().unwrap(), None, log.log_end_offset(), LeaderEpoch(0), NOW, &Vec::new)
                 .unwrap();
         }
     }

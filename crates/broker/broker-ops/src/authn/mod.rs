@@ -11,7 +11,6 @@
 //! Start with [`Authenticator`].
 
 mod authenticator;
-mod compat;
 mod config;
 mod jwks;
 #[cfg(test)]

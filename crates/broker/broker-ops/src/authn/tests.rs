@@ -147,19 +147,19 @@ fn settings_that_would_fail_open_or_never_work_are_refused() {
 async fn a_password_counts_over_tls_only() {
     let plain = authenticator("sasl.enabled.mechanisms=PLAIN connections.max.reauth.ms=5000");
     let basic = |pair: &str| format!("Basic {}", STANDARD.encode(pair));
-    let login = plain.login(&basic("alice:pencil"), true).await.unwrap();
+    let login = plain.verify_header(&basic("alice:pencil"), true, None).await.unwrap();
     assert_eq!(
         (&*login.user, login.mechanism, login.lifetime),
         ("alice", "PLAIN", Some(Duration::from_secs(5)))
     );
-    assert_eq!(plain.login(&basic("alice:pencil"), false).await, Err(Refused::Unencrypted));
+    assert_eq!(plain.verify_header(&basic("alice:pencil"), false, None).await, Err(Refused::Unencrypted));
     for wrong in ["alice:pen", "nobody:pencil"] {
-        assert_eq!(plain.login(&basic(wrong), true).await, Err(Denied::Credentials.into()));
+        assert_eq!(plain.verify_header(&basic(wrong), true, None).await, Err(Denied::Credentials.into()));
     }
-    assert_eq!(plain.login(&bearer(1), true).await, Err(Refused::NotEnabled("OAUTHBEARER")));
-    assert_eq!(plain.login("Negotiate abc", true).await, Err(Refused::Malformed));
+    assert_eq!(plain.verify_header(&bearer(1), true, None).await, Err(Refused::NotEnabled("OAUTHBEARER")));
+    assert_eq!(plain.verify_header("Negotiate abc", true, None).await, Err(Refused::Malformed));
     assert_eq!(
-        authenticator("").login(&basic("alice:pencil"), true).await,
+        authenticator("").verify_header(&basic("alice:pencil"), true, None).await,
         Err(Refused::NotEnabled("PLAIN"))
     );
 }
@@ -169,9 +169,9 @@ async fn scram_enables_basic_for_its_own_credentials_and_not_sasl_plain() {
     let [own, other] =
         ["256", "512"].map(|bits| authenticator(&format!("sasl.enabled.mechanisms=SCRAM-SHA-{bits}")));
     let basic = format!("Basic {}", STANDARD.encode("alice:pencil"));
-    assert_eq!(&*own.login(&basic, true).await.unwrap().user, "alice");
-    assert_eq!(own.login(&basic, false).await, Err(Refused::Unencrypted));
-    assert_eq!(other.login(&basic, true).await, Err(Denied::Credentials.into()));
+    assert_eq!(&*own.verify_header(&basic, true, None).await.unwrap().user, "alice");
+    assert_eq!(own.verify_header(&basic, false, None).await, Err(Refused::Unencrypted));
+    assert_eq!(other.verify_header(&basic, true, None).await, Err(Denied::Credentials.into()));
     let plain = Plain::parse(b"\0alice\0pencil").unwrap();
     assert_eq!(own.verify_password(plain).await, Err(Refused::NotEnabled("PLAIN")));
 }
@@ -185,10 +185,10 @@ async fn a_header_of_scram_counts_at_another_broker() {
         let last = client.client_final(password.as_bytes(), challenge.as_bytes()).unwrap();
         format!("SCRAM-SHA-256 {} {}", STANDARD.encode(client.client_first()), STANDARD.encode(last))
     };
-    assert_eq!(&*another.login(&header("alice", "pencil"), false).await.unwrap().user, "alice");
+    assert_eq!(&*another.verify_header(&header("alice", "pencil"), false, None).await.unwrap().user, "alice");
     for wrong in [header("alice", "pen"), header("nobody", "pencil")] {
         assert_eq!(
-            another.login(&wrong, false).await,
+            another.verify_header(&wrong, false, None).await,
             Err(stateless::Error::Denied(Denied::Credentials).into())
         );
     }
@@ -210,8 +210,9 @@ async fn keys_follow_an_issuer_that_is_down_and_rotates() {
     let (issuer, url) = Issuer::start(None).await;
     issuer.answers("503 Service Unavailable", "");
     let broker = authenticator(&format!("{OAUTHBEARER}{url}"));
-    let lifetime =
-        async |key| broker.login(&bearer(key), false).await.map(|login| login.lifetime.unwrap().as_secs());
+    let lifetime = async |key| {
+        broker.verify_header(&bearer(key), false, None).await.map(|login| login.lifetime.unwrap().as_secs())
+    };
     assert_eq!(lifetime(1).await, Err(Refused::KeysUnavailable));
     issuer.answers("200 OK", &key_set(1));
     assert!((500..=630).contains(&lifetime(1).await.unwrap()));
@@ -226,7 +227,7 @@ async fn keys_follow_an_issuer_that_is_down_and_rotates() {
         (issuer.requests.load(Ordering::SeqCst), RealClock::new(), JoinSet::new());
     for key in 10..40 {
         let broker = broker.clone();
-        made_up.spawn(async move { broker.login(&bearer(key), false).await });
+        made_up.spawn(async move { broker.verify_header(&bearer(key), false, None).await });
     }
     assert!(lifetime(2).await.is_ok());
     assert!(made_up.join_all().await.iter().all(|login| *login == Err(InvalidToken::UnknownKey.into())));

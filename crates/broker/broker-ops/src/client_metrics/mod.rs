@@ -157,7 +157,7 @@ impl ClientMetrics {
             export_request(&push, &subscription, &labels)
         });
         let request = decoded.await.unwrap_or(Err(ErrorCode::UnknownServerError))?;
-        if request.is_empty() || relay.offer_as(context.into(), request) {
+        if request.is_empty() || relay.offer(context.into(), request) {
             Ok(())
         } else {
             Err(ErrorCode::ThrottlingQuotaExceeded)

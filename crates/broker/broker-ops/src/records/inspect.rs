@@ -20,17 +20,9 @@ const BATCHES_PER_OFFSET_MAX: usize = 20_000;
 const OPEN_TRANSACTIONS_MAX: usize = 16;
 
 impl Records {
-    /// Inspects partitions that this broker leads; each has its own result. Blocks. Errors: INVALID_REQUEST.
+    /// Inspects partitions that this broker leads; each has its own result, which counts the records that are visible at
+    /// `isolation`. Blocks. Errors: INVALID_REQUEST.
     pub fn inspect(
-        &self,
-        context: &RequestContext,
-        queries: &[v1::PartitionQuery],
-    ) -> Result<Vec<v1::PartitionInspection>, Failure> {
-        self.inspect_as(context, queries, Isolation::ReadCommitted)
-    }
-
-    /// As [`inspect`](Self::inspect), counting the records that are visible at an isolation level.
-    pub(crate) fn inspect_as(
         &self,
         context: &RequestContext,
         queries: &[v1::PartitionQuery],

@@ -296,10 +296,10 @@ impl Produce<'_> {
         };
         let (refused, now) = (&self.records.partitions.metrics().refused, self.records.clock.monotonic());
         if failure.code.retriable() {
-            refused.note_early_of(&self.principal, id, now);
+            refused.note_early(&self.principal, id, now);
         }
         if failure.reason.is_some() {
-            refused.note_rejected_of(&self.principal, id, now);
+            refused.note_rejected(&self.principal, id, now);
         }
     }
 }

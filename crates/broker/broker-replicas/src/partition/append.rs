@@ -265,7 +265,7 @@ impl Appender<'_> {
             }
         });
         let options = ProduceOptions { kafka, veto: veto.as_mut().map(|veto| veto as _) };
-        let taken = store.produce_with(verifications, produced, options, waiter, put);
+        let taken = store.produce(verifications, produced, options, waiter, put);
         let outcome = match taken {
             Ok(Taken::Done(appended)) => Ok(appended),
             Ok(Taken::Waits(asked)) => {
@@ -381,7 +381,7 @@ impl Partition {
         if !is_coordinated {
             directory.admit_append()?;
         }
-        let written = directory.appending(is_coordinated, || store.write_checked(to));
+        let written = directory.appending(is_coordinated, || store.write(to));
         let written = written.map_err(|error| {
             if let Some(error) = error.pending_acks() {
                 self.waiters.fail(error);

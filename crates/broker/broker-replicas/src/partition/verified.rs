@@ -119,7 +119,7 @@ impl Integrity<'_> {
 
     /// Runs the check of a slice of `bytes`, which are in memory; whether they are intact. Damage is noted.
     pub(super) fn is_intact(&self, check: &Scrub<RealDisk>, bytes: u32) -> Result<bool, Failure> {
-        let damaged = run_check(bytes, || check.run(&mut || true));
+        let damaged = run_check(bytes, || check.run(&mut |_| true));
         let Some(damaged) = damaged.map_err(|cause| self.0.feeding_failed(cause))? else { return Ok(true) };
         if blocking(|| self.0.tend(|_, log| log.scrubbed(check, Some(damaged)))) != Some(true) {
             return Err(ReplicaFaults(self.0).changed_while_read());

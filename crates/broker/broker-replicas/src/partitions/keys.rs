@@ -72,7 +72,7 @@ impl Partitions {
     ) -> Result<(), ReadError> {
         let (budget, now) = (&self.keys.budget, self.clock.now());
         match window {
-            Some(window) => store.keep_keys_among(new_indexes, window, budget, now)?,
+            Some(window) => store.keep_keys(new_indexes, window, budget, now)?,
             None if self.is_up_to_date.load(Ordering::Relaxed) => store.drop_keys()?,
             // A controller that lags behind may not know yet that keys were turned on.
             None => store.resume_keys(budget, now)?,

@@ -1,7 +1,7 @@
 //! Incremental fetch sessions (KIP-227), without I/O: a client names its partitions once, then only changes, and gets
 //! back only partitions with news.
 //!
-//! For each Fetch: `SessionCache::begin_watched` turns the request into the partitions to fetch;
+//! For each Fetch: `SessionCache::begin` turns the request into the partitions to fetch;
 //! [`SessionCache::finish`] takes from the response what the client knows already, and fills in the session's id.
 //!
 //! ```text
@@ -12,7 +12,6 @@
 //! ```
 
 mod cache;
-mod compat;
 mod session;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -139,7 +138,7 @@ impl SessionCache {
     ///
     /// The caller must follow the session's [changes](SessionFetch::changes).
     /// A session id is a claim: for any principal but the one that opened it, the session does not exist.
-    pub fn begin_watched(
+    pub fn begin(
         &self,
         principal: Principal,
         request: &mut FetchRequest,

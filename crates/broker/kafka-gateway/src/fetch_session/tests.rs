@@ -29,9 +29,18 @@ impl Broker {
         }
     }
 
+    /// Begins a fetch that reads every partition of its session, and not only the changed ones.
+    fn begin(&self, request: &mut FetchRequest, version: i16) -> Result<SessionFetch, ErrorCode> {
+        let mut fetch = self.cache.begin(Principal::User("ann".into()), request, version, self.now)?;
+        if let Kind::Incremental { session, changes: changes @ Some(_), .. } = &mut fetch.kind {
+            (fetch.topics, *changes) = (lock(session).topics(), None);
+        }
+        Ok(fetch)
+    }
+
     /// Fetches; gives the session id and the answered topics, a `+` for those with records.
     fn fetch(&self, mut request: FetchRequest) -> Result<(i32, String), ErrorCode> {
-        let fetch = self.cache.begin(&mut request, VERSION, self.now)?;
+        let fetch = self.begin(&mut request, VERSION)?;
         let mut response = self.read(&fetch);
         self.cache.finish(fetch, &mut response, self.now);
         if !response.error_code.is_none() {
@@ -151,11 +160,11 @@ fn who_was_served_goes_behind_the_others() {
         fetch.topics.iter().map(|topic| topic.topic.to_string()).collect()
     };
     let (id, _) = broker.fetch(request(0, 0, vec![topic("t", 0), topic("u", 1)])).unwrap();
-    let fetch = broker.cache.begin(&mut request(id, 1, vec![]), VERSION, broker.now).unwrap();
+    let fetch = broker.begin(&mut request(id, 1, vec![]), VERSION).unwrap();
     assert_eq!(order(&fetch), ["t", "u"]);
     let mut response = broker.read(&fetch);
     broker.cache.finish(fetch, &mut response, broker.now);
-    let fetch = broker.cache.begin(&mut request(id, 2, vec![]), VERSION, broker.now).unwrap();
+    let fetch = broker.begin(&mut request(id, 2, vec![]), VERSION).unwrap();
     assert_eq!(order(&fetch), ["u", "t"]);
 }
 
@@ -163,10 +172,10 @@ fn who_was_served_goes_behind_the_others() {
 fn names_and_ids_do_not_mix_and_two_requests_at_once_are_told() {
     let broker = Broker::new(SessionConfig::default());
     let (id, _) = broker.fetch(request(0, 0, vec![topic("t", 0)])).unwrap();
-    let error = broker.cache.begin(&mut request(id, 1, vec![]), 13, broker.now).unwrap_err();
+    let error = broker.begin(&mut request(id, 1, vec![]), 13).unwrap_err();
     assert_eq!(error, ErrorCode::FetchSessionTopicIdError);
-    let first = broker.cache.begin(&mut request(id, 1, vec![]), VERSION, broker.now).unwrap();
-    let second = broker.cache.begin(&mut request(id, 2, vec![]), VERSION, broker.now).unwrap();
+    let first = broker.begin(&mut request(id, 1, vec![]), VERSION).unwrap();
+    let second = broker.begin(&mut request(id, 2, vec![]), VERSION).unwrap();
     let mut response = broker.read(&first);
     broker.cache.finish(first, &mut response, broker.now);
     assert_eq!((response.error_code, response.responses.len()), (ErrorCode::InvalidFetchSessionEpoch, 0));
@@ -180,7 +189,7 @@ fn topics_by_id_are_told_apart() {
     let broker = Broker::new(SessionConfig::default());
     let by_id = |number: u8| FetchTopic { topic_id: TopicId::from_bytes([number; 16]), ..topic("", 1) };
     let mut full = request(0, 0, vec![by_id(1), by_id(2)]);
-    let fetch = broker.cache.begin(&mut full, 13, broker.now).unwrap();
+    let fetch = broker.begin(&mut full, 13).unwrap();
     let mut response = broker.read(&fetch);
     broker.cache.finish(fetch, &mut response, broker.now);
     let forgotten = ForgottenTopic {
@@ -190,7 +199,7 @@ fn topics_by_id_are_told_apart() {
     };
     let mut next =
         FetchRequest { forgotten_topics_data: vec![forgotten], ..request(response.session_id, 1, vec![]) };
-    let fetch = broker.cache.begin(&mut next, 13, broker.now).unwrap();
+    let fetch = broker.begin(&mut next, 13).unwrap();
     assert_eq!(fetch.topics.len(), 1);
     assert_eq!(fetch.topics[0].topic_id, TopicId::from_bytes([2; 16]));
 }
@@ -261,8 +270,7 @@ fn a_wide_session_reads_only_what_may_have_changed() {
         };
         let mut request =
             FetchRequest { session_id, session_epoch, topics: vec![topic], ..Default::default() };
-        let mut fetch =
-            broker.cache.begin_watched(Principal::Node, &mut request, VERSION, broker.now).unwrap();
+        let mut fetch = broker.cache.begin(Principal::Node, &mut request, VERSION, broker.now).unwrap();
         let mut slots = Vec::new();
         if let Some(changes) = fetch.changes() {
             changed.iter().for_each(|slot| changes.mark(*slot));

@@ -13,6 +13,7 @@ pub struct ClientRules<'a> {
 /// Why a request is allowed or denied.
 #[derive(Debug)]
 pub enum Verdict<'a> {
+    /// Allowed by `super.users`.
     SuperUser,
     /// Allowed by `allow.everyone.if.no.acl.found`.
     Unnamed,
@@ -25,6 +26,7 @@ pub enum Verdict<'a> {
 }
 
 impl<'a> ClientRules<'a> {
+    /// The rules that apply to `subject`.
     #[must_use]
     pub fn new(acls: &'a Acls, policy: &'a Policy, subject: Subject<'a>) -> Self {
         Self { acls, policy, subject }
@@ -48,6 +50,7 @@ impl<'a> ClientRules<'a> {
 }
 
 impl Verdict<'_> {
+    /// Whether the request is allowed.
     #[must_use]
     pub fn allows(&self) -> bool {
         match self {

@@ -11,7 +11,6 @@
 //! - no `OTEL_` variable and no collector keeps a process from starting, and no request waits for a collector;
 //! - headers, keys, and whatever follows the port in an endpoint are never logged.
 
-mod compat;
 mod destination;
 mod directives;
 mod endpoint;
@@ -147,15 +146,10 @@ pub enum TelemetryError {
     Twice(#[source] tracing_subscriber::util::TryInitError),
 }
 
-/// [`init_as`] for a process that is no node.
-pub fn init(config: &TelemetryConfig) -> Result<Guard, TelemetryError> {
-    init_as(config, &Program::default())
-}
-
 /// Begins logging, and exporting if a collector is configured. Once per process.
 ///
 /// With a collector it must be called within a runtime (`runtime.enter()` is enough). Errors: [`TelemetryError`].
-pub fn init_as(config: &TelemetryConfig, program: &Program) -> Result<Guard, TelemetryError> {
+pub fn init(config: &TelemetryConfig, program: &Program) -> Result<Guard, TelemetryError> {
     let (log_filter, warning) = log_filter(config)?;
     let (loggers, log_filter) = Loggers::new(log_filter);
 
@@ -208,16 +202,8 @@ pub fn init_as(config: &TelemetryConfig, program: &Program) -> Result<Guard, Tel
     Ok(Guard { provider, thread: thread.transpose()? })
 }
 
-/// Checks the filters as [`init`] does, and returns the warning that it would log of them. [`check_as`] checks more.
-pub fn check(config: &TelemetryConfig) -> Result<Option<String>, TelemetryError> {
-    if config.otlp_endpoint.as_ref().is_some_and(|endpoint| !endpoint.is_empty()) {
-        filter(&config.trace_filter)?;
-    }
-    Ok(log_filter(config)?.1)
-}
-
 /// Checks the filters, the `OTEL_` variables and the files that they name. Returns the warnings, and connects to nothing.
-pub fn check_as(config: &TelemetryConfig, program: &Program) -> Result<Vec<String>, TelemetryError> {
+pub fn check(config: &TelemetryConfig, program: &Program) -> Result<Vec<String>, TelemetryError> {
     let (settings, mut warnings) = Settings::read(config, program, variables());
     if settings.traces.is_some() {
         filter(&config.trace_filter)?;

@@ -53,7 +53,7 @@ impl MetricRelay {
 
     /// Queues what [`relabel`](super::relabel) has made, without waiting. Returns false if the principal's share of the queue is full.
     #[must_use]
-    pub fn offer_as(&self, principal: Principal, request: Vec<u8>) -> bool {
+    pub fn offer(&self, principal: Principal, request: Vec<u8>) -> bool {
         let permit = self.capacity.of(principal).try_acquire(request.capacity() + size_of::<Queued>());
         permit.is_some_and(|permit| self.queue.send((request, permit)).is_ok())
     }

@@ -30,7 +30,7 @@ use semel_record::{
 use crate::{
     Acks, AppendContext, Config, Durability, FollowerPosition, FollowerState, Isolation, IsrChange,
     LeaderState, Lease, LeaseVerdict, MarkerContext, MarkerVerdict, RecoveredLog, Replica,
-    TransactionVerification, TransactionVersion, Verdict, is_retry, testing::log_of,
+    TransactionVerification, TransactionVersion, Verdict, acks::WaitError, is_retry, testing::log_of,
 };
 
 const ME: BrokerId = BrokerId(1);
@@ -152,10 +152,11 @@ impl Script {
             "retain" => self.replica.retention_bound(Timestamp(n(1)), Millis(n(2))).to_string(),
             "refused" => moved(self.asked.take().and_then(|change| self.replica.isr_refused(&change))),
             "expire" => format!("{} forgotten", self.replica.expire_producers(Timestamp(n(1)))),
-            "acked" => match self.replica.acknowledged(Offset(n(1)), LeaderEpoch(n(2) as i32)) {
-                None => "not yet".into(),
-                Some(Ok(())) => "yes".into(),
-                Some(Err(error)) => error.kafka_name().into(),
+            "acked" => match self.replica.check_leader(Some(LeaderEpoch(n(2) as i32))) {
+                Err(_) => WaitError::NoLongerLeader.code().to_string(),
+                Ok(_) if self.replica.high_watermark() < Offset(n(1)) => "not yet".into(),
+                Ok(_) if self.replica.check_in_sync().is_err() => WaitError::TooFewInSync.code().to_string(),
+                Ok(_) => "yes".into(),
             },
             "latest" => match self.replica.latest_offset(Isolation::ReadUncommitted, None) {
                 Ok(offset) => offset.to_string(),
@@ -163,7 +164,7 @@ impl Script {
             },
             // A clean stop: the snapshot is of the log's end. With `recall` the last batches are read back.
             "restart" => {
-                let snapshot = self.replica.snapshot_producers();
+                let snapshot = Vec::from_iter(self.replica.active_producers());
                 self.recover(&snapshot);
                 if words.get(1) == Some(&"recall") {
                     for (header, _) in self.log.iter().rev() {

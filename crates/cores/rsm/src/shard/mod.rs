@@ -14,7 +14,6 @@
 //! Its shells are `coordinator-runtime`, with sockets and tasks, and `sim`, with neither. Start with `shard.rs`.
 
 mod codec;
-mod compat;
 mod errands;
 mod error;
 mod limits;

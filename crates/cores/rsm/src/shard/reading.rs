@@ -61,7 +61,7 @@ impl Reader {
                 shard.restarted(position, checkpoint)
             }
             Read::Batches { batches, high_watermark } => {
-                shard.read_below(at, batches, high_watermark)?;
+                shard.read(at, batches, high_watermark)?;
                 shard.log_end(at, high_watermark);
                 Ok(())
             }

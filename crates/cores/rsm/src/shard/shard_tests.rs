@@ -201,7 +201,7 @@ impl Rig {
             let next = log.batches.iter().find(|(offset, _)| (position..end).contains(offset));
             let Some((_, batch)) = next else { break };
             self.reading = Some(next_offset(batch));
-            self.shard.read(self.at, batch.clone()).unwrap();
+            self.shard.read(self.at, batch.clone(), Offset(i64::MAX)).unwrap();
             self.obey();
         }
     }
@@ -276,7 +276,7 @@ fn a_broken_invariant_takes_the_shard_offline_until_its_next_lease() {
         (
             |rig, log| {
                 rig.read(log);
-                rig.shard.read(rig.at, log.batches[1].1.clone()).unwrap();
+                rig.shard.read(rig.at, log.batches[1].1.clone(), Offset(i64::MAX)).unwrap();
             },
             "loaded offset < end of next batch does not hold for 2 and 2",
         ),
@@ -369,10 +369,10 @@ fn a_successor_forgets_what_it_read_before_the_partition_changed_its_leader() {
 #[test]
 fn what_was_read_before_a_damaged_batch_is_not_checkpointed() {
     let (log, mut rig) = loading_three_changes();
-    rig.shard.read(rig.at, log.batches[0].1.clone()).unwrap();
+    rig.shard.read(rig.at, log.batches[0].1.clone(), Offset(i64::MAX)).unwrap();
     let mut batches = [&log.batches[1].1[..], &log.batches[2].1].concat();
     *batches.last_mut().unwrap() ^= 1;
-    assert!(rig.shard.read(rig.at, batches.into()).is_err());
+    assert!(rig.shard.read(rig.at, batches.into(), Offset(i64::MAX)).is_err());
     assert!(rig.shard.committed().is_none());
 }
 

@@ -452,7 +452,7 @@ impl<R: Role, T> Shard<R, T> {
     /// What the log has next: whole batches, which must end at or before `high_watermark`.
     ///
     /// Errors: it can't be read; the state is empty again, and the log has to be read anew.
-    pub(crate) fn read_below(
+    pub(crate) fn read(
         &mut self,
         at: Moment,
         batches: Bytes,

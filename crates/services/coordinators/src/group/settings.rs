@@ -135,7 +135,7 @@ mod tests {
     fn the_example_in_deploy_is_valid() {
         let path =
             std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../deploy/group-coordinator.toml");
-        let file: crate::runtime::File = semel_node::config::load(Some(&path)).unwrap();
+        let (file, _) = crate::runtime::File::load::<crate::group::GroupCoordinator>(&path, []).unwrap();
         of(&file.settings).unwrap();
     }
 

@@ -94,7 +94,7 @@ fn run<C: Coordinator>(arguments: &Arguments) -> anyhow::Result<()> {
     report.warn(identity.warnings());
     let program = semel_runtime::telemetry::Program::node(C::NAME, C::NAME.trim_start_matches("semel-"));
     if arguments.check_config {
-        report.warn(semel_runtime::telemetry::check_as(&file.telemetry, &program)?);
+        report.warn(semel_runtime::telemetry::check(&file.telemetry, &program)?);
         report.print(C::ROLE, &file.settings)?;
         let config = config_of(&file, SocketAddr::from(([127, 0, 0, 1], C::GRPC_PORT)));
         config.validate()?;
@@ -104,7 +104,7 @@ fn run<C: Coordinator>(arguments: &Arguments) -> anyhow::Result<()> {
     identity.install(usage)?;
     let runtime = semel_runtime::build(None, C::NAME).context("cannot start the runtime")?;
     let entered = runtime.enter();
-    let telemetry = semel_runtime::telemetry::init_as(&file.telemetry, &program)?;
+    let telemetry = semel_runtime::telemetry::init(&file.telemetry, &program)?;
     report.log_warnings();
     let served = runtime.block_on(serve::<C>(&file, &telemetry));
     telemetry.shutdown();

@@ -74,7 +74,7 @@ impl Default for Known {
     }
 }
 
-/// The options of [`PartitionLog::open_with`].
+/// The options of [`PartitionLog::open`].
 #[derive(Clone, Copy, Debug)]
 pub struct OpenOptions {
     /// What the checkpoints say.
@@ -91,7 +91,7 @@ impl<D: Disk> PartitionLog<D> {
     /// and all that is kept is synced before this returns, so that what a reader sees after a crash it also sees after
     /// the next. A cleanly closed log costs a small read of each segment, and a few of the last.
     /// Errors: [`ReadError::Storage`] only.
-    pub fn open_with(
+    pub fn open(
         disk: D,
         dir: PathBuf,
         config: Config,

@@ -27,7 +27,7 @@ pub(crate) fn scrub_damaged_active<D: Disk>(log: &mut PartitionLog<D>, end: Offs
             digests: digests.clone(),
             ..whole
         });
-        match scrub.run_paced(&mut |_| true).map_err(|cause| log.files.read_failed(base_offset, cause))? {
+        match scrub.run(&mut |_| true).map_err(|cause| log.files.read_failed(base_offset, cause))? {
             Some(damaged) => log.segments.note_corrupt(damaged),
             None => break,
         }
@@ -43,7 +43,7 @@ pub(crate) fn recheck<D: Disk>(log: &mut PartitionLog<D>, base_offset: Offset) -
     if let Some(whole) = scrub.whole.as_mut().filter(|whole| !whole.was_active) {
         whole.open = Some(open_transactions_at(&log.segments, base_offset)?.0);
     }
-    scrub.run_paced(&mut |_| true).map_err(|cause| log.files.read_failed(base_offset, cause))?;
+    scrub.run(&mut |_| true).map_err(|cause| log.files.read_failed(base_offset, cause))?;
     let OffsetRange { start, end } = scrub.offsets;
     let is_sealed = scrub.whole.as_ref().is_some_and(|whole| !whole.was_active && whole.digest.is_some());
     let found = scrub.found.get_mut().unwrap_or_else(PoisonError::into_inner).as_ref();

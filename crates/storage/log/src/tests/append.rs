@@ -10,9 +10,9 @@ use crate::{AppendError, CleanupPolicy, ReadError};
 fn what_is_appended_is_read_back_stamped() {
     let disk = disk(1);
     let mut log = fresh(&disk, small());
-    let first = log.append(&batch(5, 2, 10), Offset(0), LeaderEpoch(3), NOW, &no_producers).unwrap();
+    let first = log.append(&batch(5, 2, 10), None, Offset(0), LeaderEpoch(3), NOW, &no_producers).unwrap();
     assert_eq!((first.base_offset, first.log_end_offset, first.position), (Offset(0), Offset(2), 0));
-    let second = log.append(&batch(6, 1, 10), Offset(2), LeaderEpoch(3), NOW, &no_producers).unwrap();
+    let second = log.append(&batch(6, 1, 10), None, Offset(2), LeaderEpoch(3), NOW, &no_producers).unwrap();
     assert_eq!((second.base_offset, second.log_end_offset), (Offset(2), Offset(3)));
     let batches = read_all(&log, Offset(0), 1 << 20);
     assert_eq!(batches.len(), 2);
@@ -26,10 +26,10 @@ fn a_batch_that_does_not_follow_is_refused() {
     let disk = disk(1);
     let mut log = fresh(&disk, small());
     fill(&mut log, 1);
-    let gap = log.append(&batch(5, 2, 10), Offset(5), LeaderEpoch(0), NOW, &no_producers);
+    let gap = log.append(&batch(5, 2, 10), None, Offset(5), LeaderEpoch(0), NOW, &no_producers);
     assert!(matches!(gap, Err(AppendError::Discontiguous { log_end_offset: Offset(2), found: Offset(5) })));
-    log.append(&batch(5, 2, 10), Offset(2), LeaderEpoch(4), NOW, &no_producers).unwrap();
-    let old = log.append(&batch(5, 2, 10), Offset(4), LeaderEpoch(3), NOW, &no_producers);
+    log.append(&batch(5, 2, 10), None, Offset(2), LeaderEpoch(4), NOW, &no_producers).unwrap();
+    let old = log.append(&batch(5, 2, 10), None, Offset(4), LeaderEpoch(3), NOW, &no_producers);
     assert!(matches!(old, Err(AppendError::FencedLeaderEpoch { latest: LeaderEpoch(4), .. })));
     let large = append(&mut log, &batch(5, 1, 1000));
     assert!(matches!(large, Err(AppendError::RecordListTooLarge { segment_bytes: 1000, .. })));
@@ -173,8 +173,8 @@ fn a_full_disk_refuses_serves_and_recovers() {
 fn a_follower_takes_what_the_leader_stamped() {
     let leader_disk = disk(1);
     let mut leader = fresh(&leader_disk, small());
-    leader.append(&batch(5, 2, 20), Offset(0), LeaderEpoch(1), NOW, &no_producers).unwrap();
-    leader.append(&batch(6, 3, 20), Offset(2), LeaderEpoch(2), NOW, &no_producers).unwrap();
+    leader.append(&batch(5, 2, 20), None, Offset(0), LeaderEpoch(1), NOW, &no_producers).unwrap();
+    leader.append(&batch(6, 3, 20), None, Offset(2), LeaderEpoch(2), NOW, &no_producers).unwrap();
     let bytes = leader.read(Offset(0), 10_000, Offset(5), true).unwrap().read().unwrap();
     let disk = disk(2);
     let mut follower = fresh(&disk, small());
@@ -199,7 +199,7 @@ fn a_follower_takes_what_the_leader_stamped() {
 fn an_epoch_that_wrote_nothing_keeps_no_earlier_one_out() {
     let leader_disk = disk(1);
     let mut leader = fresh(&leader_disk, small());
-    leader.append(&batch(5, 2, 20), Offset(0), LeaderEpoch(6), NOW, &no_producers).unwrap();
+    leader.append(&batch(5, 2, 20), None, Offset(0), LeaderEpoch(6), NOW, &no_producers).unwrap();
     let bytes = leader.read(Offset(0), 10_000, Offset(2), true).unwrap().read().unwrap();
     for is_assigned in [false, true] {
         let disk = disk(2);
@@ -208,12 +208,12 @@ fn an_epoch_that_wrote_nothing_keeps_no_earlier_one_out() {
             log.assign_epoch(LeaderEpoch(7)).unwrap();
         }
         disk.fail_after(0);
-        log.append(&batch(5, 1, 10), Offset(0), LeaderEpoch(7), NOW, &no_producers).unwrap_err();
+        log.append(&batch(5, 1, 10), None, Offset(0), LeaderEpoch(7), NOW, &no_producers).unwrap_err();
         disk.heal();
         assert_eq!(log.latest_epoch() == LeaderEpoch(7), is_assigned);
         log.append_as_follower(&bytes, NOW, &no_producers, &mut |_, _| ()).unwrap();
         assert_eq!(log.epoch_history(), leader.epoch_history());
-        let fenced = log.append(&batch(5, 1, 10), Offset(2), LeaderEpoch(5), NOW, &no_producers);
+        let fenced = log.append(&batch(5, 1, 10), None, Offset(2), LeaderEpoch(5), NOW, &no_producers);
         assert!(matches!(fenced, Err(AppendError::FencedLeaderEpoch { .. })));
     }
 }
@@ -223,7 +223,7 @@ fn a_new_epoch_is_on_disk_before_the_recovery_point_passes_it() {
     let disk = disk(1);
     let mut log = fresh(&disk, small());
     fill(&mut log, 2);
-    log.append(&batch(5, 1, 10), Offset(4), LeaderEpoch(7), NOW, &no_producers).unwrap();
+    log.append(&batch(5, 1, 10), None, Offset(4), LeaderEpoch(7), NOW, &no_producers).unwrap();
     disk.set_capacity(Some(disk.used()));
     log.flush().unwrap();
     assert_eq!((log.flushed_end(), log.durable_end()), (Offset(0), Offset(5)), "no room for the file");

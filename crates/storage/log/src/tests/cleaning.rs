@@ -276,7 +276,7 @@ fn deletion_and_truncation_meanwhile_win() {
     assert!(log.segments().next().unwrap() > Offset(0));
 
     let (_disk, mut log, cleaned) = start();
-    log.truncate_to(Offset(50), NOW).unwrap();
+    log.truncate(Offset(50), crate::TruncateOptions::default(), NOW).unwrap();
     let before = contents(&log);
     log.install_cleaned(cleaned).unwrap();
     assert_eq!(contents(&log), before);

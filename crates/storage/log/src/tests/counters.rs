@@ -59,8 +59,14 @@ fn a_stray_file_does_not_use_up_the_ids_of_key_runs() {
     let (disk, dir, now) = (SimDisk::new(1), Path::new("/data/t-0"), Timestamp(1));
     disk.create_dir_all(dir).unwrap();
     disk.write_atomic(&dir.join(format!("{}.keys", u64::MAX)), b"").unwrap();
-    let (mut log, _) =
-        PartitionLog::open(disk, dir.into(), Config::default(), Known::default(), now).unwrap();
+    let (mut log, _) = PartitionLog::open(
+        disk,
+        dir.into(),
+        Config::default(),
+        crate::OpenOptions { known: Known::default(), is_start_exact: false },
+        now,
+    )
+    .unwrap();
     let budget = Arc::new(KeyBudget::new(KeyLimits { memory_bytes: 1 << 20, disk_bytes: 1 << 20 }, 1));
     log.keep_keys(Some(Millis(1000)), KeyStart { leads: true, indexes: 1 }, &budget, now).unwrap();
 }

@@ -292,17 +292,17 @@ fn a_scrub_finds_what_no_start_reads() {
     let (mut log, _) = open(&disk, small(), clean(end));
     let bases: Vec<Offset> = log.segments().collect();
     let scrub = log.scrub(bases[0]).unwrap().unwrap();
-    assert_eq!(scrub.run(&mut || true).unwrap(), None);
+    assert_eq!(scrub.run(&mut |_| true).unwrap(), None);
     assert!(!log.scrubbed(&scrub, None));
     disk.rot(&path(0, "log"), all[0].1.len() as u64 + 63, 8).unwrap();
-    let damaged = scrub.run(&mut || true).unwrap();
+    let damaged = scrub.run(&mut |_| true).unwrap();
     assert_eq!(damaged, Some(semel_model::OffsetRange { start: Offset(2), end: Offset(4) }));
     assert!(log.scrubbed(&scrub, damaged));
     assert!(matches!(log.read(Offset(3), 100, end, true), Err(ReadError::Corrupt { .. })));
     assert_eq!(log.read(Offset(0), 1000, end, true).unwrap().next_offset, Offset(2));
     let active = *bases.last().unwrap();
     disk.rot(&path(active.get(), "log"), 63, 8).unwrap();
-    let damaged = log.scrub(active).unwrap().unwrap().run(&mut || true).unwrap();
+    let damaged = log.scrub(active).unwrap().unwrap().run(&mut |_| true).unwrap();
     assert_eq!(damaged, Some(semel_model::OffsetRange { start: active, end: active.plus(2) }));
 }
 

@@ -40,7 +40,7 @@ fn a_read_notices_another_logs_batch_anywhere() {
                     batch(NOW.get() + 2 * at + i64::from(at == odd), 1, if is_large { 20_000 } else { 2000 });
                 append(&mut log, &one).unwrap();
             }
-            log.truncate_to(Offset(30), NOW).unwrap();
+            log.truncate(Offset(30), crate::TruncateOptions::default(), NOW).unwrap();
             (disk, log)
         };
         let ((disk, mut log), (other, _)) = (write(1, -1), write(2, 15));
@@ -86,7 +86,7 @@ fn truncation_does_not_hide_another_logs_batch() {
             log.roll(NOW, &no_producers).unwrap();
         }
         overwrite(&disk, &path(0, "log"), &file(&other, &path(0, "log")));
-        log.truncate_to(Offset(3), NOW).unwrap();
+        log.truncate(Offset(3), crate::TruncateOptions::default(), NOW).unwrap();
         for log in [log, open(&disk, Config::default(), unclean(Offset(3))).0] {
             assert!(log.read(Offset(1), 1, Offset(3), true).is_err());
         }
@@ -123,7 +123,7 @@ fn refused(log: &mut Log) -> Vec<i64> {
             let mut checks = vec![log.scrub_slice(&slice)];
             let mismatch = log.digest_check(&slice).filter(|check| !check.passes());
             checks.extend(mismatch.and_then(|check| log.scrub(check.segment).unwrap()));
-            if !checks.iter().any(|check| log.scrubbed(check, check.run(&mut || true).unwrap())) {
+            if !checks.iter().any(|check| log.scrubbed(check, check.run(&mut |_| true).unwrap())) {
                 checks.iter().for_each(|check| log.accept_mismatch(check));
                 return slice.start_offset != Offset(*at);
             }
@@ -227,14 +227,14 @@ fn a_destroyed_header_that_is_cut_off_hides_no_foreign_batch() {
     bytes[5 * size..][..size].copy_from_slice(&foreign[5 * size..][..size]);
     bytes[50 * size..][..512].fill(0);
     overwrite(&disk, &path(0, "log"), &bytes);
-    log.truncate_to(Offset(30), NOW).unwrap();
+    log.truncate(Offset(30), crate::TruncateOptions::default(), NOW).unwrap();
     assert!(refused(&mut log).contains(&5));
 }
 
 #[test]
 fn the_digest_outlasts_a_truncation_and_a_crash() {
     let ((disk, mut log), (other, _)) = (twenty_batches(NOW.get()), twenty_batches(NOW.get() + 1));
-    log.truncate_to(Offset(10), NOW).unwrap();
+    log.truncate(Offset(10), crate::TruncateOptions::default(), NOW).unwrap();
     let mut bytes = file(&disk, &path(0, "log"));
     let block = bytes.len() / 2..bytes.len();
     bytes[block.clone()].copy_from_slice(&file(&other, &path(0, "log"))[block]);
@@ -249,9 +249,9 @@ fn no_crash_around_a_truncation_leaves_a_wrong_digest() {
         log.flush().unwrap();
         disk.halt_after(operations);
         let is_cut = if is_full {
-            log.truncate_fully_and_start_at(Offset(0), NOW).is_ok()
+            log.start_over(Offset(0), crate::StartOverOptions::default(), NOW).is_ok()
         } else {
-            log.truncate_to(Offset(10), NOW).is_ok()
+            log.truncate(Offset(10), crate::TruncateOptions::default(), NOW).is_ok()
         };
         let rewrite = |log: &mut Log| (0..25).for_each(|_| _ = append(log, &batch(NOW.get() + 1, 1, 900)));
         if is_cut {

@@ -79,7 +79,7 @@ impl Model {
                 builder.build().unwrap()
             };
             let epoch = LeaderEpoch(i32::try_from(step / 14 * 3).unwrap());
-            log.append(&batch, offset, epoch, NOW, &|| self.producers()).unwrap();
+            log.append(&batch, None, offset, epoch, NOW, &|| self.producers()).unwrap();
             if !ends {
                 self.open.entry(id).or_insert(offset);
             } else if let Some(first_offset) = self.open.remove(&id).filter(|_| outcome == Outcome::Abort) {
@@ -117,7 +117,7 @@ impl Model {
                 read => read.expect(case),
             };
             let check = log.scrub_slice(&slice);
-            if log.scrubbed(&check, check.run(&mut || true).expect(case)) {
+            if log.scrubbed(&check, check.run(&mut |_| true).expect(case)) {
                 continue;
             }
             assert!(slice.next_offset > at, "{case}: stuck at {at}");
@@ -272,7 +272,15 @@ fn run(is_compacted: bool, moment: Moment, name: &str, fault: Fault) {
         Moment::PowerCutBeforeCheckpoint => Some(unclean(Offset(0))),
     };
     if let Some(known) = known {
-        log = PartitionLog::open(disk.clone(), DIR.into(), config(is_compacted), known, NOW).expect(case).0;
+        log = PartitionLog::open(
+            disk.clone(),
+            DIR.into(),
+            config(is_compacted),
+            crate::OpenOptions { known, is_start_exact: false },
+            NOW,
+        )
+        .expect(case)
+        .0;
     }
     // Only the digest shows a batch that has moved within a gap, or the segment as it was before compaction.
     if !(is_compacted && is_segment) {
@@ -616,7 +624,8 @@ fn a_power_cut_alone_is_never_taken_for_damage() {
         for step in 0..40 {
             let size = usize::try_from((seed * 31 + step * 97) % 700).unwrap();
             let epoch = LeaderEpoch(i32::try_from(step / 7).unwrap());
-            log.append(&batch(NOW.get(), 2, size), log.log_end_offset(), epoch, NOW, &no_producers).unwrap();
+            log.append(&batch(NOW.get(), 2, size), None, log.log_end_offset(), epoch, NOW, &no_producers)
+                .unwrap();
             if step == seed % 30 {
                 log.flush().unwrap();
             }
@@ -702,7 +711,7 @@ fn a_first_segment_that_is_lost_with_every_seal_does_not_move_the_start() {
         disk.remove_file(&Path::new(DIR).join(name)).unwrap();
     }
     disk.remove_file(&path(0, "log")).unwrap();
-    let (opened, recovery) = Log::open_with(
+    let (opened, recovery) = Log::open(
         disk,
         DIR.into(),
         small(),

@@ -30,7 +30,14 @@ fn name(index: usize) -> PartitionName {
 
 fn open_log(dir: &LogDir<SimDisk>, index: usize, known: Known) -> PartitionLog<SimDisk> {
     let at = dir.create_partition(&name(index), TOPIC).unwrap();
-    let (mut log, recovery) = PartitionLog::open(dir.disk().clone(), at.path, small(), known, NOW).unwrap();
+    let (mut log, recovery) = PartitionLog::open(
+        dir.disk().clone(),
+        at.path,
+        small(),
+        crate::OpenOptions { known, is_start_exact: false },
+        NOW,
+    )
+    .unwrap();
     assert_eq!((recovery.corrupt, recovery.lost), (Vec::new(), None));
     log.attach(dir.journal(), TopicPartition { topic: TOPIC, partition: PartitionIndex(index as i32) });
     log
@@ -68,8 +75,15 @@ impl Node {
     fn append(&mut self, index: usize, size: usize) {
         self.appended += 1;
         let log = &mut self.logs[index];
-        log.append(&batch(self.appended, 1, size), log.log_end_offset(), self.epoch, NOW, &no_producers)
-            .unwrap();
+        log.append(
+            &batch(self.appended, 1, size),
+            None,
+            log.log_end_offset(),
+            self.epoch,
+            NOW,
+            &no_producers,
+        )
+        .unwrap();
     }
 
     fn tickets(&self) -> (Vec<usize>, Vec<JournalTicket<SimDisk>>) {
@@ -193,7 +207,7 @@ fn damage_is_reported_and_brings_back_nothing_that_was_replaced() {
     for damaged in [512 + 20, 1024 + 20] {
         let mut node = Node::start(SimDisk::new(1), 1 << 20);
         node.append_to_all_and_commit();
-        node.logs[0].truncate_to(Offset(0), NOW).unwrap();
+        node.logs[0].truncate(Offset(0), crate::TruncateOptions::default(), NOW).unwrap();
         node.append(0, 20);
         node.logs[0].flush().unwrap();
         node.append_to_all_and_commit();
@@ -213,8 +227,14 @@ fn epochs_that_recovery_found_on_a_full_disk_stay_behind_the_recovery_point() {
     (0..4).for_each(|_| assert!(node.append_to_all_and_commit()));
     let (disk, dir) = (node.disk.clone(), node.logs[0].dir().to_owned());
     disk.set_capacity(Some(disk.used()));
-    let (mut log, _) =
-        PartitionLog::open(disk.clone(), dir, small(), super::unclean(Offset(0)), NOW).unwrap();
+    let (mut log, _) = PartitionLog::open(
+        disk.clone(),
+        dir,
+        small(),
+        crate::OpenOptions { known: super::unclean(Offset(0)), is_start_exact: false },
+        NOW,
+    )
+    .unwrap();
     assert_eq!((log.flushed_end(), log.durable_end()), (Offset(0), Offset(4)));
     disk.set_capacity(None);
     log.flush().unwrap();
@@ -306,9 +326,9 @@ proptest! {
                 Step::Checkpoint => node.checkpoint(None),
                 Step::Truncate(index, count) => {
                     let log = &mut node.logs[index];
-                    log.truncate_to(log.log_end_offset().plus(-count).max(log.log_start_offset()), NOW).unwrap();
+                    log.truncate(log.log_end_offset().plus(-count).max(log.log_start_offset()), crate::TruncateOptions::default(), NOW).unwrap();
                 }
-                Step::StartOver(index) => node.logs[index].truncate_fully_and_start_at(Offset(0), NOW).unwrap(),
+                Step::StartOver(index) => node.logs[index].start_over(Offset(0), crate::StartOverOptions::default(), NOW).unwrap(),
                 Step::Recreate(index) => {
                     node.dir.doom_partition(&name(index), node.disk.operations().into()).unwrap();
                     node.checkpoint(Some(index));

@@ -83,7 +83,7 @@ fn transactions(log: &mut PartitionLog<SimDisk>) -> Vec<AbortedTransaction> {
     let put = |log: &mut PartitionLog<SimDisk>, batch: &Batch, open: &[(i64, Offset)]| {
         let at = log.log_end_offset();
         let producers = || open.iter().map(|(producer, first)| in_transaction(*producer, *first)).collect();
-        log.append(batch, at, LeaderEpoch(0), NOW, &producers).unwrap();
+        log.append(batch, None, at, LeaderEpoch(0), NOW, &producers).unwrap();
         at
     };
     for round in 0..12 {
@@ -164,7 +164,7 @@ fn aborted_transactions_are_found_again_after_a_crash_and_without_their_index() 
         let (mut log, _) = open(&disk, small(), clean(end));
         assert_eq!(log.aborted_transactions(Offset(0), end, 100).unwrap(), aborted);
         let cut = log.segments().nth(1).unwrap().plus(3);
-        log.truncate_to(cut, NOW).unwrap();
+        log.truncate(cut, crate::TruncateOptions::default(), NOW).unwrap();
         let found = log.aborted_transactions(Offset(0), end, 100).unwrap();
         assert!(found.iter().all(|entry| entry.last_offset < cut));
     }
@@ -245,7 +245,7 @@ fn a_transaction_from_before_damage_at_the_end_is_aborted_behind_it() {
         transactions(&mut log);
         let first = log.log_end_offset();
         let open_now = [in_transaction(1, first)];
-        log.append(&transactional(1), first, LeaderEpoch(0), NOW, &no_producers).unwrap();
+        log.append(&transactional(1), None, first, LeaderEpoch(0), NOW, &no_producers).unwrap();
         log.roll(NOW, &|| open_now.to_vec()).unwrap();
         fill(&mut log, 1);
         if clean_stop {
@@ -261,7 +261,7 @@ fn a_transaction_from_before_damage_at_the_end_is_aborted_behind_it() {
         let (mut log, recovery) = open(&disk, small(), known);
         assert_eq!(recovery.corrupt, [semel_model::OffsetRange { start: base, end }]);
         assert_eq!(log.segments().last(), Some(end));
-        log.append(&marker(1, Outcome::Abort), end, LeaderEpoch(0), NOW, &no_producers).unwrap();
+        log.append(&marker(1, Outcome::Abort), None, end, LeaderEpoch(0), NOW, &no_producers).unwrap();
         let entry = AbortedTransaction {
             producer_id: ProducerId(1),
             first_offset: first,

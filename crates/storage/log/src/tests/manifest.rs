@@ -203,7 +203,7 @@ fn a_last_sync_that_is_gone_is_no_torn_write() {
 fn a_sync_that_was_truncated_since_is_no_loss() {
     for has_checkpoint in [false, true] {
         let disk = synced_since_manifest(false, |dir, log| {
-            log.truncate_to(Offset(2), NOW).unwrap();
+            log.truncate(Offset(2), crate::TruncateOptions::default(), NOW).unwrap();
             dir.update_manifest(|_| has_checkpoint).unwrap();
         });
         let point = open_dir(&disk).1.recovery_points[&name()];
@@ -244,7 +244,7 @@ fn another_logs_segment_of_the_same_shape_is_damage() {
         log.enable_seals();
         for at in 0..4 {
             let batch = batch(stamp + at, 2, 10);
-            log.append(&batch, log.log_end_offset(), LeaderEpoch(0), NOW, &Vec::new).unwrap();
+            log.append(&batch, None, log.log_end_offset(), LeaderEpoch(0), NOW, &Vec::new).unwrap();
             if at == 1 {
                 log.roll(NOW, &Vec::new).unwrap();
             }

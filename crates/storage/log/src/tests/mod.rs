@@ -48,7 +48,14 @@ pub(crate) fn disk(seed: u64) -> SimDisk {
 }
 
 pub(crate) fn open(disk: &SimDisk, config: Config, known: Known) -> (PartitionLog<SimDisk>, Recovery) {
-    PartitionLog::open(disk.clone(), PathBuf::from(DIR), config, known, NOW).unwrap()
+    PartitionLog::open(
+        disk.clone(),
+        PathBuf::from(DIR),
+        config,
+        crate::OpenOptions { known, is_start_exact: false },
+        NOW,
+    )
+    .unwrap()
 }
 
 pub(crate) fn fresh(disk: &SimDisk, config: Config) -> PartitionLog<SimDisk> {
@@ -94,7 +101,7 @@ pub(crate) fn append_at(
 ) -> Result<Appended, AppendError> {
     let end = log.log_end_offset();
     let epoch = log.latest_epoch().max(LeaderEpoch(0));
-    log.append(batch, end, epoch, now, &no_producers)
+    log.append(batch, None, end, epoch, now, &no_producers)
 }
 
 /// Appends `count` batches of two records of 20 bytes, one millisecond apart.

@@ -183,8 +183,8 @@ impl World {
 
     fn truncate(&mut self, percent: i64) {
         let to = self.start + (self.end() - self.start) * percent / 100;
-        match self.log.truncate_to(Offset(to), Timestamp(self.clock)) {
-            Ok(()) => {
+        match self.log.truncate(Offset(to), crate::TruncateOptions::default(), Timestamp(self.clock)) {
+            Ok(_) => {
                 self.batches.retain(|(_, end, _)| *end <= to);
                 self.flushed = self.flushed.min(self.log.log_end_offset().get());
                 // The owner's checkpoint is as it was: the log knows better.

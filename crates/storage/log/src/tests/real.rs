@@ -10,10 +10,20 @@ fn a_log_on_a_real_disk() {
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path().join("t-0");
     RealDisk.create_dir_all(&dir).unwrap();
-    let open = |known| PartitionLog::open(RealDisk, dir.clone(), small(), known, NOW).unwrap();
+    let open = |known| {
+        PartitionLog::open(
+            RealDisk,
+            dir.clone(),
+            small(),
+            crate::OpenOptions { known, is_start_exact: false },
+            NOW,
+        )
+        .unwrap()
+    };
     let (mut log, _) = open(Known::default());
     for at in 0..30 {
-        log.append(&batch(NOW.get() + at, 1, 100), Offset(at), LeaderEpoch(0), NOW, &no_producers).unwrap();
+        log.append(&batch(NOW.get() + at, 1, 100), None, Offset(at), LeaderEpoch(0), NOW, &no_producers)
+            .unwrap();
     }
     let ticket = log.flush_ticket();
     ticket.sync().unwrap();

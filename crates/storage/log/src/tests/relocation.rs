@@ -34,7 +34,7 @@ fn what_happens_to_a_log_while_it_is_copied_is_in_the_copy() {
         |_| {},
         |log| fill(log, 25),
         |log| {
-            log.truncate_to(Offset(50), NOW).unwrap();
+            log.truncate(Offset(50), crate::TruncateOptions::default(), NOW).unwrap();
             (0..20).for_each(|_| _ = append(log, &batch(7, 1, 33)).unwrap());
         },
         |log| {
@@ -81,8 +81,14 @@ fn after_a_power_cut_at_any_step_there_is_one_whole_log() {
         let found: Vec<_> = start(&disk).into_iter().flat_map(|(_, opened)| opened.partitions).collect();
         let [found] = &found[..] else { panic!("after {steps} steps: {found:?}") };
         assert!(found.topic_id.is_some());
-        let (log, _) =
-            PartitionLog::open(disk.clone(), found.path.clone(), small(), Known::default(), NOW).unwrap();
+        let (log, _) = PartitionLog::open(
+            disk.clone(),
+            found.path.clone(),
+            small(),
+            crate::OpenOptions { known: Known::default(), is_start_exact: false },
+            NOW,
+        )
+        .unwrap();
         assert_eq!(contents(&log), before, "after {steps} steps");
         assert!(
             disk.read_dir(Path::new("/other")).unwrap().iter().all(|entry| !entry.name.contains(".arriv"))

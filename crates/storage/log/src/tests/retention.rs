@@ -15,13 +15,19 @@ fn old_segments_go_and_the_active_one_is_rolled_first() {
     let mut log = fresh(&disk, config);
     fill(&mut log, 20);
     let end = log.log_end_offset();
-    assert!(log.expired_segments(NOW, end).unwrap().segments.is_empty());
+    assert!(
+        log.expired_segments(NOW, end, crate::RetentionLimits::of(log.config())).unwrap().segments.is_empty()
+    );
     let later = NOW.plus(Millis(1019));
-    let some = log.expired_segments(later, end).unwrap();
+    let some = log.expired_segments(later, end, crate::RetentionLimits::of(log.config())).unwrap();
     assert_eq!((some.segments.len(), some.active_too), (1, false));
-    let all = log.expired_segments(NOW.plus(Millis(10_000)), end).unwrap();
+    let all = log
+        .expired_segments(NOW.plus(Millis(10_000)), end, crate::RetentionLimits::of(log.config()))
+        .unwrap();
     assert_eq!((all.segments.len(), all.active_too), (log.segment_count() - 1, true));
-    let below = log.expired_segments(NOW.plus(Millis(10_000)), Offset(15)).unwrap();
+    let below = log
+        .expired_segments(NOW.plus(Millis(10_000)), Offset(15), crate::RetentionLimits::of(log.config()))
+        .unwrap();
     assert!(
         !below.active_too && below.segments.iter().all(|base| log.segments.segment_end(*base) <= Offset(15))
     );
@@ -121,13 +127,13 @@ fn truncation_takes_whole_batches_epochs_and_segments() {
     fill(&mut log, 10);
     for epoch in [3, 5] {
         let end = log.log_end_offset();
-        log.append(&batch(NOW.get() + end.get(), 2, 20), end, LeaderEpoch(epoch), NOW, &no_producers)
+        log.append(&batch(NOW.get() + end.get(), 2, 20), None, end, LeaderEpoch(epoch), NOW, &no_producers)
             .unwrap();
         fill(&mut log, 9);
     }
     let all = contents(&log);
     for target in (0..60).rev() {
-        log.truncate_to(Offset(target), NOW).unwrap();
+        log.truncate(Offset(target), crate::TruncateOptions::default(), NOW).unwrap();
         let keep = all.iter().filter(|(base, _)| base + 2 <= target).count();
         assert_eq!(contents(&log), all[..keep], "{target}");
         assert_eq!(log.log_end_offset(), Offset(keep as i64 * 2));
@@ -150,7 +156,7 @@ fn truncation_takes_whole_batches_epochs_and_segments() {
         }
     }
     // The last crash may have kept some of the batches.
-    log.truncate_to(Offset(0), NOW).unwrap();
+    log.truncate(Offset(0), crate::TruncateOptions::default(), NOW).unwrap();
     assert_eq!(log.epoch_history().len(), 0);
 }
 
@@ -160,8 +166,11 @@ fn truncation_stops_at_the_start() {
     let mut log = fresh(&disk, small());
     fill(&mut log, 10);
     log.delete_before(Offset(10), Offset(20)).unwrap();
-    assert!(matches!(log.truncate_to(Offset(9), NOW), Err(TruncateError::BelowLogStart { .. })));
-    log.truncate_fully_and_start_at(Offset(50), NOW).unwrap();
+    assert!(matches!(
+        log.truncate(Offset(9), crate::TruncateOptions::default(), NOW),
+        Err(TruncateError::BelowLogStart { .. })
+    ));
+    log.start_over(Offset(50), crate::StartOverOptions::default(), NOW).unwrap();
     assert_eq!(
         (log.log_start_offset(), log.log_end_offset(), log.flushed_end()),
         (Offset(50), Offset(50), Offset(50))
@@ -181,7 +190,7 @@ fn a_flush_that_began_before_a_truncation_says_nothing() {
     fill(&mut log, 4);
     let ticket = log.flush_ticket();
     ticket.sync().unwrap();
-    log.truncate_to(Offset(4), NOW).unwrap();
+    log.truncate(Offset(4), crate::TruncateOptions::default(), NOW).unwrap();
     fill(&mut log, 4);
     log.flushed(&ticket);
     assert!(log.flushed_end() <= Offset(4));

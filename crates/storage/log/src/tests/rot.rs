@@ -205,7 +205,7 @@ fn a_read_and_a_scrub_go_on_behind_a_bad_batch() {
         }
         let mut noted = 0;
         while let Some(scrub) = log.scrub(Offset(0)).unwrap()
-            && let Some(damaged) = scrub.run(&mut || true).unwrap()
+            && let Some(damaged) = scrub.run(&mut |_| true).unwrap()
         {
             assert!(log.scrubbed(&scrub, Some(damaged)));
             noted += 1;
@@ -232,7 +232,7 @@ fn an_interrupted_start_at_a_later_offset_is_no_loss() {
         log.flush().unwrap();
         let point = log.log_end_offset();
         disk.halt_after(operations);
-        let is_done = log.truncate_fully_and_start_at(point.plus(5), NOW).is_ok();
+        let is_done = log.start_over(point.plus(5), crate::StartOverOptions::default(), NOW).is_ok();
         drop(log);
         disk.kill();
         let (_, recovery) = open(&disk, sparse(), unclean(point));
@@ -251,7 +251,7 @@ fn what_was_truncated_on_purpose_is_not_lost() {
     fill(&mut log, 30);
     log.flush().unwrap();
     let point = log.log_end_offset();
-    log.truncate_to(Offset(20), NOW).unwrap();
+    log.truncate(Offset(20), crate::TruncateOptions::default(), NOW).unwrap();
     fill(&mut log, 2);
     let end = log.log_end_offset();
     drop(log);
@@ -263,7 +263,7 @@ fn what_was_truncated_on_purpose_is_not_lost() {
     fill(&mut log, 30);
     log.flush().unwrap();
     assert!(disk.read_dir(Path::new(DIR)).unwrap().iter().all(|entry| entry.name != "semel-truncated"));
-    log.truncate_fully_and_start_at(Offset(5), NOW).unwrap();
+    log.start_over(Offset(5), crate::StartOverOptions::default(), NOW).unwrap();
     fill(&mut log, 1);
     drop(log);
     disk.kill();

@@ -69,7 +69,7 @@ proptest! {
             damage(&disk, *which, change);
         }
         let known = Known { recovery_point: point.map(Offset), log_start_offset: Offset(start), clean };
-        let opened = PartitionLog::open(disk.clone(), DIR.into(), config, known, NOW);
+        let opened = PartitionLog::open(disk.clone(), DIR.into(), config, crate::OpenOptions { known, is_start_exact: false }, NOW);
         let Ok((mut log, _)) = opened else { return Ok(()) };
         let exercise = |log: &PartitionLog<SimDisk>| {
             let (start, end) = (log.log_start_offset(), log.log_end_offset());
@@ -94,7 +94,7 @@ proptest! {
             let _ = log.replay(start, &mut |_, _| ());
             for base in log.segments() {
                 if let Ok(Some(scrub)) = log.scrub(base) {
-                    let _ = scrub.run(&mut || true);
+                    let _ = scrub.run(&mut |_| true);
                 }
             }
         };
@@ -118,7 +118,7 @@ proptest! {
             let _ = log.install_cleaned(cleaned);
         }
         exercise(&log);
-        let _ = log.truncate_to(Offset(log.log_end_offset().get() / 2), NOW);
+        let _ = log.truncate(Offset(log.log_end_offset().get() / 2), crate::TruncateOptions::default(), NOW);
         exercise(&log);
         let end = log.log_end_offset();
         let _ = log.enforce_retention(NOW.plus(Millis(1 << 40)), end, &no_producers);

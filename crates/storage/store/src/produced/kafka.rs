@@ -124,7 +124,7 @@ mod tests {
                 let mut builder = BatchBuilder::new().producer(ProducerId(7), epoch, sequence);
                 builder.push(NOW, None, Some(&[value]), &[]);
                 let (batch, conditions) = (builder.build().unwrap(), Conditions::default());
-                let taken = store.produce_with::<(), Refusal>(
+                let taken = store.produce::<(), Refusal>(
                     &mut Verifications::default(),
                     Produced { batch, acks: Acks::Leader, claim: None, now: NOW, conditions },
                     ProduceOptions {
@@ -132,7 +132,7 @@ mod tests {
                         veto: None,
                     },
                     || (),
-                    &mut |store, to| store.write_checked(to).map(drop).map_err(|error| panic!("{error}")),
+                    &mut |store, to| store.write(to).map(drop).map_err(|error| panic!("{error}")),
                 );
                 let Ok(Taken::Done(appended)) = taken else { panic!("{taken:?}") };
                 offsets.push(appended.base_offset.0);

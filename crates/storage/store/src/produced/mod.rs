@@ -1,7 +1,6 @@
 //! What producers append. Most of it goes into the log at once; the first batch of a transaction waits until its coordinator
 //! has answered, and what its producer sends meanwhile waits behind it, in order (KIP-890).
 
-mod compat;
 mod kafka;
 
 use std::{collections::VecDeque, sync::Arc};
@@ -15,13 +14,12 @@ use semel_partition::{
 };
 use semel_record::{Batch, BatchHeader, idempotency::Placement};
 
+pub use crate::once::Conditions;
 use crate::{
     Store,
     coordinated::{Put, Refusal, ToWrite},
     once::{Deduplicated, are_all},
 };
-
-pub use crate::once::Conditions;
 
 /// How a producer takes partitions into its transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -177,7 +175,7 @@ impl<D: Disk> Store<D> {
     /// calls is the order in the log, per producer also while a transaction's coordinator is asked.
     ///
     /// Errors: [`Refusal::Partition`], [`Refusal::Rejected`], [`Refusal::TooManyWait`], and those of the options' `veto`.
-    pub fn produce_with<W, E: From<Refusal>>(
+    pub fn produce<W, E: From<Refusal>>(
         &mut self,
         verifications: &mut Verifications<Work<W>>,
         produced: Produced,

@@ -146,7 +146,7 @@ fn a_power_cut_while_keys_are_turned_on_or_off_is_no_damage() {
         node.append(0..10);
         node.store.log.flush().unwrap();
         node.disk.halt_after(operations);
-        let is_done = node.store.keep_keys(DAY, &node.budget, node.now).is_ok()
+        let is_done = node.store.keep_keys(1, DAY, &node.budget, node.now).is_ok()
             && node.keys().seal(node.now).is_ok()
             && node.store.drop_keys().is_ok();
         node.power_cut();

@@ -7,7 +7,7 @@ fn a_key_expires_with_the_longest_window_since_its_append() {
     let mut node = Node::new(1, AMPLE, Millis(1000));
     let set_window = |node: &mut Node, window| {
         node.window = Millis(window);
-        node.store.keep_keys(node.window, &node.budget, node.now).unwrap();
+        node.store.keep_keys(1, node.window, &node.budget, node.now).unwrap();
     };
     node.append([0]);
     set_window(&mut node, 2000);

@@ -120,9 +120,24 @@ fn open<D: Disk>(disk: &D, dir: &str, budget: &Arc<KeyBudget>, window: Millis, n
     let config = semel_log::Config { file_delete_delay_ms: Millis(0), ..Default::default() };
     // The oldest checkpoint there may be: everything is read.
     let known = Known { recovery_point: Some(Offset::ZERO), ..Known::default() };
-    let (log, _) = PartitionLog::open(disk.clone(), dir.into(), config, known, now).unwrap();
-    let mut store = Store::open(BrokerId(1), Config::default(), log, Offset::ZERO, now).unwrap();
-    store.keep_keys(window, budget, now).unwrap();
+    let (log, _) = PartitionLog::open(
+        disk.clone(),
+        dir.into(),
+        config,
+        semel_log::OpenOptions { known, is_start_exact: false },
+        now,
+    )
+    .unwrap();
+    let mut store = Store::open(
+        semel_metadata::mirror::MirrorRole::NONE,
+        BrokerId(1),
+        Config::default(),
+        log,
+        Offset::ZERO,
+        now,
+    )
+    .unwrap();
+    store.keep_keys(1, window, budget, now).unwrap();
     follow(&mut store, 0);
     store
 }

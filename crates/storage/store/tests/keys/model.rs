@@ -99,7 +99,7 @@ impl Model {
                 for record in self.records.iter_mut().filter(|record| now < record.deadline) {
                     record.deadline = record.deadline.max(record.appended.plus(window));
                 }
-                node.store.keep_keys(window, &node.budget, now).is_ok()
+                node.store.keep_keys(1, window, &node.budget, now).is_ok()
             }
             Action::Truncate(count) => {
                 let end_offset = node.end().plus(-count).max(self.floor);

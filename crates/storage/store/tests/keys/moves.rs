@@ -101,7 +101,7 @@ fn a_follower_that_hears_late_of_keys_has_the_latest_and_asks_for_the_rest() {
     let mut node = Node::new(1, AMPLE, DAY);
     node.store.drop_keys().unwrap();
     node.append(0..10);
-    node.store.keep_keys(DAY, &node.budget, node.now).unwrap();
+    node.store.keep_keys(1, DAY, &node.budget, node.now).unwrap();
     assert_eq!(node.store.keys_end(), KeysEnd::Missing);
     node.assert_has_exactly(10);
 }

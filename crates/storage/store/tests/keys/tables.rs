@@ -44,8 +44,23 @@ fn open_compacted(disk: &SimDisk, now: Timestamp) -> Store<SimDisk> {
         ..Default::default()
     };
     let known = Known { recovery_point: Some(Offset::ZERO), ..Known::default() };
-    let (log, _) = PartitionLog::open(disk.clone(), DIR.into(), config, known, now).unwrap();
-    let mut store = Store::open(BrokerId(1), Config::default(), log, Offset::ZERO, now).unwrap();
+    let (log, _) = PartitionLog::open(
+        disk.clone(),
+        DIR.into(),
+        config,
+        semel_log::OpenOptions { known, is_start_exact: false },
+        now,
+    )
+    .unwrap();
+    let mut store = Store::open(
+        semel_metadata::mirror::MirrorRole::NONE,
+        BrokerId(1),
+        Config::default(),
+        log,
+        Offset::ZERO,
+        now,
+    )
+    .unwrap();
     follow(&mut store, 0);
     store
 }

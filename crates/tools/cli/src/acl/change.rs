@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use super::rule;
 use crate::{
-    Global,
     failure::Failure,
+    global::Global,
     output::{Io, Table, many},
 };
 

@@ -12,8 +12,8 @@ use serde_json::json;
 
 use super::rule;
 use crate::{
-    Global,
     failure::Failure,
+    global::Global,
     output::{Io, Table},
 };
 

@@ -9,14 +9,12 @@ mod rule;
 use std::{net::IpAddr, path::PathBuf};
 
 use clap::{ArgGroup, Args, Subcommand};
+pub(crate) use explain::{ExplainArgs, is_denied};
+pub(crate) use grant::GrantArgs;
 use semel_client::v1::{self, AclOperation, AclPatternType, AclPermission, AclResourceType};
 
-pub use explain::ExplainArgs;
-pub(crate) use explain::is_denied;
-pub use grant::GrantArgs;
-
 use self::{change::Change, rule::OPERATIONS};
-use crate::{Global, failure::Failure, output::Io};
+use crate::{consent::Yes, failure::Failure, global::Global, output::Io};
 
 /// The subcommands of `semel acl`.
 #[derive(Subcommand, Debug)]
@@ -89,6 +87,8 @@ pub enum AclCommand {
         /// Show what would be done, and change nothing
         #[arg(long)]
         dry_run: bool,
+        #[command(flatten)]
+        yes: Yes,
     },
     /// Allow what a producer, a consumer, an exactly-once processor or a Kafka Streams application needs
     Grant(Box<GrantArgs>),
@@ -103,6 +103,8 @@ pub enum AclCommand {
         /// Show what would be done, and change nothing
         #[arg(long)]
         dry_run: bool,
+        #[command(flatten)]
+        yes: Yes,
     },
     /// Atomically replace the rules of every principal listed in a file; other principals are left unchanged
     Apply {
@@ -111,6 +113,8 @@ pub enum AclCommand {
         /// Show what would be done, and change nothing
         #[arg(long)]
         dry_run: bool,
+        #[command(flatten)]
+        yes: Yes,
     },
     /// Show which rule allows or denies an operation, or which rule is missing; exits with 1 if it is denied
     Explain(ExplainArgs),
@@ -158,6 +162,7 @@ pub(crate) async fn run(command: AclCommand, global: &Global, io: &mut Io) -> Re
             all,
             if_exists,
             dry_run,
+            ..
         } => {
             let own = v1::AclFilter { principal: Some(principal), host, ..v1::AclFilter::default() };
             let delete = if all {
@@ -173,10 +178,10 @@ pub(crate) async fn run(command: AclCommand, global: &Global, io: &mut Io) -> Re
             Change { delete, must_delete: !if_exists, dry_run, ..Change::default() }
         }
         AclCommand::Grant(args) => args.change()?,
-        AclCommand::Replace { principal, file, dry_run } => {
+        AclCommand::Replace { principal, file, dry_run, .. } => {
             Change { dry_run, ..file::read(&file, Some(&principal), io)? }
         }
-        AclCommand::Apply { file, dry_run } => Change { dry_run, ..file::read(&file, None, io)? },
+        AclCommand::Apply { file, dry_run, .. } => Change { dry_run, ..file::read(&file, None, io)? },
     };
     change.run(global, io).await
 }

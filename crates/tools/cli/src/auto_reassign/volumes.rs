@@ -9,7 +9,7 @@ use semel_client::v1::{DescribeClusterResponse, Topic};
 use serde_json::{Value, json};
 
 use super::kubernetes::{Api, bytes, items, text};
-use crate::{Global, balance, failure::Failure, flags, output::Io, scale::SILENCE_MS_MAX};
+use crate::{balance, failure::Failure, flags, global::Global, output::Io, scale::SILENCE_MS_MAX};
 
 /// The last parts of the labels by which provisioners tie a volume to one node. A zone without nodes may get one again.
 const NODE_LABELS: [&str; 4] = ["hostname", "node", "nodename", "nodeid"];

@@ -8,9 +8,9 @@ use tokio::time::Instant;
 
 use super::report::{Meter, latencies};
 use crate::{
-    Global,
     failure::Failure,
     flags,
+    global::Global,
     output::Io,
     topic::{IsolationArg, chosen},
 };

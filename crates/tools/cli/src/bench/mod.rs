@@ -7,10 +7,10 @@ mod produce;
 mod report;
 
 use clap::Subcommand;
-
-use crate::{Global, failure::Failure, output::Io};
 use consume::BenchConsumeArgs;
 use produce::BenchProduceArgs;
+
+use crate::{failure::Failure, global::Global, output::Io};
 
 /// The kinds of load.
 #[derive(Subcommand, Debug)]

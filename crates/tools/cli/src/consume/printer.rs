@@ -8,9 +8,9 @@ use semel_schema::frame::{Frame, SchemaId};
 
 use super::{ConsumeArgs, WRITE_AT};
 use crate::{
-    Global,
     failure::Failure,
     format::Template,
+    global::Global,
     json::{self, Content},
     output::{Io, count},
     part::{Part, Parts},
@@ -45,8 +45,11 @@ impl<'a> Printer<'a> {
     pub(super) fn new(args: &'a ConsumeArgs, global: &Global, io: &mut Io) -> Result<Self, Failure> {
         let is_json = args.json || (io.is_json && args.format.is_none());
         let plain = || Template::plain(args.key_delimiter.as_ref().map(|one| &*one.0), &args.delimiter.0);
-        let template = (!is_json).then(|| args.format.clone().unwrap_or_else(plain));
-        let wanted = args.decode.or((io.options.registry != Default::default()).then_some(Parts::All));
+        let template =
+            (!is_json).then(|| args.format.as_ref().map_or_else(plain, |format| format.value.clone()));
+        let wanted =
+            args.decode.or((args.registry.or(global.saved_registry.as_ref()) != Default::default())
+                .then_some(Parts::All));
         let mut parts = wanted.unwrap_or(Parts::None).list().to_vec();
         parts.retain(|part| template.as_ref().is_none_or(|template| template.prints(*part)));
         if wanted == Some(Parts::Key) && parts.is_empty() {
@@ -54,7 +57,8 @@ impl<'a> Printer<'a> {
                 "--decode=key is given, but keys are not printed; add --key-delimiter or --json",
             ));
         }
-        let connector = (!parts.is_empty()).then(|| RegistryConnector::new(global, io)).transpose()?;
+        let connector =
+            (!parts.is_empty()).then(|| RegistryConnector::new(&args.registry, global, io)).transpose()?;
         let decoding = connector.map(|connector| Decoding {
             parts,
             connector,

@@ -6,7 +6,7 @@ mod replay;
 use clap::{Args, Subcommand};
 use semel_troubleshoot::dlq::{Filter, Place};
 
-use crate::{Global, failure::Failure, output::Io};
+use crate::{failure::Failure, global::Global, output::Io};
 
 /// What to do with dead letters.
 #[derive(Subcommand, Debug)]

@@ -7,8 +7,8 @@ use serde_json::json;
 
 use super::{ReplayArgs, list::print_summary};
 use crate::{
-    Global,
     failure::Failure,
+    global::Global,
     output::{Io, many},
 };
 
@@ -29,7 +29,7 @@ pub(super) async fn run(
         dry_run: args.dry_run,
         timeout: global.timeout(),
     };
-    let cause = match replay.run_verified(cluster, &spans, args.force, &|| false, &mut tally).await {
+    let cause = match replay.run(cluster, &spans, args.force, &|| false, &mut tally).await {
         Ok(report) => {
             tell(&tally, &report, args, io)?;
             return left_out(&report, args, global);

@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout_at};
 use super::describe::total_lag;
 use crate::{
     failure::Failure,
+    global::Global,
     output::{Io, Table, count, many},
 };
 
@@ -17,10 +18,10 @@ use crate::{
 const LAG_TIMEOUT: Duration = Duration::from_secs(5);
 const CONCURRENT_GROUPS_MAX: usize = 32;
 
-pub(super) async fn run(cluster: &Cluster, timeout: Duration, io: &mut Io) -> Result<(), Failure> {
+pub(super) async fn run(cluster: &Cluster, global: &Global, io: &mut Io) -> Result<(), Failure> {
     let groups = cluster.list_groups().await?;
-    let deadline =
-        Instant::now() + if io.options.is_given("timeout") { timeout } else { timeout.min(LAG_TIMEOUT) };
+    let timeout = global.timeout();
+    let deadline = Instant::now() + if global.given.timeout { timeout } else { timeout.min(LAG_TIMEOUT) };
     let lookups = groups.iter().enumerate().map(|(index, group)| async move {
         (index, timeout_at(deadline, total_lag(cluster, &group.group_id)).await)
     });

@@ -20,7 +20,7 @@ use self::{
     rules::{COMMAND_HINTS, COMMANDS, ERROR_HINTS, FLAGS, Rule},
     values::Dialect,
 };
-use crate::{confirm::DESTRUCTIVE, examples};
+use crate::examples;
 
 /// Parses `words`, which `root` has rejected with `error`, as another tool's command line.
 ///
@@ -35,11 +35,13 @@ pub(crate) fn reparse(root: &mut Command, words: &[OsString], error: Error) -> R
     };
     let lines =
         if path == "group reset-offsets" { values::split_by_topic(&words) } else { vec![words.clone()] };
+    let leaf = path.split(' ').try_fold(&*root, |command, name| command.find_subcommand(name));
+    let is_destructive = leaf.is_some_and(|leaf| leaf.get_arguments().any(|arg| arg.get_id() == "yes"));
     let mut parse = |line: &[String]| {
         root.try_get_matches_from_mut(line).map_err(|error| with_advice(error, root, &path))
     };
     // Defaults differ between the tools: Kafka's --reset-offsets, for example, is a dry run without --execute.
-    if (is_restructured || lines.len() > 1) && DESTRUCTIVE.contains(&path.as_str()) {
+    if (is_restructured || lines.len() > 1) && is_destructive {
         let mut commands = Vec::new();
         for line in &lines {
             parse(line)?;
@@ -83,7 +85,7 @@ fn translate(root: &Command, mut words: Vec<String>) -> Result<Option<Translatio
         command = inner;
         names.push(inner.get_name().to_owned());
     }
-    if names.first().is_some_and(|name| name != "console" && !crate::AnyCommand::has_subcommand(name)) {
+    if names.first().is_some_and(|name| name != "console" && !crate::Command::has_subcommand(name)) {
         return Ok(None);
     }
     let (path, arguments) = (names.join(" "), &words[names.len()..]);

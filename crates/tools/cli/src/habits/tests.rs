@@ -2,7 +2,7 @@
 
 use proptest::{collection::vec, prelude::*, sample::select};
 
-use crate::FullCli as Cli;
+use crate::tests::Cli;
 
 fn parse(line: &str) -> Result<String, clap::Error> {
     crate::parse::<Cli>(["semel"].into_iter().chain(line.split(' '))).map(|(cli, _)| format!("{cli:?}"))

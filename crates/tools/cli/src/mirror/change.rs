@@ -98,7 +98,7 @@ pub(super) async fn delete(
     );
     let effects = admin.check_mirror_deletion(name, delete_topics).await?;
     actions.extend_from_slice(&effects);
-    if io.options.dry_run {
+    if io.flags.dry_run {
         return print_dry_run(&actions, io);
     }
     io.confirm(&actions)?;

@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 
 use super::{MirrorName, excluding, labelled, source_address};
 use crate::{
-    Global,
     failure::Failure,
     flags,
+    global::Global,
     output::{Io, Table, many},
 };
 

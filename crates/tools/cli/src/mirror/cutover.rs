@@ -12,7 +12,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::{MirrorName, evidence, find, labelled};
-use crate::{Global, failure::Failure, output::Io};
+use crate::{failure::Failure, global::Global, output::Io};
 
 /// Short, because the applications are stopped meanwhile.
 const RETRY_AFTER: Duration = Duration::from_millis(100);

@@ -21,7 +21,13 @@ use semel_client::{
 use semel_model::causes::one_line;
 use semel_troubleshoot::explain::mirror::{is_writable, of_topic, phase_name};
 
-use crate::{Global, acl::is_denied, failure::Failure, output::Io};
+use crate::{
+    acl::is_denied,
+    consent::{Confirm, Yes},
+    failure::Failure,
+    global::Global,
+    output::Io,
+};
 
 const KAFKA_PORT: u16 = 9092;
 /// How long another command waits for the mirrors, if it only adds a note about them.
@@ -69,6 +75,8 @@ enum MirrorCommand {
         /// Promote without the source: abort open transactions and accept missing records; no rollback is possible afterwards
         #[arg(long, conflicts_with = "quiet_for")]
         force: bool,
+        #[command(flatten)]
+        yes: Yes,
     },
     /// After a cutover, start writing this cluster's new records to the source, so that a rollback is quick
     CopyBack(MirrorName),
@@ -82,6 +90,8 @@ enum MirrorCommand {
         /// Also delete its topics in this cluster; required if they are read-only
         #[arg(long)]
         delete_topics: bool,
+        #[command(flatten)]
+        confirm: Confirm,
     },
 }
 
@@ -90,6 +100,16 @@ struct MirrorName {
     /// The mirror's name
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     name: String,
+}
+
+impl MirrorArgs {
+    pub(crate) fn confirm(&self) -> Confirm {
+        match &self.command {
+            MirrorCommand::Delete { confirm, .. } => *confirm,
+            MirrorCommand::Cutover { yes, .. } => (*yes).into(),
+            _ => Confirm::default(),
+        }
+    }
 }
 
 pub(crate) async fn run(args: MirrorArgs, global: &Global, io: &mut Io) -> Result<(), Failure> {
@@ -124,9 +144,9 @@ async fn dispatch(
         C::Describe { mirror, partitions } => {
             return status::describe(&find(admin, &mirror.name, partitions).await?, global, io);
         }
-        C::Cutover { args, force } => return args.cut_over(force, admin, global, io).await,
+        C::Cutover { args, force, .. } => return args.cut_over(force, admin, global, io).await,
         C::Rollback(args) => return args.roll_back(admin, global, io).await,
-        C::Delete { mirror, delete_topics } => {
+        C::Delete { mirror, delete_topics, .. } => {
             return change::delete(&mirror.name, delete_topics, admin, io).await;
         }
         C::Alter(args) => (args.request(), "changed"),

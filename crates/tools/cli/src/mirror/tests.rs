@@ -84,7 +84,8 @@ fn flags_that_would_be_ignored_are_refused() {
         "cutover m --quiet-for 61",
     ] {
         assert!(
-            crate::parse::<crate::FullCli>(shlex::split(&format!("semel mirror {line}")).unwrap()).is_err(),
+            crate::parse::<crate::tests::Cli>(shlex::split(&format!("semel mirror {line}")).unwrap())
+                .is_err(),
             "{line}"
         );
     }

@@ -4,8 +4,8 @@ use semel_client::{AppendError, Cluster, Header, IDEMPOTENCY_KEY, NewRecord, Off
 
 use super::{Input, Line, Tally, payload_bytes};
 use crate::{
-    Global,
     failure::Failure,
+    global::Global,
     output::{Io, size},
 };
 

@@ -12,12 +12,13 @@ use semel_schema::frame::{Frame, SchemaId};
 
 use super::{Line, ProduceArgs};
 use crate::{
-    Global,
     failure::Failure,
+    global::Global,
     json::{Encode, Form, SchemaLabel},
     output::Io,
     part::{Part, Parts},
-    registry::{self, HEADING, URL_FLAG},
+    registry,
+    registry_flags::{HEADING, RegistryArgs},
     schema::schema_id,
 };
 
@@ -55,6 +56,8 @@ pub(super) struct EncodeArgs {
     /// Encode keys as this Protobuf message, instead of the schema's first
     #[arg(long, value_name = "NAME", help_heading = HEADING)]
     key_message: Option<String>,
+    #[command(flatten)]
+    registry: RegistryArgs,
 }
 
 /// A schema, and a Protobuf message in it.
@@ -67,6 +70,7 @@ pub(super) struct Encoding<'a> {
     /// What the flags select for each.
     targets: [Target; 2],
     global: &'a Global,
+    registry_args: RegistryArgs,
     registry: Option<Registry>,
     encoders: BTreeMap<Target, Encoder>,
     /// The topic's subject, until the warning that values do not use it.
@@ -93,7 +97,7 @@ impl<'a> Encoding<'a> {
                 _ if is_selected => Encode::Always,
                 Some(Parts::None) => Encode::Never,
                 Some(parts) if parts.list().contains(&part) => Encode::Always,
-                None if part == Part::Value && io.options.is_given(URL_FLAG) => {
+                None if part == Part::Value && flags.registry.is_url_given => {
                     if args.json {
                         Encode::UnlessConsumed
                     } else {
@@ -117,6 +121,7 @@ impl<'a> Encoding<'a> {
             when,
             targets: targets.clone(),
             global,
+            registry_args: flags.registry.clone(),
             registry: None,
             encoders: BTreeMap::new(),
             unused_subject: None,
@@ -124,10 +129,14 @@ impl<'a> Encoding<'a> {
         for (target, _) in targets.into_iter().zip(when).filter(|(_, when)| *when == Encode::Always) {
             encoding.encoder(target, io).await?;
         }
-        if when[1] == Encode::IfLabelled && flags.encode.is_none() && io.options.registry.url.is_some() {
+        if when[1] == Encode::IfLabelled
+            && flags.encode.is_none()
+            && flags.registry.or(global.saved_registry.as_ref()).url.is_some()
+        {
             let subject = format!("{}-value", args.topic);
             let lookup = Box::pin(async {
-                let registry = encoding.registry.insert(registry::connect(global, io).await.ok()?);
+                let registry =
+                    encoding.registry.insert(registry::connect(&flags.registry, global, io).await.ok()?);
                 registry.versions(&subject, Deleted::Exclude).await.ok()
             });
             let versions = tokio::time::timeout(WARNING_TIMEOUT, lookup).await;
@@ -221,7 +230,7 @@ impl<'a> Encoding<'a> {
     async fn encoder(&mut self, target: Target, io: &mut Io) -> Result<&Encoder, Failure> {
         let registry = match &mut self.registry {
             Some(registry) => registry,
-            none => none.insert(Box::pin(registry::connect(self.global, io)).await?),
+            none => none.insert(Box::pin(registry::connect(&self.registry_args, self.global, io)).await?),
         };
         if self.encoders.len() > ENCODERS_MAX {
             self.encoders.retain(|target, _| self.targets.contains(target));

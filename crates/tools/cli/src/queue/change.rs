@@ -11,9 +11,9 @@ use serde_json::json;
 
 use super::{QueueName, find, job_id, losses::unfinished};
 use crate::{
-    Global,
     dry_run::print_dry_run,
     failure::Failure,
+    global::Global,
     output::{Io, count, many},
 };
 
@@ -34,10 +34,10 @@ pub(super) struct Selection {
 }
 
 pub(super) async fn delete(name: &str, admin: &Admin, io: &mut Io) -> Result<(), Failure> {
-    if io.options.dry_run || io.will_ask() {
+    if io.flags.dry_run || io.will_ask() {
         let jobs = unfinished(Some(&find(admin, name).await?));
         let actions = [format!("delete queue {name} with {jobs}, and forget which jobs are finished")];
-        if io.options.dry_run {
+        if io.flags.dry_run {
             return print_dry_run(&actions, io);
         }
         io.confirm(&actions)?;
@@ -65,7 +65,7 @@ pub(super) async fn discard(
     io: &mut Io,
 ) -> Result<(), Failure> {
     let name = &selection.queue.name;
-    if io.options.dry_run || io.will_ask() {
+    if io.flags.dry_run || io.will_ask() {
         let actions = match (selection.all, find(admin, name).await?.status) {
             (true, Some(status)) => {
                 vec![format!("discard {} of queue {name}", many(status.dead, "dead job"))]
@@ -77,7 +77,7 @@ pub(super) async fn discard(
                 .map(|id| format!("discard job {id} of queue {name}, if it is dead"))
                 .collect(),
         };
-        if io.options.dry_run {
+        if io.flags.dry_run {
             return print_dry_run(&actions, io);
         }
         io.confirm(&actions)?;

@@ -12,9 +12,10 @@ use serde_json::{Value, json};
 
 use super::{QueueName, job_id};
 use crate::{
-    Global,
     failure::Failure,
-    flags, json,
+    flags,
+    global::Global,
+    json,
     output::{Io, Table, bytes_as_text, count},
     time,
 };

@@ -17,7 +17,7 @@ use semel_client::{
 use semel_model::causes::one_line;
 
 use self::{change::Selection, policy::PolicyArgs};
-use crate::{Global, failure::Failure, output::Io};
+use crate::{consent::Confirm, failure::Failure, global::Global, output::Io};
 
 /// How long a command waits for what only adds to its message.
 const NOTE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -59,7 +59,12 @@ enum QueueCommand {
     Describe(QueueName),
     /// Delete a queue with its unfinished jobs; its topics stay
     #[command(visible_alias = "rm")]
-    Delete(QueueName),
+    Delete {
+        #[command(flatten)]
+        queue: QueueName,
+        #[command(flatten)]
+        confirm: Confirm,
+    },
     /// List the unfinished jobs that a queue has taken from its topics, oldest first, or show one with its record
     Jobs(jobs::JobsArgs),
     /// Make dead jobs ready again, with all their attempts
@@ -67,7 +72,12 @@ enum QueueCommand {
     Redrive(Selection),
     /// Remove dead jobs without a result
     #[command(override_usage = "semel queue discard [OPTIONS] <QUEUE> <ID...|--all>")]
-    Discard(Selection),
+    Discard {
+        #[command(flatten)]
+        selection: Selection,
+        #[command(flatten)]
+        confirm: Confirm,
+    },
 }
 
 #[derive(Args, Debug)]
@@ -75,6 +85,15 @@ struct QueueName {
     /// The queue's name
     #[arg(value_name = "QUEUE", value_parser = queue_name)]
     name: String,
+}
+
+impl QueueArgs {
+    pub(crate) fn confirm(&self) -> Confirm {
+        match &self.command {
+            QueueCommand::Delete { confirm, .. } | QueueCommand::Discard { confirm, .. } => *confirm,
+            _ => Confirm::default(),
+        }
+    }
 }
 
 pub(crate) async fn run(args: QueueArgs, global: &Global, io: &mut Io) -> Result<(), Failure> {
@@ -85,10 +104,10 @@ pub(crate) async fn run(args: QueueArgs, global: &Global, io: &mut Io) -> Result
         C::Alter { queue, policy, removed } => policy::alter(&queue.name, policy, removed, admin, io).await,
         C::List => status::list(admin, io).await,
         C::Describe(queue) => status::describe(&queue.name, admin, global, io).await,
-        C::Delete(queue) => change::delete(&queue.name, admin, io).await,
+        C::Delete { queue, .. } => change::delete(&queue.name, admin, io).await,
         C::Jobs(args) => jobs::run(args, admin, global, io).await,
         C::Redrive(selection) => change::redrive(selection, admin, global, io).await,
-        C::Discard(selection) => change::discard(selection, admin, global, io).await,
+        C::Discard { selection, .. } => change::discard(selection, admin, global, io).await,
     };
     let Err(Failure::Client(error)) = &result else { return result };
     let (name, server) = (command.queue().unwrap_or("QUEUE"), global.server_flag());
@@ -115,10 +134,10 @@ impl QueueCommand {
             Self::Create { queue, .. }
             | Self::Alter { queue, .. }
             | Self::Describe(queue)
-            | Self::Delete(queue)
+            | Self::Delete { queue, .. }
             | Self::Jobs(jobs::JobsArgs { queue, .. })
             | Self::Redrive(Selection { queue, .. })
-            | Self::Discard(Selection { queue, .. }) => Some(&queue.name),
+            | Self::Discard { selection: Selection { queue, .. }, .. } => Some(&queue.name),
             Self::List => None,
         }
     }

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use super::find;
 use crate::{
-    Global,
     failure::Failure,
+    global::Global,
     output::{Io, Table, count, many, size, span},
     time,
 };

@@ -5,6 +5,7 @@ use semel_registry_client::{Deleted, Registry, Version, optional};
 use serde_json::json;
 
 use crate::{
+    consent::Confirm,
     dry_run::print_dry_run,
     failure::Failure,
     output::{Io, list},
@@ -20,10 +21,12 @@ pub(super) struct DeleteArgs {
     /// Remove the schemas for good; after the default soft deletion, existing records can still be decoded
     #[arg(long)]
     permanent: bool,
+    #[command(flatten)]
+    pub(super) confirm: Confirm,
 }
 
 pub(super) async fn run(args: &DeleteArgs, registry: &Registry, io: &mut Io) -> Result<(), Failure> {
-    let DeleteArgs { subject, version, permanent } = args;
+    let DeleteArgs { subject, version, permanent, .. } = args;
     let deleted =
         if *permanent && *version != Some(Version::Latest) { Deleted::Include } else { Deleted::Exclude };
     let (one, mut versions) = match version {
@@ -44,7 +47,7 @@ pub(super) async fn run(args: &DeleteArgs, registry: &Registry, io: &mut Io) -> 
         what if *permanent => format!("permanently delete {what}, which may make records unreadable"),
         what => format!("soft-delete {what}"),
     };
-    if io.options.dry_run {
+    if io.flags.dry_run {
         return print_dry_run(&[action], io);
     }
     io.confirm(&[action])?;

@@ -12,13 +12,17 @@ mod units;
 
 use clap::{Args, Subcommand};
 
-use crate::{Global, failure::Failure, output::Io, registry};
+use crate::{
+    consent::Confirm, failure::Failure, global::Global, output::Io, registry, registry_flags::RegistryArgs,
+};
 
 /// The arguments of `schema`.
 #[derive(Args, Debug)]
 pub struct SchemaArgs {
     #[command(subcommand)]
     command: SchemaCommand,
+    #[command(flatten)]
+    registry: RegistryArgs,
 }
 
 #[derive(Subcommand, Debug)]
@@ -52,8 +56,18 @@ enum SchemaCommand {
 /// The requests that a command has in flight.
 const CONCURRENT_REQUESTS: usize = 4;
 
+impl SchemaArgs {
+    pub(crate) fn confirm(&self) -> Confirm {
+        match &self.command {
+            SchemaCommand::Delete(args) => args.confirm,
+            SchemaCommand::Import(args) => args.confirm,
+            _ => Confirm::default(),
+        }
+    }
+}
+
 pub(crate) async fn run(args: SchemaArgs, global: &Global, io: &mut Io) -> Result<(), Failure> {
-    let registry = &registry::connect(global, io).await?;
+    let registry = &registry::connect(&args.registry, global, io).await?;
     match args.command {
         SchemaCommand::List(args) => list::subjects(&args, registry, io).await,
         SchemaCommand::Versions(args) => list::versions(&args, registry, io).await,

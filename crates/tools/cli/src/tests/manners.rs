@@ -6,7 +6,7 @@ use crate::{failure::Failure, output::Table};
 /// Runs a command for a user at a terminal who types `answer`.
 async fn at_terminal(fake: &FakeCluster, args: &str, answer: &str) -> Ran {
     let args: Vec<&str> = args.split_whitespace().collect();
-    semel_as(&fake.addresses(), &args, answer.as_bytes(), |io| io.is_interactive = true).await
+    semel_as(&fake.addresses(), &args, answer.as_bytes(), |io, _| io.is_interactive = true).await
 }
 
 async fn filled() -> FakeCluster {
@@ -43,7 +43,7 @@ fn text_from_clients_stays_text() {
 
     let global = Cli::try_parse_from(["semel", "group", "list"]).unwrap().global;
     let failure = Failure::Other { what: NAME.to_owned(), next: Some(NAME.to_owned()) };
-    assert_eq!(failure.explain(&global, None), format!("semel: {SHOWN}\n  {SHOWN}\n"));
+    assert_eq!(crate::advice::explain(&failure, &global, None), format!("semel: {SHOWN}\n  {SHOWN}\n"));
 
     let all = Shared::default();
     let mut io = Io::fake(io::empty(), all.clone(), all.clone());
@@ -183,11 +183,7 @@ async fn a_profile_gives_what_no_flag_does() {
     let path = folder.path().join("semel/profiles.toml");
     let run = async |args: &str| {
         let args: Vec<&str> = args.split_whitespace().collect();
-        let named = args.iter().position(|word| *word == "--profile").map(|at| args[at + 1].to_owned());
-        semel_as(&[], &args, b"", |io| {
-            (io.options.profile, io.options.profile_file) = (named, Some(path.clone()))
-        })
-        .await
+        semel_as(&[], &args, b"", |_, global| global.profile_file = Some(path.clone())).await
     };
     for args in [
         &format!("profile set one --server {one} --timeout 1m"),
@@ -246,10 +242,9 @@ async fn a_node_that_does_not_listen_yet_is_waited_for() {
     assert!(ran.code == 1 && ran.err.contains("semel: no server answers"), "{}", ran.err);
 
     let line = ["semel", "--server", &late[0], "topic", "list", "--connect-wait", "5m"];
-    let (cli, options) = crate::parse::<Cli>(line).unwrap();
+    let (cli, invocation) = crate::parse::<Cli>(line).unwrap();
     let (out, err) = (Shared::default(), Shared::default());
-    let mut io = Io::fake(io::empty(), out.clone(), err.clone());
-    io.options.connect_wait = options.connect_wait;
+    let io = Io::fake(io::empty(), out.clone(), err.clone());
     let (said, broker) = (err.clone(), fake.addresses().remove(0));
     tokio::spawn(async move {
         while said.text().is_empty() {
@@ -262,7 +257,7 @@ async fn a_node_that_does_not_listen_yet_is_waited_for() {
             tokio::spawn(async move { tokio::io::copy_bidirectional(&mut from, &mut to).await });
         }
     });
-    assert_eq!(run_with(cli.command, cli.global, io).await, 0, "{}", err.text());
+    assert_eq!(run_on(cli.command, cli.global, &invocation, io).await, 0, "{}", err.text());
     assert!(
         err.text().starts_with("waiting up to 5 min for a node to start") && err.text().lines().count() == 1
     );

@@ -5,18 +5,17 @@ use std::path::Path;
 use super::*;
 use crate::login::{self, LoginFlags};
 
-fn parse(words: &str) -> Result<(Cli, crate::Options), clap::Error> {
-    crate::parse::<Cli>(["semel"].into_iter().chain(words.split_whitespace()))
+fn parse(words: &str) -> Result<Cli, clap::Error> {
+    crate::parse(["semel"].into_iter().chain(words.split_whitespace())).map(|(cli, _)| cli)
 }
 
 /// The login of a command, or its error.
 fn login_of(words: &str, variables: LoginFlags, password: Option<&str>, profile: LoginFlags) -> String {
     let mut io = Io::fake(io::empty(), io::sink(), io::sink());
-    io.options = parse(words).unwrap().1;
-    let sources = &mut io.options.login;
+    let mut sources = parse(words).unwrap().global.login_sources;
     (sources.variables, sources.password, sources.profile) =
         (variables, password.map(str::to_owned), profile);
-    match login::resolve(&mut io) {
+    match login::resolve(&sources, &mut io) {
         Ok(login) => login.credentials.map_or("none".to_owned(), |credentials| format!("{credentials:?}")),
         Err(failure) => failure.to_string(),
     }
@@ -24,20 +23,25 @@ fn login_of(words: &str, variables: LoginFlags, password: Option<&str>, profile:
 
 #[test]
 fn a_commands_own_flags_keep_their_meaning() {
-    let (cli, options) =
-        parse("--user admin --password-file own user set alice --password-file new").unwrap();
-    assert_eq!(options.login.command_line.password_file.as_deref(), Some(Path::new("own")));
+    let cli = parse("--user admin --password-file own user set alice --password-file new").unwrap();
+    assert_eq!(cli.global.login_sources.command_line.password_file.as_deref(), Some(Path::new("own")));
     assert!(format!("{:?}", cli.command).contains(r#"password_file: "new""#));
-    let (cli, options) = parse("--password-file own user set alice --user admin").unwrap();
-    assert_eq!(options.login.command_line.user.as_deref(), Some("admin"));
+    let cli = parse("--password-file own user set alice --user admin").unwrap();
+    assert_eq!(cli.global.login_sources.command_line.user.as_deref(), Some("admin"));
     assert!(format!("{:?}", cli.command).contains(r#"password_file: "-""#));
 
-    assert!(!parse("quota set --user billing --produce 1MB").unwrap().1.has_login_flag());
-    let (cli, options) = parse("--user admin quota set --client c --produce 1MB").unwrap();
-    assert_eq!(options.login.command_line.user.as_deref(), Some("admin"));
+    assert!(!parse("quota set --user billing --produce 1MB").unwrap().global.has_login_flag());
+    let cli = parse("--user admin quota set --client c --produce 1MB").unwrap();
+    assert_eq!(cli.global.login_sources.command_line.user.as_deref(), Some("admin"));
     assert!(format!("{:?}", cli.command).contains(" user: None"));
     assert_eq!(
-        parse("--user a topic --user b list --user c").unwrap().1.login.command_line.user.as_deref(),
+        parse("--user a topic --user b list --user c")
+            .unwrap()
+            .global
+            .login_sources
+            .command_line
+            .user
+            .as_deref(),
         Some("c")
     );
     assert!(parse("topic list --password pencil").is_err());
@@ -83,7 +87,7 @@ async fn a_profile_keeps_one_login_and_no_secret() {
     });
     let run = async |args: &str| {
         let args: Vec<&str> = args.split_whitespace().collect();
-        semel_as(&fake.addresses(), &args, b"", |io| io.options.profile_file = Some(path.clone())).await
+        semel_as(&fake.addresses(), &args, b"", |_, global| global.profile_file = Some(path.clone())).await
     };
     let refused = run("topic list").await;
     assert!(

@@ -116,11 +116,7 @@ pub(crate) async fn explain(
         &semel_troubleshoot::explain::Options { server: shared.server_for_commands(), ..Default::default() };
     let explained = match kind {
         Kind::Group => Box::pin(semel_troubleshoot::explain::group(cluster, &name, options)).await,
-        Kind::Queue => {
-            let explanation = semel_troubleshoot::explain::queue(cluster, &name, options).await?;
-            let missing = || Failure::not_found(format!("queue {name} does not exist"));
-            return Ok(Json(json!(explanation.ok_or_else(missing)?)));
-        }
+        Kind::Queue => Box::pin(semel_troubleshoot::explain::queue(cluster, &name, options)).await,
         Kind::Topic => Box::pin(semel_troubleshoot::explain::topic(cluster, &name, options)).await,
         Kind::Txn => Box::pin(semel_troubleshoot::explain::transaction(cluster, &name, options)).await,
     };

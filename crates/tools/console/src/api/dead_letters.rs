@@ -167,7 +167,7 @@ pub(crate) async fn replay(
     let run = Box::pin(async move {
         let (_permit, mut tally) = (permit, Tally::default());
         let is_cancelled = || session.ended.is_cancelled();
-        match replay.run_verified(&session.cluster, &spans, request.force, &is_cancelled, &mut tally).await {
+        match replay.run(&session.cluster, &spans, request.force, &is_cancelled, &mut tally).await {
             Ok(report) => Ok((tally, report)),
             Err(error) => Err(failure(error, tally.count())),
         }

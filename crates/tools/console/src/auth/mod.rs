@@ -9,7 +9,7 @@ mod tokens;
 
 pub(crate) use login::{login, logout, session};
 pub(crate) use oidc::{CALLBACK_PATH, begin, callback};
-pub(crate) use options::ProviderOptions;
+pub use options::OidcConfig;
 pub(crate) use provider::Provider;
 pub(crate) use sessions::{Session, Sessions};
 pub(crate) use tokens::Renewer;

@@ -1,4 +1,6 @@
-//! The flags that adapt the OpenID Connect login to an identity provider.
+//! The flags of the OpenID Connect login.
+
+use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 
@@ -19,9 +21,41 @@ const RESERVED: [&str; 13] = [
     "state",
 ];
 
-// These are separate from `OidcConfig`, because a released struct with public fields cannot get new ones.
-#[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ProviderOptions {
+/// The console as a client of an OpenID Connect provider.
+#[derive(Args, Clone, Debug, Default)]
+pub struct OidcConfig {
+    /// The OpenID Connect provider whose tokens the cluster accepts
+    #[arg(
+        id = "oidc_issuer",
+        long = "oidc-issuer",
+        value_name = "URL",
+        required = false,
+        requires = "oidc_client_id"
+    )]
+    pub(crate) issuer: String,
+    /// The console's client id at the OpenID Connect provider
+    #[arg(
+        id = "oidc_client_id",
+        long = "oidc-client-id",
+        value_name = "ID",
+        required = false,
+        requires = "oidc_issuer"
+    )]
+    pub(super) client_id: String,
+    /// A file that contains the client secret; omit it for a public client
+    #[arg(
+        id = "oidc_client_secret_file",
+        long = "oidc-client-secret-file",
+        value_name = "FILE",
+        requires = "oidc_issuer"
+    )]
+    pub(super) client_secret_file: Option<PathBuf>,
+    /// The scopes to request, separated by spaces
+    #[arg(long = "oidc-scope", value_name = "SCOPES", default_value = "openid", requires = "oidc_issuer")]
+    pub(super) scope: String,
+    /// A PEM file with the provider's CA certificates, used instead of the system's
+    #[arg(long = "oidc-ca-file", value_name = "FILE", requires = "oidc_issuer")]
+    pub(super) ca_file: Option<PathBuf>,
     /// An extra parameter for the authorization request, such as audience=semel; can be repeated
     #[arg(long = "oidc-auth-param", value_name = "NAME=VALUE", requires = "oidc_issuer", value_parser = auth_parameter)]
     pub(super) auth_parameters: Vec<(String, String)>,
@@ -65,7 +99,7 @@ pub(super) enum ClientAuth {
     Post,
 }
 
-impl ProviderOptions {
+impl OidcConfig {
     pub(super) fn token_kind(&self) -> TokenKind {
         self.token_kind.unwrap_or(TokenKind::Access)
     }

@@ -15,7 +15,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::OnceCell;
 
 use super::{
-    options::{ClientAuth, ProviderOptions, TokenKind},
+    options::{ClientAuth, TokenKind},
     tokens::{Renewer, TokenResponse, unverified_claims},
 };
 use crate::{
@@ -29,7 +29,6 @@ const ID_TOKEN_HINT_BYTES_MAX: usize = 6 << 10;
 
 pub(crate) struct Provider {
     config: OidcConfig,
-    options: ProviderOptions,
     secret: Option<String>,
     discovery: Endpoint,
     /// Found at the first login, so that the console starts while the provider is down.
@@ -61,11 +60,11 @@ struct Discovery {
 }
 
 impl Provider {
-    pub(crate) fn new(config: &OidcConfig, options: ProviderOptions) -> Result<Self, String> {
-        if options.token_kind() == TokenKind::Id && !has_scope(config, "openid") {
+    pub(crate) fn new(config: &OidcConfig) -> Result<Self, String> {
+        if config.token_kind() == TokenKind::Id && !has_scope(config, "openid") {
             return Err("--oidc-token id requires openid in --oidc-scope".to_owned());
         }
-        if let Some(url) = &options.logout_url {
+        if let Some(url) = &config.logout_url {
             endpoint(url, config).map_err(|why| format!("invalid --oidc-logout-url: {why}"))?;
         }
         let url = format!("{}/.well-known/openid-configuration", config.issuer.trim_end_matches('/'));
@@ -78,11 +77,11 @@ impl Provider {
             Err(error) => Err(format!("cannot read {}: {error}", file.display())),
         };
         let secret = config.client_secret_file.as_ref().map(read).transpose()?;
-        Ok(Self { config: config.clone(), options, secret, discovery, metadata: OnceCell::new() })
+        Ok(Self { config: config.clone(), secret, discovery, metadata: OnceCell::new() })
     }
 
     pub(super) fn token_kind(&self) -> TokenKind {
-        self.options.token_kind()
+        self.config.token_kind()
     }
 
     /// Checks that this provider issued an ID token to this console (OpenID Connect Core, section 3.1.3.7).
@@ -109,7 +108,7 @@ impl Provider {
         state: &str,
         verifier: &str,
     ) -> Result<String> {
-        let (metadata, extra) = (self.metadata().await?, &self.options.auth_parameters);
+        let (metadata, extra) = (self.metadata().await?, &self.config.auth_parameters);
         let (challenge, nonce) = (URL_SAFE_NO_PAD.encode(Sha256::digest(verifier)), nonce(verifier));
         let mut fields = vec![
             ("response_type", "code"),
@@ -160,7 +159,7 @@ impl Provider {
             fields.extend(hint.map(|token| ("id_token_hint", token)));
             with_query(endpoint, &fields)
         });
-        let logout_url = end_session.or_else(|| self.options.logout_url.clone()).map(LogoutUrl);
+        let logout_url = end_session.or_else(|| self.config.logout_url.clone()).map(LogoutUrl);
         Ok((response.into_renewer(Arc::clone(self))?, logout_url))
     }
 
@@ -169,7 +168,7 @@ impl Provider {
         let mut headers =
             vec![("accept", "application/json"), ("content-type", "application/x-www-form-urlencoded")];
         let mut fields = grant.to_vec();
-        fields.extend(with_values(&self.options.token_parameters));
+        fields.extend(with_values(&self.config.token_parameters));
         let mut basic = String::new();
         // Okta rejects a request that identifies the client in both the header and the body.
         match (self.secret.as_deref(), metadata.client_auth) {
@@ -212,7 +211,7 @@ impl Provider {
                 self.discovery, found.issuer
             )));
         }
-        if self.options.logout && found.end_session_endpoint.is_none() {
+        if self.config.logout && found.end_session_endpoint.is_none() {
             return Err(Failure::unavailable(
                 "the identity provider has no end_session_endpoint: remove --oidc-logout, or use --oidc-logout-url",
             ));
@@ -227,10 +226,10 @@ impl Provider {
             token: checked(found.token_endpoint)?,
             end_session: found
                 .end_session_endpoint
-                .filter(|_| self.options.logout)
+                .filter(|_| self.config.logout)
                 .map(checked)
                 .transpose()?,
-            client_auth: self.options.client_auth.unwrap_or(default_auth),
+            client_auth: self.config.client_auth.unwrap_or(default_auth),
             is_entra_id: found.cloud_instance_name.is_some(),
         })
     }

@@ -66,7 +66,7 @@ const OPENING_BALANCE: i64 = 1_000;
 #[derive(Args, Clone, Debug)]
 pub struct Arguments {
     /// How long to run transfers and kill processes
-    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    #[arg(long, value_name = "DURATION", default_value_t = 60, value_parser = semel_cli::seconds(1..=86_400))]
     seconds: u64,
     /// The number of accounts
     #[arg(long, value_name = "COUNT", default_value_t = 100, value_parser = clap::value_parser!(u32).range(2..=1_000_000))]

@@ -66,6 +66,14 @@ pub struct Arguments {
     accept_loss: bool,
 }
 
+impl Arguments {
+    /// Whether Kafka's own directories will be changed.
+    #[must_use]
+    pub const fn converts_in_place(&self) -> bool {
+        self.in_place && !self.dry_run
+    }
+}
+
 /// Does the import, and tells `print` what it found and did: as one JSON value, or as text for people.
 ///
 /// Errors: a source is in use, incomplete or damaged; the target is taken or too small; something would be lost.

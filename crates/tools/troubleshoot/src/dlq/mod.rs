@@ -8,7 +8,6 @@
 //!
 //! Start with [`Letters`], then [`Progress`] and [`Replay`].
 
-mod compat;
 mod filter;
 mod letters;
 mod names;

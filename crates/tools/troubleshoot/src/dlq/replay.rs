@@ -126,7 +126,7 @@ impl Replay {
     /// Puts back the chosen letters of `spans`. `tally` counts what was done, also if it fails. `is_cancelled` is asked before each
     /// transaction. Letters whose source cannot be verified are left out: they need [`Replay::to`]. So are those that would repeat or
     /// overwrite work, unless it `is_forced`.
-    pub fn run_verified<'a>(
+    pub fn run<'a>(
         &'a self,
         cluster: &'a Cluster,
         spans: &'a [Span],

@@ -19,17 +19,6 @@ pub struct Explanation {
     pub gaps: Vec<String>,
 }
 
-/// The explanation of a work queue. It is no [`Explanation`], because [`Kind`] cannot grow; its JSON is the same.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[serde(tag = "kind", rename = "queue")]
-#[non_exhaustive]
-pub struct QueueExplanation {
-    pub name: String,
-    pub summary: String,
-    pub findings: Vec<Finding>,
-    pub gaps: Vec<String>,
-}
-
 /// The kinds of things that can be explained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -40,6 +29,8 @@ pub enum Kind {
     Topic,
     /// A transactional id.
     Txn,
+    /// A work queue.
+    Queue,
 }
 
 /// One cause with its evidence and its remedy.
@@ -233,6 +224,7 @@ impl fmt::Display for Kind {
             Self::Group => "group",
             Self::Topic => "topic",
             Self::Txn => "transactional id",
+            Self::Queue => "queue",
         })
     }
 }

@@ -25,7 +25,7 @@ use std::time::Duration;
 
 pub use addresses::address_notes;
 pub use command::quoted;
-pub use finding::{Cause, Explanation, Finding, Kind, QueueExplanation, Severity};
+pub use finding::{Cause, Explanation, Finding, Kind, Severity};
 pub use lag::{Lag, lag};
 use semel_client::Cluster;
 
@@ -79,14 +79,11 @@ pub async fn transaction(cluster: &Cluster, name: &str, options: &Options) -> Re
     causes::of_transaction(name, &transaction, &evidence, options).ok_or_else(|| not_found(Kind::Txn, name))
 }
 
-/// Explains a work queue; `None` if there is none with this name. Needs DESCRIBE on the group of that name.
-pub async fn queue(
-    cluster: &Cluster,
-    name: &str,
-    options: &Options,
-) -> Result<Option<QueueExplanation>, semel_client::Error> {
+/// Explains a work queue. Needs DESCRIBE on the group of that name.
+pub async fn queue(cluster: &Cluster, name: &str, options: &Options) -> Result<Explanation, Error> {
     let gathered = gather::queue(cluster, name, options.stuck_after).await?;
-    Ok(gathered.map(|(queue, evidence)| causes::of_queue(name, &queue, &evidence, options)))
+    let (queue, evidence) = gathered.ok_or_else(|| not_found(Kind::Queue, name))?;
+    Ok(causes::of_queue(name, &queue, &evidence, options))
 }
 
 fn not_found(kind: Kind, name: &str) -> Error {

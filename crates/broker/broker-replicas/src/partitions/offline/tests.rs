@@ -109,7 +109,18 @@ fn partitions(path: &std::path::Path) -> Partitions {
 fn append(partition: &Arc<Partition>) -> Result<Append, Failure> {
     let mut batch = BatchBuilder::new();
     batch.push(Timestamp(1), None, Some(b"v"), &[]);
-    partition.append(batch.build().unwrap().bytes, Acks::All, None, crate::Demands::default(), Timestamp(1))
+    let options = crate::AppendOptions {
+        leader_epoch: None,
+        principal: &crate::reserve::anonymous(),
+        connection: None,
+        is_slow: false,
+        acks: Acks::All,
+        claim: None,
+        demands: crate::Demands::default(),
+        keeps_duplicates: false,
+        now: Timestamp(1),
+    };
+    crate::Appender(partition).append(&batch.build().unwrap().bytes, options)
 }
 
 fn read(partition: &Partition) -> Option<ErrorCode> {

@@ -86,11 +86,14 @@ mod tests {
         let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
         std::fs::write(&path, "the first secret of all").unwrap();
         let file = SecretFile::read(path.to_path_buf()).unwrap();
-        let first = file.now().proof(Timestamp(0));
+        let first = file.now().prove(semel_sasl::node::Purpose::Node, Timestamp(0));
         std::fs::write(&path, "hunter2").unwrap();
         assert!(!file.reload().unwrap_err().contains("hunter2"));
-        assert!(file.now().accepts(&first, Timestamp(0)));
+        assert!(file.now().verify(semel_sasl::node::Purpose::Node, &first, Timestamp(0)));
         std::fs::write(&path, "the second secret of all").unwrap();
-        assert!(file.reload().is_ok() && !file.now().accepts(&first, Timestamp(0)));
+        assert!(
+            file.reload().is_ok()
+                && !file.now().verify(semel_sasl::node::Purpose::Node, &first, Timestamp(0))
+        );
     }
 }

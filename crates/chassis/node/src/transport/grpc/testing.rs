@@ -31,7 +31,9 @@ pub async fn serve(add_services: impl FnOnce(Server) -> Server) -> String {
 
 /// A group coordinator that passes each call to `answer`. Its streams end with `stop`.
 pub struct FakeGroupCoordinator<A> {
+    /// Answers each call.
     pub answer: A,
+    /// Ends the streams.
     pub stop: CancellationToken,
 }
 

@@ -21,12 +21,16 @@ const LARGE_BYTES: usize = 16 << 10;
 /// Why a request's body was not read.
 #[derive(Debug, thiserror::Error)]
 pub enum BodyError {
+    /// It exceeds this many bytes.
     #[error("the request body is larger than {0} bytes")]
     TooLarge(usize),
+    /// It arrived too slowly.
     #[error("the request body did not arrive within {} seconds", RECEIVE_TIMEOUT.as_secs())]
     TimedOut,
+    /// The budget for bodies is used up.
     #[error("too many large requests are in progress")]
     OutOfMemory,
+    /// The connection failed.
     #[error("cannot read the request body: {0}")]
     Broken(axum::Error),
 }
@@ -40,6 +44,7 @@ pub struct RequestBody {
 }
 
 impl RequestBody {
+    /// A body of at most `bytes_max`.
     pub fn new(incoming: Body, headers: &HeaderMap, bytes_max: usize) -> Self {
         Self { incoming, bytes_max, is_held_back: headers.contains_key(header::EXPECT) }
     }

@@ -18,7 +18,9 @@ pub const BASIC_CHALLENGE: &str = r#"Basic realm="Semel", charset="UTF-8""#;
 /// The other end of a connection. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Client {
+    /// What the connection proves about the client.
     pub peer: Peer,
+    /// The client's address.
     pub address: SocketAddr,
     /// This user's further logins on the connection need not be audited.
     pub first_user: Arc<OnceLock<Arc<str>>>,

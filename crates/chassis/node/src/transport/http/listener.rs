@@ -45,11 +45,13 @@ impl Handler for Router {
 pub struct Limits {
     /// The name of the connections' budget.
     pub budget: &'static str,
+    /// The most open connections.
     pub connections_max: usize,
     /// A connection is closed if the head of its next request takes longer.
     pub head_timeout: Option<Duration>,
     /// A request whose URL and headers are larger gets status 431.
     pub head_bytes_max: usize,
+    /// The most headers in a request.
     pub headers_max: usize,
     /// Whether HTTP/2 is accepted beside HTTP/1. No budget counts its buffers.
     pub has_http2: bool,
@@ -83,15 +85,18 @@ pub struct Listener {
 }
 
 impl Listener {
+    /// A listener on `socket`.
     pub fn new(socket: TcpListener, tls: Option<(Tls, Speaks)>, limits: Limits) -> io::Result<Self> {
         Ok(Self { address: socket.local_addr()?, socket, tls, limits })
     }
 
+    /// The bound address.
     #[must_use]
     pub const fn address(&self) -> SocketAddr {
         self.address
     }
 
+    /// Whether it serves TLS.
     #[must_use]
     pub const fn is_encrypted(&self) -> bool {
         self.tls.is_some()

@@ -16,9 +16,10 @@ use semel_registry_client::{
 use serde_json::json;
 
 use crate::{
-    Global,
+    consent::Confirm,
     dry_run::print_dry_run,
     failure::Failure,
+    global::Global,
     output::{Io, many},
     registry,
 };
@@ -56,6 +57,8 @@ pub(super) struct ImportArgs {
     /// Skip what conflicts or is not supported, and import the rest
     #[arg(long)]
     allow_partial: bool,
+    #[command(flatten)]
+    pub(super) confirm: Confirm,
 }
 
 pub(super) async fn run(
@@ -78,7 +81,7 @@ pub(super) async fn run(
     let plan = Plan::new(&source, &Snapshot::fetch(target, &source, global.timeout()).await?);
     let actions = actions(&plan);
     let mut result = json!({
-        "dry_run": io.options.dry_run, "versions": source.versions.len(), "already_present": plan.already_present, "imported": 0,
+        "dry_run": io.flags.dry_run, "versions": source.versions.len(), "already_present": plan.already_present, "imported": 0,
         "highest_id": plan.highest_id, "actions": actions, "problems": plan.problems, "verified": false,
         "warnings": plan.warnings,
     });
@@ -99,7 +102,7 @@ pub(super) async fn run(
     for warning in &plan.warnings {
         io.tell_line(&format!("warning: {warning}"));
     }
-    if io.options.dry_run {
+    if io.flags.dry_run {
         return if io.is_json { io.json(&result) } else { print_dry_run(&actions, io) };
     }
     io.confirm(&actions)?;

@@ -171,8 +171,7 @@ pub(super) fn denied(case: &Case<'_>, related: impl Fn(&v1::Denial) -> bool) -> 
 fn denied_rights<'a>(case: &Case<'a>, related: impl Fn(&v1::Denial) -> bool) -> Vec<(&'a v1::Denial, Draft)> {
     let own_type = match case.kind {
         // The ACLs of a queue are those of the group with its name.
-        _ if case.is_queue => "group",
-        Kind::Group => "group",
+        Kind::Group | Kind::Queue => "group",
         Kind::Topic => "topic",
         Kind::Txn => "transactional-id",
     };

@@ -93,13 +93,13 @@ pub(super) fn add(case: &Case<'_>, drafts: &mut Vec<Draft>) {
     let controllers =
         case.evidence.health.iter().filter(|one| matches!(subject(one), Some(HealthSubject::Controller(_))));
     for report in quorum {
-        let stops_coordinator = case.kind != Kind::Topic && cause(report) == Cause::NoQuorum;
+        let stops_coordinator = !case.is_about_topics() && cause(report) == Cause::NoQuorum;
         let lease = stops_coordinator.then(|| "coordinators cannot confirm their leases without a quorum, so requests can fail with NOT_COORDINATOR".to_owned());
         let effect = if needs_quorum || stops_coordinator { Effect::Blocks } else { Effect::MayBlock };
         drafts.push(draft(case, report, effect).evidence(controllers.clone().map(line)).evidence(lease));
     }
     // Workers use no Kafka listener.
-    if !case.is_queue {
+    if case.kind != Kind::Queue {
         drafts.extend(unreachable_addresses(case));
     }
 }
@@ -130,7 +130,7 @@ fn of_coordinator(
         // The producer needs a group coordinator if it sends offsets to its transactions.
         (Kind::Txn, false) => Effect::MayBlock,
         // A queue commits its jobs' outputs in transactions.
-        (_, true) if case.is_queue => Effect::MayBlock,
+        (Kind::Queue, true) => Effect::MayBlock,
         (_, true) if case.evidence.partitions.iter().any(Partition::is_held) => Effect::MayBlock,
         _ => Effect::Nearby,
     };
@@ -176,7 +176,7 @@ pub(super) fn of_partitions(case: &Case<'_>, report: &HealthCause) -> Option<Dra
         match cause {
             // A group or a transaction may never reach the damaged batches.
             Cause::LogsDamaged
-                if is_needed && case.kind != Kind::Topic && !explains_failure && !is_refusing() =>
+                if is_needed && !case.is_about_topics() && !explains_failure && !is_refusing() =>
             {
                 Effect::MayBlock
             }
@@ -245,7 +245,7 @@ fn unreachable_addresses(case: &Case<'_>) -> Vec<Draft> {
         let leads = partitions.iter().any(|one| one.placement.leader == address.broker);
         let has_another = all.iter().any(|other| other.broker == address.broker && other.may_work());
         let severity = Severity::warning_if(!has_another && (leads || partitions.is_empty()));
-        (leads || case.kind != Kind::Topic).then(|| {
+        (leads || !case.is_about_topics()).then(|| {
             Draft::new(Cause::AddressUnreachable, severity, capitalized(address.problem() + "."))
                 .evidence(address.facts())
                 .remedy(addresses::REMEDY, [case.command("cluster brokers").finish()])

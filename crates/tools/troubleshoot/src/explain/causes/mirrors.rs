@@ -4,7 +4,7 @@ use semel_client::mirror_v1::{MirrorStatus, Phase};
 
 use super::{Case, Draft};
 use crate::explain::{
-    finding::{Cause, Kind, Severity},
+    finding::{Cause, Severity},
     mirror::{is_writable, phase_name, precedes_cutover},
     words::{list, many},
 };
@@ -163,7 +163,7 @@ impl MirrorCase<'_> {
         let Self { case, mirror, name, .. } = self;
         if !precedes_cutover(mirror.phase()) {
             let message = format!("Mirror {name} {what} back to the source, which prevents a rollback.");
-            return Draft::new(cause, Severity::warning_if(case.kind == Kind::Topic), message)
+            return Draft::new(cause, Severity::warning_if(case.is_about_topics()), message)
                 .secondary_if(true);
         }
         let copies = case

@@ -26,7 +26,7 @@ use crate::explain::{
     Options,
     command::CommandLine,
     evidence::{Evidence, Group, Partition, Queue, Subject},
-    finding::{Cause, Explanation, Finding, Kind, QueueExplanation, Severity},
+    finding::{Cause, Explanation, Finding, Kind, Severity},
     words::many,
 };
 
@@ -37,8 +37,6 @@ const GAPS_MAX: usize = 20;
 /// The question, and the evidence for its answer.
 struct Case<'a> {
     kind: Kind,
-    /// A work queue has no [`Kind`] of its own. It needs what its topics need, so its `kind` is that of a topic.
-    is_queue: bool,
     name: &'a str,
     evidence: &'a Evidence,
     options: &'a Options,
@@ -135,13 +133,8 @@ pub(crate) fn of_transaction(
     Some(case.conclude(findings.concat(), standing))
 }
 
-pub(crate) fn of_queue(
-    name: &str,
-    subject: &Queue,
-    evidence: &Evidence,
-    options: &Options,
-) -> QueueExplanation {
-    let case = Case { is_queue: true, ..Case::new(Kind::Topic, name, evidence, options) };
+pub(crate) fn of_queue(name: &str, subject: &Queue, evidence: &Evidence, options: &Options) -> Explanation {
+    let case = Case::new(Kind::Queue, name, evidence, options);
     let (own, standing) = match &subject.status {
         Ok(status) => (
             [queue::all(&case, subject, status), jobs::all(&case, subject, status)].concat(),
@@ -155,13 +148,17 @@ pub(crate) fn of_queue(
         transactions::in_the_way(&case, None),
         clients::of_queue(&case, subject),
     ];
-    let Explanation { name, summary, findings, gaps, .. } = case.conclude(findings.concat(), &standing);
-    QueueExplanation { name, summary, findings, gaps }
+    case.conclude(findings.concat(), &standing)
 }
 
 impl<'a> Case<'a> {
+    /// Whether the subject depends on its partitions, and not on a coordinator of its own.
+    const fn is_about_topics(&self) -> bool {
+        matches!(self.kind, Kind::Topic | Kind::Queue)
+    }
+
     const fn new(kind: Kind, name: &'a str, evidence: &'a Evidence, options: &'a Options) -> Self {
-        Self { kind, is_queue: false, name, evidence, options, isolation: BTreeMap::new() }
+        Self { kind, name, evidence, options, isolation: BTreeMap::new() }
     }
 
     fn isolation(&self, partition: &Partition) -> Isolation {
@@ -186,7 +183,7 @@ impl<'a> Case<'a> {
 
     /// `group billing`
     fn subject(&self) -> String {
-        if self.is_queue { format!("queue {}", self.name) } else { format!("{} {}", self.kind, self.name) }
+        format!("{} {}", self.kind, self.name)
     }
 
     fn command(&self, subcommand: &'static str) -> CommandLine {
@@ -241,7 +238,7 @@ impl<'a> Case<'a> {
             return format!("It is not known whether anything blocks {subject}: {state}. {first}{more}");
         }
         let (own, unseen) = match self.kind {
-            _ if self.is_queue => ("workers, jobs, limits, ", "quotas, "),
+            Kind::Queue => ("workers, jobs, limits, ", "quotas, "),
             Kind::Group => (
                 "members, offsets, ",
                 "requests that the coordinator refused (such as joins and offset commits), ",
@@ -252,14 +249,14 @@ impl<'a> Case<'a> {
                 "requests that the coordinator refused (such as an invalid transaction timeout), ",
             ),
         };
-        let verdict = if findings.is_empty() && self.kind == Kind::Topic && !self.is_queue {
+        let verdict = if findings.is_empty() && self.kind == Kind::Topic {
             format!("Nothing blocks {subject}")
         } else if findings.is_empty() {
             format!("No cause was found for {subject}")
         } else {
             format!("No blocking cause was confirmed for {subject}, but see the notes")
         };
-        let clients = match self.is_queue {
+        let clients = match self.kind == Kind::Queue {
             true => " and ACL denials",
             false => ", refused reads and writes, ACL denials, quotas and advertised addresses",
         };

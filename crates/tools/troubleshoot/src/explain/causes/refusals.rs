@@ -24,7 +24,7 @@ pub(super) fn all(case: &Case<'_>, group: Option<&Group>) -> Vec<Draft> {
     let related = case.evidence.refusals.iter().filter_map(|(broker, refusal)| {
         let error = refusal.error.as_ref()?;
         let is_own = match case.kind {
-            Kind::Topic => refusal.topic == case.name,
+            Kind::Topic | Kind::Queue => refusal.topic == case.name,
             Kind::Txn => refusal.transactional_id == case.name,
             Kind::Group => {
                 !refusal.write

@@ -94,7 +94,7 @@ fn waiting(case: &Case<'_>, group: Option<&Group>, partition: &Partition) -> Opt
             .iter()
             .any(|reader| reader.topic == partition.topic && reader.read_committed);
         let are_all_uncommitted = !case.evidence.readers.is_empty() && case.evidence.gaps.is_empty();
-        return Some(if is_seen || case.is_queue {
+        return Some(if is_seen || case.kind == Kind::Queue {
             Waiting::Proven
         } else if are_all_uncommitted {
             Waiting::NotYet
@@ -185,7 +185,7 @@ fn open(case: &Case<'_>, inspection: &v1::TransactionInspection, hold: &Hold<'_>
             "Transaction {id} has been open for {age}, and blocks read_committed consumers of {}.",
             hold.names()
         ),
-        Kind::Group | Kind::Topic => {
+        Kind::Group | Kind::Topic | Kind::Queue => {
             format!("{} transaction {id}, which has been open for {age}.", hold.who_waits(case))
         }
     };
@@ -317,7 +317,9 @@ impl Hold<'_> {
             (Kind::Group, Waiting::NotYet) => {
                 format!("In {names}, the offset of {subject} has not yet reached")
             }
-            (Kind::Topic | Kind::Txn, _) => format!("Any read_committed consumer of {names} is blocked by"),
+            (Kind::Topic | Kind::Txn | Kind::Queue, _) => {
+                format!("Any read_committed consumer of {names} is blocked by")
+            }
         }
     }
 

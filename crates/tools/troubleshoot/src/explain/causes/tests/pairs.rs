@@ -139,6 +139,7 @@ impl Scene {
         let explanation = match kind {
             Kind::Group => of_group("t", &Subject::Found(group), &evidence, options),
             Kind::Topic => of_topic("t", &evidence, options),
+            Kind::Queue => unreachable!("`queues.rs` has its cases"),
             Kind::Txn => {
                 let own = evidence.open_transactions.values().next().cloned().unwrap_or_default();
                 of_transaction("t", &Subject::Found(own), &evidence, options)

@@ -25,7 +25,7 @@ fn job(offset: i64, state: JobState, failures: i32, error: &str, key: &'static s
     }
 }
 
-fn explained(change: impl FnOnce(&mut Queue, &mut Evidence)) -> QueueExplanation {
+fn explained(change: impl FnOnce(&mut Queue, &mut Evidence)) -> Explanation {
     let policy = Policy {
         topics: vec!["t".into()],
         max_attempts: Some(20),
