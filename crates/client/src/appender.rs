@@ -101,7 +101,6 @@ impl Cluster {
 
 impl Appender {
     /// For a copy of a log: the topic must check idempotency keys, and remembers them, but drops and refuses no record for its key.
-    /// Brokers of 0.1.2 and earlier check the keys as usual.
     #[doc(hidden)]
     #[must_use]
     pub const fn keeping_duplicates(mut self) -> Self {
@@ -251,7 +250,7 @@ fn is_out_of_sequence(error: &Error) -> bool {
 }
 
 fn uncertain(mut error: Error) -> Error {
-    if let Error::Call { uncertain, .. } = &mut error {
+    if let Error::Call { uncertain, .. } | Error::Local { uncertain, .. } = &mut error {
         *uncertain = true;
     }
     error

@@ -4,7 +4,6 @@ use semel_proto::reassign_v1::{self as pb, auto_reassign_service_client::AutoRea
 
 use crate::{Admin, Error, error::Safety};
 
-/// Errors: `UNSUPPORTED_VERSION` from an earlier release, or a denial if that one authenticates its clients.
 #[doc(hidden)]
 impl Admin {
     /// Its state, and the moves in progress. Needs DESCRIBE on the cluster.

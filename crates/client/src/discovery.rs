@@ -57,7 +57,7 @@ impl Cluster {
         match self.settle(address, client.explain_access(request)).await {
             Ok(access) => Ok(access.allowed),
             Err(failed) if failed.is_unauthenticated() || failed.may_retry(Safety::Read) => Err(failed),
-            // The cluster has no ACLs, or is of an earlier release.
+            // The cluster has no ACLs.
             Err(_) => Ok(true),
         }
     }

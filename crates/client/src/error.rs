@@ -21,6 +21,7 @@ use crate::{Refusal, Undelivered};
 /// # Ok(()) }
 /// ```
 #[derive(Clone, Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum Error {
     /// The list of servers is empty.
     #[error("no server address is given")]
@@ -49,6 +50,18 @@ pub enum Error {
         /// Whether the change may have been made all the same.
         uncertain: bool,
         /// The last attempt's error.
+        #[source]
+        cause: Box<v1::Error>,
+    },
+    /// The client itself refused a request, as a broker would have, or found fault with an answer.
+    #[error("cannot {doing}")]
+    #[non_exhaustive]
+    Local {
+        /// What was being done, to what.
+        doing: String,
+        /// Whether the change may have been made all the same.
+        uncertain: bool,
+        /// The reason, in a broker's terms.
         #[source]
         cause: Box<v1::Error>,
     },
@@ -139,7 +152,7 @@ impl Error {
     #[must_use]
     pub fn kafka(&self) -> Option<&v1::Error> {
         match self {
-            Self::Call { cause, .. } => Some(cause),
+            Self::Call { cause, .. } | Self::Local { cause, .. } => Some(cause),
             Self::Undelivered(undelivered) => undelivered.cause.as_ref(),
             _ => None,
         }
@@ -172,7 +185,7 @@ impl Error {
 
     /// An error that the client finds by itself, in a broker's terms.
     pub(crate) fn local(doing: &str, error: v1::Error) -> Self {
-        Failed::answered("this process", error).into_error(doing, 1, false)
+        Self::Local { doing: doing.to_owned(), uncertain: false, cause: Box::new(error) }
     }
 
     /// Whether time may cure it.
@@ -220,7 +233,7 @@ impl Error {
     #[must_use]
     pub fn is_uncertain(&self) -> bool {
         match self {
-            Self::Call { uncertain, .. } => *uncertain,
+            Self::Call { uncertain, .. } | Self::Local { uncertain, .. } => *uncertain,
             Self::Undelivered(undelivered) => undelivered.uncertain,
             _ => false,
         }

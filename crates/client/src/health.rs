@@ -14,8 +14,7 @@ use crate::{
 /// It needs no [`Cluster`](crate::Cluster), since connecting waits for the controllers. All `servers` are asked at once, and the first response
 /// counts; a broker needs up to 2 s, and is given `config.request_timeout`.
 ///
-/// Errors: [`Error::NoServers`], [`Error::Address`]; [`Error::Unreachable`] if none of them responds; `UNSUPPORTED_VERSION` if
-/// those that do are of an earlier release.
+/// Errors: [`Error::NoServers`], [`Error::Address`]; [`Error::Unreachable`] if none of them responds.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use semel_proto::{
     mirror_v1::{self as pb, mirror_service_client::MirrorServiceClient},
-    v1::{self, ErrorCode},
+    v1::{self},
     waves_v1::{self as waves, wave_service_client::WaveServiceClient},
 };
 use tonic::{Response, Status};
@@ -16,7 +16,7 @@ const SOURCE_TIMEOUT: Duration = Duration::from_secs(75);
 /// The default of `quiet_ms`.
 const QUIET_MS: u32 = 2000;
 
-/// Errors of all: `UNSUPPORTED_VERSION` from a broker of an earlier release; `RESOURCE_NOT_FOUND` for an unknown mirror.
+/// Errors of all: `RESOURCE_NOT_FOUND` for an unknown mirror.
 #[doc(hidden)]
 impl Admin {
     /// What the source uses that this cluster lacks or does differently. It may take longer than the operation timeout.
@@ -55,7 +55,7 @@ impl Admin {
     ) -> Result<Vec<pb::MirrorStatus>, Error> {
         let request = &pb::DescribeMirrorsRequest { name: name.to_owned(), with_partitions };
         let call = |channel| async move { client(channel).describe_mirrors(request.clone()).await };
-        Ok(self.call_any("describe the mirrors", Safety::Read, call).await.map_err(explained)?.mirrors)
+        Ok(self.call_any("describe the mirrors", Safety::Read, call).await?.mirrors)
     }
 
     /// Makes one attempt, without retries. Repeat it until it returns evidence, or an error that is not retriable.
@@ -72,21 +72,14 @@ impl Admin {
     pub async fn delete_mirror(&self, name: &str, delete_topics: bool) -> Result<(), Error> {
         let request = &pb::DeleteMirrorRequest { name: name.to_owned(), delete_topics };
         let call = |channel| async move { client(channel).delete_mirror(request.clone()).await };
-        self.call_any(&format!("delete mirror {name}"), Safety::Once, call).await.map(drop).map_err(explained)
+        self.call_any(&format!("delete mirror {name}"), Safety::Once, call).await.map(drop)
     }
 
-    /// What [`delete_mirror`](Self::delete_mirror) would mean for groups and other mirrors. Brokers before 0.1.3 tell nothing.
+    /// What [`delete_mirror`](Self::delete_mirror) would mean for groups and other mirrors.
     pub async fn check_mirror_deletion(&self, name: &str, delete_topics: bool) -> Result<Vec<String>, Error> {
         let deletion = Some(pb::DeleteMirrorRequest { name: name.to_owned(), delete_topics });
         let request = &waves::CheckDeletionRequest { deletion };
-        let call = |channel| async move {
-            match wave_client(channel).check_deletion(request.clone()).await {
-                Err(status) if status.code() == tonic::Code::Unimplemented => {
-                    Ok(Response::new(Default::default()))
-                }
-                result => result,
-            }
-        };
+        let call = |channel| async move { wave_client(channel).check_deletion(request.clone()).await };
         Ok(self
             .call_slow(&format!("delete mirror {name}"), Safety::Read, self.source_limits(), call)
             .await?
@@ -129,7 +122,7 @@ impl Admin {
             };
             is_uncertain |= safety != Safety::Read && failed.uncertain();
             if started.elapsed() >= limits.retry_for || !cluster.may_go_on(&failed, safety, attempts) {
-                return Err(explained(failed.into_error(doing, attempts, is_uncertain)));
+                return Err(failed.into_error(doing, attempts, is_uncertain));
             }
             tokio::time::sleep(cluster.backoff(attempts)).await;
         }
@@ -157,16 +150,4 @@ fn client(channel: Channel) -> MirrorServiceClient<Channel> {
 fn wave_client(channel: Channel) -> WaveServiceClient<Channel> {
     let bound = channel.cluster.config().message_bytes_max;
     WaveServiceClient::new(channel).max_decoding_message_size(bound)
-}
-
-/// A node that lacks the service gives no reason.
-fn explained(mut error: Error) -> Error {
-    if let Error::Call { cause, .. } = &mut error
-        && cause.error_code() == ErrorCode::UnsupportedVersion
-        && !cause.message.contains("mirror")
-    {
-        "this node does not support mirrors: upgrade the brokers, then run `semel cluster upgrade`"
-            .clone_into(&mut cause.message);
-    }
-    error
 }

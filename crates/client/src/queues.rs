@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use futures::{TryFutureExt as _, future::BoxFuture};
+use futures::future::BoxFuture;
 use semel_proto::{
     jobs_v1::{self as pb, job_service_client::JobServiceClient},
-    v1::{self, ErrorCode},
+    v1::ErrorCode,
 };
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
 use crate::{Admin, Error, channel::Channel, error::Safety};
 
-/// Errors of all: `UNKNOWN_TOPIC_OR_PARTITION` for a missing queue; `UNSUPPORTED_VERSION` from a cluster of an earlier release.
+/// Errors of all: `UNKNOWN_TOPIC_OR_PARTITION` for a missing queue.
 #[doc(hidden)]
 impl Admin {
     /// Creates a queue, or changes its policy.
@@ -103,7 +103,7 @@ impl Admin {
                 let address = cluster.any();
                 let response =
                     call(client(cluster.channel(&address)?), with_deadline(message.clone(), timeout));
-                match cluster.settle(&address, response.map_err(explained)).await {
+                match cluster.settle(&address, response).await {
                     // It is not retried, because the broker has already waited for its metadata to catch up.
                     Err(failed) if failed.code() == ErrorCode::UnknownTopicOrPartition => Ok(Err(failed)),
                     result => result.map(Ok),
@@ -127,21 +127,4 @@ pub(crate) fn with_deadline<M>(message: M, timeout: Duration) -> Request<M> {
     let mut request = Request::new(message);
     request.set_timeout(timeout.min(Duration::from_secs(24 * 3600)));
     request
-}
-
-/// A node of an earlier release does not say that it lacks the service. With authentication, it reserves unknown services for nodes.
-pub(crate) fn explained(status: Status) -> Status {
-    let is_unknown = match status.code() {
-        Code::Unimplemented => status.details().is_empty(),
-        Code::PermissionDenied | Code::Unauthenticated => {
-            status.message().contains("this service is for the cluster's nodes")
-        }
-        _ => false,
-    };
-    if !is_unknown {
-        return status;
-    }
-    let text =
-        "this node does not support work queues: upgrade the brokers, then run `semel cluster upgrade`";
-    v1::Error::new(ErrorCode::UnsupportedVersion, text).into_status()
 }

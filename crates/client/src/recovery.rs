@@ -62,7 +62,7 @@ pub struct ReplicaRecovery {
 impl Admin {
     /// The partitions of these topics, of all if none is named, that an unclean [election](Self::elect_leaders) is for.
     ///
-    /// Errors: `TOPIC_AUTHORIZATION_FAILED`, `UNKNOWN_TOPIC_OR_PARTITION`; `UNSUPPORTED_VERSION` from a broker of an earlier release.
+    /// Errors: `TOPIC_AUTHORIZATION_FAILED`, `UNKNOWN_TOPIC_OR_PARTITION`.
     ///
     /// ```no_run
     /// # async fn example(admin: semel_client::Admin) -> Result<(), Box<dyn std::error::Error>> {
@@ -85,7 +85,7 @@ impl Admin {
 
     /// The paths of the directories in which a broker keeps records that were cut off its logs.
     ///
-    /// Errors: as [`describe_log_dirs`](Self::describe_log_dirs); `UNSUPPORTED_VERSION` from a broker of an earlier release.
+    /// Errors: as [`describe_log_dirs`](Self::describe_log_dirs).
     ///
     /// ```no_run
     /// # async fn example(admin: semel_client::Admin) -> Result<(), Box<dyn std::error::Error>> {
@@ -104,8 +104,6 @@ impl Admin {
     }
 
     /// The names of the deleted topics that could no longer be restored whole without these brokers.
-    ///
-    /// Errors: `UNSUPPORTED_VERSION` from a broker of an earlier release.
     #[doc(hidden)]
     pub async fn list_last_copies(&self, brokers: Vec<i32>) -> Result<Vec<String>, Error> {
         let request = &pb::ListLastCopiesRequest { brokers };

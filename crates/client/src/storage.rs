@@ -1,14 +1,10 @@
 //! Tiered topics and backups: the calls of `semel.storage.v1`.
 
-use semel_proto::{
-    storage_v1::{self as pb, storage_service_client::StorageServiceClient},
-    v1::ErrorCode,
-};
+use semel_proto::storage_v1::{self as pb, storage_service_client::StorageServiceClient};
 use tonic::{Response, Status};
 
 use crate::{Admin, Error, channel::Channel, coordinator::ANSWER_BYTES_MAX, error::Safety};
 
-/// A broker of an earlier release is reported as having no object store.
 #[doc(hidden)]
 impl Admin {
     /// The object store, its problems and the newest cuts; and the size of the newest, if the broker knows it.
@@ -22,19 +18,13 @@ impl Admin {
             let bytes = header.and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
             Ok::<_, Status>(response.map(|store| (store, bytes)))
         };
-        or_unsupported(self.call_any("describe the object store", Safety::Read, call).await)
+        self.call_any("describe the object store", Safety::Read, call).await
     }
 
     /// Those of the topics that are tiered and may be described, by name; all such topics if `topics` is empty.
     pub async fn tiered_topics(&self, topics: &[String]) -> Result<Vec<pb::TopicTiering>, Error> {
         let call = |channel| describe_tiering(channel, topics.to_vec());
-        let mut described = match self.call_any("describe tiered topics", Safety::Read, call).await {
-            // With authentication, an earlier release reserves every unknown service for nodes.
-            Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
-                return Ok(Vec::new());
-            }
-            described => or_unsupported(described)?,
-        };
+        let mut described = self.call_any("describe tiered topics", Safety::Read, call).await?;
         described.topics.retain(|topic| !topic.partitions.is_empty());
         Ok(described.topics)
     }
@@ -71,11 +61,4 @@ async fn describe_tiering(
 
 fn client(channel: Channel) -> StorageServiceClient<Channel> {
     StorageServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
-}
-
-fn or_unsupported<T: Default>(result: Result<T, Error>) -> Result<T, Error> {
-    match result {
-        Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => Ok(T::default()),
-        result => result,
-    }
 }

@@ -34,7 +34,7 @@ use std::{
     time::Duration,
 };
 
-use semel_metadata::config::{self, Role, client_metrics, dead_letters::Owner, quota, validate};
+use semel_metadata::config::{self, Role, client_metrics, quota, validate};
 use semel_model::{Timestamp, TopicId};
 use semel_sasl::node::Secrets;
 
@@ -158,7 +158,14 @@ fn setting_name(data: &[u8]) -> Option<()> {
     round_trip(name, quota::Entity::parse)
         .or_else(|| round_trip(name, quota::Address::parse))
         .or_else(|| round_trip(name, TopicId::parse))
-        .or_else(|| round_trip(name, |text| Some(Owner::parse(text)?.to_string())))
+        .or_else(|| {
+            round_trip(name, |text| {
+                Some(
+                    semel_metadata::group_notes::GroupNote::parse("semel.deadletterqueue.owner", text)?
+                        .to_string(),
+                )
+            })
+        })
         .or_else(|| semel_metadata::listeners::Override::parse(name).map(drop))
 }
 

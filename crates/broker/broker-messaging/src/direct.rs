@@ -8,11 +8,10 @@ use semel_metadata::{
     ClusterImage, Topic,
     acl::{Operation, Resource},
     config::topic::{SEMEL_HTTP_HEADERS, SEMEL_HTTP_IDEMPOTENCY_KEY},
-    version,
 };
 use semel_model::{PartitionIndex, TopicId, TopicPartition};
 use semel_node::transport::grpc::ResponseShare;
-use semel_proto::v1::{self, Error, ErrorCode, list_offsets_request::Position};
+use semel_proto::v1::{self, Error, list_offsets_request::Position};
 use semel_runtime::budget::{Principal, Share};
 use tokio::time::Instant;
 
@@ -107,13 +106,7 @@ impl DirectCall {
         deadline: Instant,
     ) -> Result<Vec<v1::PublishResult>, PublishError> {
         let refused = |error| PublishError { error, is_repeatable: true };
-        let (node, _in_flight) = self.gate.enter().map_err(|failure| refused(failure.to_grpc()))?;
-        // A leader of an earlier release would ignore the offset.
-        if conditions.expected_offset.is_some() && node.image().metadata_version() < version::IDEMPOTENCY_KEYS
-        {
-            let why = format!("an expected offset needs metadata.version {}", version::IDEMPOTENCY_KEYS);
-            return Err(refused(Error::new(ErrorCode::UnsupportedVersion, why)));
-        }
+        let _in_flight = self.gate.enter().map_err(|failure| refused(failure.to_grpc()))?;
         Box::pin(publish_if(&self.call, v1::PublishRequest { records, atomic: true }, conditions, deadline))
             .await
             .map_err(|mut failed| {

@@ -9,7 +9,6 @@ use semel_env::{Clock as _, Entropy as _, RealEntropy};
 use semel_metadata::{
     ClusterImage, Topic,
     acl::{Operation, Resource},
-    version,
 };
 use semel_model::{PartitionIndex, Timestamp, TopicName, TopicPartition};
 use semel_proto::{
@@ -252,11 +251,6 @@ impl NewRecord {
     }
 
     fn topic_in<'a>(&self, image: &'a ClusterImage) -> Result<&'a Topic, Error> {
-        // A leader of an earlier release would not know that it is asked to check keys.
-        if self.is_idempotent && image.metadata_version() < version::IDEMPOTENCY_KEYS {
-            let why = format!("idempotency keys need metadata.version {}", version::IDEMPOTENCY_KEYS);
-            return Err(refusal(reason::IDEMPOTENCY_KEYS_OFF, &why));
-        }
         find(image, &self.topic, self.partition)
     }
 

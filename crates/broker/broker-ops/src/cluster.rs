@@ -7,7 +7,6 @@ use semel_metadata::{
     ClusterImage, Partition, Topic,
     config::{Effective, broker::SEMEL_TRANSACTION_VERSION, resolve_topic, topic::SEMEL_IDEMPOTENCY_KEYS},
     feature::{TRANSACTION_VERSION, feature},
-    version,
 };
 use semel_model::{BrokerId, MetadataIndex, TopicPartition};
 use tokio::sync::watch;
@@ -47,8 +46,7 @@ impl Cluster {
     /// Whether the leaders of a topic act on the header `idempotency-key`.
     #[must_use]
     pub fn checks_idempotency_keys(&self, image: &ClusterImage, topic: &Topic) -> bool {
-        image.metadata_version() >= version::IDEMPOTENCY_KEYS
-            && self.topic_settings(image, topic).value(SEMEL_IDEMPOTENCY_KEYS)
+        self.topic_settings(image, topic).value(SEMEL_IDEMPOTENCY_KEYS)
     }
 
     /// A topic's settings, with this broker's defaults.

@@ -37,12 +37,7 @@ impl Scrubber {
         let mut pace = Pace { partitions: partitions.clone(), unrested: 0, is_stopped: false };
         let run = semel_runtime::critical::thread(move || {
             let (mut began, mut longest) = (partitions.clock.monotonic(), FIRST_PASS);
-            let mut seals = false;
             while pace.rest(LOOK) {
-                // The segments from before an upgrade get their seals from a pass.
-                if !seals && partitions.metadata.image().has_recoveries() {
-                    (seals, longest) = (true, FIRST_PASS);
-                }
                 let now = partitions.clock.monotonic();
                 if interval(&partitions).is_some_and(|interval| now - began >= interval.min(longest)) {
                     (began, longest) = (now, Duration::MAX);

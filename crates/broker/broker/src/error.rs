@@ -56,6 +56,9 @@ pub enum StartError {
     /// The controller refused this broker, for a reason that no retry mends.
     #[error("the controller refused this broker")]
     Refused(#[source] semel_proto::v1::Error),
+    /// Nodes of an earlier release still run the cluster.
+    #[error(transparent)]
+    Outdated(#[from] semel_metadata::version::OutdatedCluster),
     /// The broker was told to stop before it served. Nothing failed, and its logs are as they were.
     #[error("shutdown requested during startup")]
     Stopped,

@@ -55,6 +55,8 @@ async fn register(
     stop: &CancellationToken,
 ) -> Result<(), StartError> {
     identity.cluster_id = dirs.cluster_id()?;
+    let checked = stop.run_until_cancelled(membership.controller.check_not_outdated()).await;
+    checked.ok_or(StartError::Stopped)??;
     let stored = dirs.opened.iter().filter_map(|(dir, _)| Seen::from_numbers(&dir.metadata_seen()?));
     if let Some(seen) = stored.max_by_key(|seen| seen.index) {
         membership.registration.saw_metadata(seen.index);

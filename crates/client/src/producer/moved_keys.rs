@@ -126,8 +126,8 @@ impl Inner {
                 Ok(placed) => Ok(Some(placed)),
                 Err(failed) => match failed.code() {
                     ErrorCode::LeaderNotAvailable => Err(failed),
-                    // An earlier release knows of no added partitions, and the record's receipt will tell of a missing right.
-                    ErrorCode::UnsupportedVersion | ErrorCode::TopicAuthorizationFailed => Ok(None),
+                    // The record's receipt will tell of a missing right.
+                    ErrorCode::TopicAuthorizationFailed => Ok(None),
                     _ if was_unmoved => Ok(None),
                     _ => Err(failed),
                 },

@@ -19,7 +19,7 @@ use super::{
 use crate::{
     Cluster, Error,
     error::{Failed, Safety},
-    queues::{client, explained, with_deadline},
+    queues::{client, with_deadline},
 };
 
 /// How long Receive waits. It is short because a shutdown lets it end: the jobs of a cancelled call would fail when their leases expire.
@@ -329,7 +329,7 @@ async fn receive(cluster: Cluster, queue: String, jobs: usize) -> Result<pb::Rec
     let wait_ms = Some(RECEIVE_WAIT.as_millis() as i32);
     let request = pb::ReceiveRequest { queue, max_jobs: jobs as i32, wait_ms, lease_ms: 0 };
     let mut client = client(cluster.channel(&address)?);
-    let call = client.receive(with_deadline(request, timeout)).map(|result| result.map_err(explained));
+    let call = client.receive(with_deadline(request, timeout));
     cluster.settle_within(timeout, &address, call).await
 }
 

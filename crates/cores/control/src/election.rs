@@ -104,7 +104,7 @@ impl Rules {
     }
 
     /// Whether the high watermark stands still with `in_sync` of `counted` replicas, whichever of `replicas` leads. Leaders ask for
-    /// as many or more, never for fewer: those of earlier releases also count replicas that a reassignment adds.
+    /// as many or more, never for fewer.
     fn are_too_few(
         &self,
         image: &ClusterImage,
@@ -448,9 +448,6 @@ fn record(changes: &mut Changes<'_>, id: TopicPartition, next: &Partition, risk:
         .partition(id)
         .is_some_and(|current| current.replicas.iter().any(|one| !next.replicas.contains(one)));
     changes.push(Record::PartitionState(next.to_state(id)));
-    if !changes.image().has_recoveries() {
-        return;
-    }
     match risk {
         Risk::None => {}
         Risk::Unverified => recovery.unverified_epoch = Some(next.leader_epoch),
@@ -461,7 +458,7 @@ fn record(changes: &mut Changes<'_>, id: TopicPartition, next: &Partition, risk:
     }
     // These epochs are dropped once the remaining replicas are in sync, and the one that left may hear of it only later.
     if let Some(epoch) = recovery.unclean_epoch.max(recovery.unverified_epoch).filter(|_| loses_replica) {
-        changes.push(Mark::GivenUp(id, Some(epoch)).record());
+        changes.push(Record::Mark(Mark::GivenUp(id, Some(epoch))));
     }
     recovery.settle(next);
     if recovery != before {

@@ -294,7 +294,7 @@ impl<'a> Changes<'a> {
             index: MetadataIndex(self.ctx.position),
             // The leader's own term: its first, empty entry was applied before it took requests.
             controller_epoch: self.draft.image.controller_epoch(),
-            record: Some(record),
+            record: Some(self.draft.image.stored_form(record)),
         };
         self.draft.push(entry);
     }

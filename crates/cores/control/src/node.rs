@@ -20,9 +20,11 @@ use bytes::Bytes;
 use raft::{Config as RaftConfig, RawNode, SnapshotStatus, StateRole, eraftpb as pb};
 use semel_metadata::{
     ClusterImage, Configs, CoordinatorId, CoordinatorKind, Delta, Message, NodeVersion, Record,
+    version::{self, OutdatedCluster},
 };
 use semel_model::{BrokerEpoch, BrokerId, ControllerEpoch, ControllerId, MetadataIndex, Timestamp};
 use semel_rsm::{BatchNumber, Busy, Ctx, Driver, Ended, Limits, Outcome, Phase, StateMachine, Step};
+pub use voters::{Replica, VoterChange};
 
 use crate::{
     admission,
@@ -45,8 +47,6 @@ use crate::{
     sessions::{self, Sessions},
     stranded::Stranded,
 };
-
-pub use voters::{Replica, VoterChange};
 
 /// How records and images become bytes. The shell supplies it, since cores know no format.
 pub trait Codec {
@@ -151,6 +151,9 @@ pub enum NodeError {
         #[source]
         cause: Box<dyn std::error::Error + Send + Sync>,
     },
+    /// Nodes of an earlier release still run the cluster.
+    #[error(transparent)]
+    Outdated(#[from] OutdatedCluster),
     /// A message that no correct controller sends. It was dropped; the node can go on.
     #[error("raft message {kind} of controller {from} refused: {why}")]
     Refused {
@@ -372,6 +375,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
 
     /// Time passes: one of [`NodeConfig::election_ticks`].
     pub fn tick(&mut self, moment: &Moment) -> Result<(), NodeError> {
+        self.check_peers_releases()?;
         self.raw.tick();
         self.probe()?;
         self.note_heard(moment);
@@ -821,7 +825,11 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         self.duties.restart(moment.monotonic);
         self.isolation = Isolation::default();
         let is_successor = is_created(self.image());
-        if !is_successor {
+        self.check_peers_releases()?;
+        if let Err(OutdatedCluster { level }) = self.image().check_not_outdated() {
+            tracing::info!(from = level, to = version::OLDEST, "raising metadata.version");
+        }
+        if !is_successor || self.image().check_not_outdated().is_err() {
             let cluster_id = self.config.cluster_id.clone();
             self.decide(moment, Request::CreateCluster(CreateCluster { cluster_id }), Token::Own)?;
         }

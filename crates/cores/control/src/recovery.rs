@@ -10,7 +10,6 @@ use semel_metadata::{
     ClusterImage, CoordinatorKind, Partition, Record, ShardLease,
     history::{Leadership, Restore},
     recovery::PartitionRecovery,
-    version,
 };
 use semel_model::{
     BrokerEpoch, BrokerId, ControllerEpoch, ControllerId, CoordinatorEpoch, LeaderEpoch, MetadataIndex,
@@ -111,25 +110,26 @@ impl<S: LogStore> Recovery<S> {
             let (id, deleted_at) = (trashed.topic.id, trashed.deleted_at);
             records.push(Record::TopicTrashed { id, deleted_at, until: Timestamp(i64::MAX) });
         }
-        if self.is_copy && self.image.has_recoveries() {
+        if self.is_copy {
             records.extend(
                 partitions(&self.image).flat_map(|(id, state)| unlocated(&self.image, id, state.clone())),
             );
         }
-        if self.image.metadata_version() >= version::RECOVERY {
-            let leadership = Leadership { epoch: ControllerEpoch(epoch), id: index.0, since: last.next() };
-            records.push(Record::Leadership(leadership));
-            records.push(Record::Restore(Restore {
-                index,
-                first_epoch: epoch,
-                first_producer_id,
-                brokers: self.image.known_brokers(),
-                brokers_as_of: last,
-                inventoried: [].into(),
-                absent: [].into(),
-                unregistered: [].into(),
-            }));
+        if self.image.check_not_outdated().is_err() {
+            records.push(crate::ops::create_cluster::raise_to_oldest());
         }
+        let leadership = Leadership { epoch: ControllerEpoch(epoch), id: index.0, since: last.next() };
+        records.push(Record::Leadership(leadership));
+        records.push(Record::Restore(Restore {
+            index,
+            first_epoch: epoch,
+            first_producer_id,
+            brokers: self.image.known_brokers(),
+            brokers_as_of: last,
+            inventoried: [].into(),
+            absent: [].into(),
+            unregistered: [].into(),
+        }));
         records.iter().for_each(|record| self.image.apply(index, record));
         leap(&self.image, epoch, first_producer_id).iter().for_each(|record| self.image.apply(index, record));
         self.image.advance(index, ControllerEpoch(epoch));

@@ -106,7 +106,10 @@ mod tests {
                 &Record::BrokerFence { broker, epoch, fenced: false, shutting_down: false },
             );
         }
-        image.apply(MetadataIndex(3), &Mark::Link(Peer::Broker(BrokerId(3), BrokerEpoch(1)), fault).record());
+        image.apply(
+            MetadataIndex(3),
+            &Record::Mark(Mark::Link(Peer::Broker(BrokerId(3), BrokerEpoch(1)), fault)),
+        );
         let is_due = |second: &u64| {
             let now = Duration::from_secs(*second);
             visitors.iter().for_each(|visitor| stranded.turned_away(*visitor, now));

@@ -102,7 +102,7 @@ pub fn changes_between(old: &ClusterImage, new: &ClusterImage) -> Vec<Change> {
     if old.cluster_configs != new.cluster_configs || old.files != new.files {
         changes.push(Change::ClusterConfigs);
     }
-    if old.group_configs != new.group_configs {
+    if old.group_configs != new.group_configs || old.group_notes != new.group_notes {
         changes.push(Change::GroupConfigs);
     }
     if old.next_producer_id != new.next_producer_id {

@@ -40,7 +40,7 @@ pub struct Feature {
 pub const FEATURES: &[Feature] = &[
     Feature { name: ELIGIBLE_LEADER_REPLICAS, levels: 0..=1 },
     Feature { name: GROUP_VERSION, levels: 0..=1 },
-    Feature { name: METADATA_VERSION, levels: version::FIRST..=version::LATEST },
+    Feature { name: METADATA_VERSION, levels: version::OLDEST..=version::LATEST },
     Feature { name: SHARE_VERSION, levels: 0..=2 },
     Feature { name: STREAMS_VERSION, levels: 0..=1 },
     Feature { name: TRANSACTION_VERSION, levels: 0..=2 },

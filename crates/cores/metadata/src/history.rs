@@ -76,7 +76,7 @@ pub struct History {
 pub struct Seen {
     /// Its index; 0 if nothing was seen.
     pub index: MetadataIndex,
-    /// The id of the leadership that this index is of; 0 below [`crate::version::RECOVERY`].
+    /// The id of the leadership that this index is of; 0 if it was stored before leaderships were recorded.
     pub leadership: u64,
     /// The highest controller, leader, partition or lease epoch that it has ever seen.
     pub epoch_max: i32,
@@ -126,7 +126,7 @@ pub fn lineage(image: &ClusterImage, seen: &Seen) -> Lineage {
     }
 }
 
-/// Whether a recovery lies between two indexes. Below [`crate::version::RECOVERY`] nothing else tells.
+/// Whether a recovery lies between two indexes.
 #[must_use]
 pub fn has_leapt(before: MetadataIndex, after: MetadataIndex) -> bool {
     before > MetadataIndex::ZERO && after.0.saturating_sub(before.0) >= RECOVERY_GAP

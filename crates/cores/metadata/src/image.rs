@@ -16,8 +16,10 @@ use crate::{
         quota::{Address, Entity},
     },
     coordinator::Coordination,
+    group_notes::GroupNotes,
     history::History,
-    marks::{self, Marks},
+    marks::Marks,
+    migrations,
     mirror::Mirrors,
     record::{ConfigResource, Delta, DirectoryId, IncarnationId, PartitionState, Record, RegisterBroker},
     recovery::PartitionRecovery,
@@ -51,6 +53,7 @@ pub struct ClusterImage {
     pub(crate) marks: Marks,
     pub(crate) cluster_configs: Configs,
     pub(crate) group_configs: OrdMap<Arc<str>, Configs>,
+    pub(crate) group_notes: OrdMap<Arc<str>, Arc<GroupNotes>>,
     pub(crate) user_configs: OrdMap<Arc<str>, Configs>,
     pub(crate) quotas: OrdMap<Entity, Configs>,
     pub(crate) address_quotas: OrdMap<Address, Configs>,
@@ -241,6 +244,7 @@ impl ClusterImage {
             marks: Marks::default(),
             cluster_configs: Configs::new(),
             group_configs: OrdMap::new(),
+            group_notes: OrdMap::new(),
             user_configs: OrdMap::new(),
             quotas: OrdMap::new(),
             address_quotas: OrdMap::new(),
@@ -416,9 +420,10 @@ impl ClusterImage {
         self.group_configs.get(id).unwrap_or(&NO_CONFIGS)
     }
 
-    /// The groups for which something was set, in order.
+    /// The groups that have settings or notes, in order.
     pub fn configured_groups(&self) -> impl Iterator<Item = &str> {
-        self.group_configs.keys().map(|id| &**id)
+        let configured = self.group_configs.keys().map(|id| &**id);
+        std::collections::BTreeSet::from_iter(configured.chain(self.noted_groups())).into_iter()
     }
 
     /// A user's credentials by mechanism; empty if there is no such user. Never to be shown to a client.
@@ -578,7 +583,12 @@ impl ClusterImage {
             }
             Record::PartitionState(state) => self.set_partition(state),
             Record::PartitionRecovery { partition, recovery } => self.set_recovery(*partition, recovery),
-            Record::ConfigChange { resource, key, value } => self.set_config(resource, key, value.as_ref()),
+            Record::ConfigChange { resource, key, value } => match migrations::typed(record) {
+                Some(typed) => self.apply(index, &typed),
+                None => self.set_config(resource, key, value.as_ref()),
+            },
+            Record::Mark(mark) => self.marks.apply(mark.clone()),
+            Record::GroupNote(id, note) => self.set_group_note(id, note.clone()),
             Record::ProducerIdBlock { next_producer_id, .. } => {
                 self.next_producer_id = self.next_producer_id.max(*next_producer_id);
             }
@@ -661,6 +671,11 @@ impl ClusterImage {
         push_configs(&mut records, at, &ConfigResource::Cluster, &self.cluster_configs);
         for (id, configs) in &self.group_configs {
             push_configs(&mut records, at, &ConfigResource::Group(id.clone()), configs);
+        }
+        records.extend(self.marks.all().map(|mark| (at, self.stored_form(Record::Mark(mark)))));
+        for (id, notes) in &self.group_notes {
+            records
+                .extend(notes.all().map(|note| (at, self.stored_form(Record::GroupNote(id.clone(), note)))));
         }
         for (name, configs) in &self.user_configs {
             push_configs(&mut records, at, &ConfigResource::User(name.clone()), configs);
@@ -809,12 +824,7 @@ impl ClusterImage {
                     set(&mut Arc::make_mut(topic).configs, key, value);
                 }
             }
-            ConfigResource::Broker(broker) => {
-                set_of(&mut self.broker_configs, broker, key, value);
-                if *broker == marks::OWNER {
-                    self.marks.apply(key, value.map(|value| &**value));
-                }
-            }
+            ConfigResource::Broker(broker) => set_of(&mut self.broker_configs, broker, key, value),
             ConfigResource::Group(id) => set_of(&mut self.group_configs, id, key, value),
             ConfigResource::User(name) => set_of(&mut self.user_configs, name, key, value),
             ConfigResource::Quota(entity) => set_of(&mut self.quotas, entity, key, value),

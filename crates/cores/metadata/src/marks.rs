@@ -1,37 +1,30 @@
 //! What the controller notes about nodes and reassignments: broken links, drained brokers, and its automatic moves.
-//!
-//! [`Record`] is released and gains no variant, so a mark is stored as a setting of a broker id that cannot register. Every release
-//! keeps such settings, and no partition's records depend on a mark. So marks need no `metadata.version`.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use imbl::{OrdMap, OrdSet};
-use semel_model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
+use semel_model::{BrokerId, LeaderEpoch, TopicPartition};
 
-use crate::{Broker, ClusterImage, ConfigResource, CoordinatorId, Partition, Record, min_isr, probes::Peer};
-
-/// The broker id whose settings are the marks.
-pub const OWNER: BrokerId = BrokerId(-2);
+use crate::{Broker, ClusterImage, Partition, min_isr, probes::Peer};
 
 /// One mark, set or cleared.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mark {
-    /// A node is at one end of a broken link. Stored as `link.broker.ID.EPOCH` or `link.coordinator.ID`.
+    /// A node is at one end of a broken link.
     Link(Peer, Option<LinkFault>),
-    /// The brokers that a broker cannot reach, and so cannot follow. Stored as `unreachable.ID`, with the ids separated by spaces.
+    /// The brokers that a broker cannot reach, and so cannot follow.
     Unreachable(BrokerId, BTreeSet<BrokerId>),
-    /// A broker is drained: it gets a new replica only if no other broker can. Stored as `drained.ID`.
+    /// A broker is drained: it gets a new replica only if no other broker can.
     Drained(BrokerId, bool),
-    /// A partition's reassignment is automatic. Stored as `move.TOPIC_ID.PARTITION`.
+    /// A partition's reassignment is automatic.
     Move(TopicPartition, Option<AutoMove>),
-    /// A replica left the partition, and may have records that the election of this leader epoch gave up. Stored as
-    /// `given-up.TOPIC_ID.PARTITION`.
+    /// A replica left the partition, and may have records that the election of this leader epoch gave up.
     GivenUp(TopicPartition, Option<LeaderEpoch>),
-    /// No automatic reassignment begins. Stored as `paused`.
+    /// No automatic reassignment begins.
     Paused(bool),
 }
 
-/// A node's broken links. Stored as `isolated REASON` or `needed REASON`.
+/// A node's broken links.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LinkFault {
     /// Whether the cluster does without the node. If not, clients that depend on the link are not served.
@@ -40,7 +33,7 @@ pub struct LinkFault {
     pub reason: Arc<str>,
 }
 
-/// The replacement of one replica. Stored as `GOAL FROM TO`.
+/// The replacement of one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AutoMove {
     /// Why it moves.
@@ -69,7 +62,7 @@ pub enum Goal {
 impl Goal {
     const ALL: [Self; 5] = [Self::Repair, Self::Drain, Self::Rack, Self::Disk, Self::Balance];
 
-    /// As it is stored and shown.
+    /// As it is shown.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -88,79 +81,7 @@ impl Goal {
     }
 }
 
-impl Mark {
-    /// The record that sets or clears it.
-    #[must_use]
-    pub fn record(&self) -> Record {
-        let hex = u128::from_be_bytes;
-        let (key, value) = match self {
-            Self::Link(peer, fault) => {
-                let key = match peer {
-                    Peer::Broker(id, epoch) => format!("link.broker.{}.{}", id.0, epoch.0),
-                    Peer::Coordinator(id) => format!("link.coordinator.{:x}", hex(id.0)),
-                };
-                let state = |fault: &LinkFault| if fault.is_isolated { "isolated" } else { "needed" };
-                (key, fault.as_ref().map(|fault| format!("{} {}", state(fault), fault.reason)))
-            }
-            Self::Unreachable(id, others) => {
-                let ids: Vec<String> = others.iter().map(|other| other.0.to_string()).collect();
-                (format!("unreachable.{}", id.0), Some(ids.join(" ")).filter(|ids| !ids.is_empty()))
-            }
-            Self::Drained(id, is_set) => (format!("drained.{}", id.0), is_set.then(|| "true".to_owned())),
-            Self::Move(id, moved) => (
-                format!("move.{:x}.{}", hex(id.topic.to_bytes()), id.partition.0),
-                moved.map(|AutoMove { goal, from, to }| format!("{} {} {}", goal.name(), from.0, to.0)),
-            ),
-            Self::GivenUp(id, epoch) => (
-                format!("given-up.{:x}.{}", hex(id.topic.to_bytes()), id.partition.0),
-                epoch.map(|epoch| epoch.0.to_string()),
-            ),
-            Self::Paused(is_set) => ("paused".to_owned(), is_set.then(|| "true".to_owned())),
-        };
-        let resource = ConfigResource::Broker(OWNER);
-        Record::ConfigChange { resource, key: key.into(), value: value.map(Arc::from) }
-    }
-
-    /// `None` for a later release's key. A value that cannot be read clears the mark.
-    fn parse(key: &str, value: Option<&str>) -> Option<Self> {
-        let bytes = |hex: &str| u128::from_str_radix(hex, 16).ok().map(u128::to_be_bytes);
-        let broker = |id: &str| id.parse().ok().map(BrokerId);
-        let partition = |topic: &str, index: &str| {
-            Some(TopicPartition {
-                topic: TopicId::from_bytes(bytes(topic)?),
-                partition: PartitionIndex(index.parse().ok()?),
-            })
-        };
-        let fault = || {
-            let (state, reason) = value?.split_once(' ')?;
-            Some(LinkFault { is_isolated: state == "isolated", reason: reason.into() })
-        };
-        let moved = || {
-            let mut words = value?.split(' ');
-            let goal = Goal::named(words.next()?)?;
-            Some(AutoMove { goal, from: broker(words.next()?)?, to: broker(words.next()?)? })
-        };
-        Some(match key.split('.').collect::<Vec<_>>()[..] {
-            ["link", "broker", id, epoch] => {
-                Self::Link(Peer::Broker(broker(id)?, BrokerEpoch(epoch.parse().ok()?)), fault())
-            }
-            ["link", "coordinator", id] => Self::Link(Peer::Coordinator(CoordinatorId(bytes(id)?)), fault()),
-            ["unreachable", id] => {
-                Self::Unreachable(broker(id)?, value.unwrap_or("").split(' ').filter_map(broker).collect())
-            }
-            ["drained", id] => Self::Drained(broker(id)?, value.is_some()),
-            ["move", topic, index] => Self::Move(partition(topic, index)?, moved()),
-            ["given-up", topic, index] => Self::GivenUp(
-                partition(topic, index)?,
-                value.and_then(|epoch| epoch.parse().ok()).map(LeaderEpoch),
-            ),
-            ["paused"] => Self::Paused(value.is_some()),
-            _ => return None,
-        })
-    }
-}
-
-/// The marks that are set. Follows from the settings of [`OWNER`].
+/// The marks that are set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Marks {
     links: OrdMap<Peer, LinkFault>,
@@ -172,23 +93,30 @@ pub(crate) struct Marks {
 }
 
 impl Marks {
-    pub(crate) fn apply(&mut self, key: &str, value: Option<&str>) {
-        match Mark::parse(key, value) {
-            Some(Mark::Link(peer, Some(fault))) => drop(self.links.insert(peer, fault)),
-            Some(Mark::Link(peer, None)) => drop(self.links.remove(&peer)),
-            Some(Mark::Unreachable(broker, others)) if others.is_empty() => {
-                drop(self.unreachable.remove(&broker))
-            }
-            Some(Mark::Unreachable(broker, others)) => drop(self.unreachable.insert(broker, others)),
-            Some(Mark::Drained(broker, true)) => _ = self.drained.insert(broker),
-            Some(Mark::Drained(broker, false)) => _ = self.drained.remove(&broker),
-            Some(Mark::Move(id, Some(moved))) => _ = self.moves.insert(id, moved),
-            Some(Mark::Move(id, None)) => _ = self.moves.remove(&id),
-            Some(Mark::GivenUp(id, Some(epoch))) => _ = self.given_up.insert(id, epoch),
-            Some(Mark::GivenUp(id, None)) => _ = self.given_up.remove(&id),
-            Some(Mark::Paused(is_set)) => self.is_paused = is_set,
-            None => {}
+    pub(crate) fn apply(&mut self, mark: Mark) {
+        match mark {
+            Mark::Link(peer, Some(fault)) => drop(self.links.insert(peer, fault)),
+            Mark::Link(peer, None) => drop(self.links.remove(&peer)),
+            Mark::Unreachable(broker, others) if others.is_empty() => drop(self.unreachable.remove(&broker)),
+            Mark::Unreachable(broker, others) => drop(self.unreachable.insert(broker, others)),
+            Mark::Drained(broker, true) => _ = self.drained.insert(broker),
+            Mark::Drained(broker, false) => _ = self.drained.remove(&broker),
+            Mark::Move(id, Some(moved)) => _ = self.moves.insert(id, moved),
+            Mark::Move(id, None) => _ = self.moves.remove(&id),
+            Mark::GivenUp(id, Some(epoch)) => _ = self.given_up.insert(id, epoch),
+            Mark::GivenUp(id, None) => _ = self.given_up.remove(&id),
+            Mark::Paused(is_set) => self.is_paused = is_set,
         }
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = Mark> {
+        let links = self.links.iter().map(|(peer, fault)| Mark::Link(*peer, Some(fault.clone())));
+        links
+            .chain(self.unreachable.iter().map(|(broker, others)| Mark::Unreachable(*broker, others.clone())))
+            .chain(self.drained.iter().map(|broker| Mark::Drained(*broker, true)))
+            .chain(self.moves.iter().map(|(id, moved)| Mark::Move(*id, Some(*moved))))
+            .chain(self.given_up.iter().map(|(id, epoch)| Mark::GivenUp(*id, Some(*epoch))))
+            .chain(self.is_paused.then_some(Mark::Paused(true)))
     }
 }
 
@@ -316,51 +244,5 @@ impl ClusterImage {
     /// The automatic reassignments in progress.
     pub fn auto_moves(&self) -> impl Iterator<Item = (TopicPartition, AutoMove)> {
         self.marked_moves().filter_map(|(id, moved)| Some((id, moved?)))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use semel_model::MetadataIndex;
-
-    use super::*;
-
-    /// Earlier releases keep these texts, and later ones must read them.
-    #[test]
-    fn marks_keep_their_stored_form() {
-        let id = TopicPartition {
-            topic: TopicId::from_bytes(0xab_u128.to_be_bytes()),
-            partition: PartitionIndex(7),
-        };
-        let fault = |is_isolated| Some(LinkFault { is_isolated, reason: "a b".into() });
-        let moved = AutoMove { goal: Goal::Repair, from: BrokerId(3), to: BrokerId(4) };
-        let mut image = ClusterImage::new();
-        for (mark, key, value) in [
-            (
-                Mark::Link(Peer::Broker(BrokerId(1), BrokerEpoch(9)), fault(true)),
-                "link.broker.1.9",
-                "isolated a b",
-            ),
-            (
-                Mark::Link(Peer::Coordinator(CoordinatorId(0xf1_u128.to_be_bytes())), fault(false)),
-                "link.coordinator.f1",
-                "needed a b",
-            ),
-            (Mark::Unreachable(BrokerId(1), [BrokerId(2), BrokerId(3)].into()), "unreachable.1", "2 3"),
-            (Mark::Drained(BrokerId(0), true), "drained.0", "true"),
-            (Mark::Move(id, Some(moved)), "move.ab.7", "repair 3 4"),
-            (Mark::Paused(true), "paused", "true"),
-        ] {
-            image.apply(MetadataIndex(1), &mark.record());
-            assert_eq!(image.broker_configs(OWNER).get(key).map(|text| &**text), Some(value));
-            assert_eq!(Mark::parse(key, Some(value)), Some(mark));
-        }
-        assert!(image.is_drained(BrokerId(0)) && image.are_auto_moves_paused());
-        assert_eq!(
-            ClusterImage::from_records(image.index(), image.controller_epoch(), image.records()),
-            image
-        );
-        assert_eq!(Mark::parse("of.a.later.release", Some("1")), None);
-        assert_eq!(Mark::parse("move.ab.7", Some("later 3 4")), Some(Mark::Move(id, None)));
     }
 }

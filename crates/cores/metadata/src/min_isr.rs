@@ -21,12 +21,6 @@ pub fn lowest(image: &ClusterImage, brokers: &[BrokerId]) -> usize {
     registered.map(|id| of_broker(image, *id).unwrap_or(1)).min().unwrap_or(1)
 }
 
-/// Whether values in files count. Below this `metadata.version`, a broker's file may not be recorded.
-#[must_use]
-pub fn counts_files(image: &ClusterImage) -> bool {
-    image.has_recoveries()
-}
-
 /// Whether a partition's ISR is too small for writes with acks=all.
 #[must_use]
 pub fn is_under(image: &ClusterImage, id: TopicPartition) -> bool {
@@ -38,12 +32,7 @@ pub fn is_under(image: &ClusterImage, id: TopicPartition) -> bool {
 
 /// A broker reads its file when it starts, and stays fenced until the file is recorded.
 fn of_broker(image: &ClusterImage, id: BrokerId) -> Option<usize> {
-    if counts_files(image) {
-        let value = given(image, FileOwner::Broker(id), None, MIN_INSYNC_REPLICAS)?;
-        return usize::try_from(value).ok();
-    }
-    let name = MIN_INSYNC_REPLICAS.name();
-    image.broker_configs(id).get(name).or_else(|| image.cluster_configs().get(name)).map(|text| number(text))
+    usize::try_from(given(image, FileOwner::Broker(id), None, MIN_INSYNC_REPLICAS)?).ok()
 }
 
 fn number(text: &str) -> usize {

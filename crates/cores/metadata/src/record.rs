@@ -127,7 +127,7 @@ pub enum Record {
         /// Its build.
         version: NodeVersion,
     },
-    /// A topic is deleted and can be restored, or stays in the trash for another time. From [`version::TRASH`](crate::version::TRASH) on.
+    /// A topic is deleted and can be restored, or stays in the trash for another time.
     TopicTrashed {
         /// Which topic.
         id: TopicId,
@@ -143,34 +143,38 @@ pub enum Record {
         /// By Kafka's names.
         settings: crate::Configs,
     },
-    /// An ACL is created or deleted. From [`crate::version::ACLS`] on.
+    /// An ACL is created or deleted.
     AclChange {
         /// The ACL.
         acl: crate::acl::Acl,
         /// Whether it is deleted.
         deleted: bool,
     },
-    /// The whole state of a partition's [recovery](crate::recovery). From [`crate::version::RECOVERY`] on.
+    /// The whole state of a partition's [recovery](crate::recovery).
     PartitionRecovery {
         /// The partition, also of a topic in the trash.
         partition: TopicPartition,
         /// Its state; the default one ends the recovery.
         recovery: crate::recovery::PartitionRecovery,
     },
-    /// A controller has begun to lead. From [`crate::version::RECOVERY`] on.
+    /// A controller has begun to lead.
     Leadership(crate::history::Leadership),
-    /// All that is known of the last recovery of the metadata. From [`crate::version::RECOVERY`] on.
+    /// All that is known of the last recovery of the metadata.
     Restore(crate::history::Restore),
     /// A broker's log directories have stored these checkpoints. Builds that do not know it pass over it.
     Checkpoints(crate::history::Checkpoints),
-    /// The whole state of the mirror of this name; `None` deletes it. From [`crate::version::MIRRORS`] on.
+    /// The whole state of the mirror of this name; `None` deletes it.
     Mirror(Arc<str>, Option<Arc<crate::mirror::Mirror>>),
-    /// The whole state of a mirrored topic, also in the trash. From [`crate::version::MIRRORS`] on.
+    /// The whole state of a mirrored topic, also in the trash.
     MirroredTopic(TopicId, Arc<crate::mirror::MirroredTopic>),
-    /// A tiered partition's pointer; `None` removes it. From [`crate::version::OBJECT_STORAGE`] on.
+    /// A tiered partition's pointer; `None` removes it.
     Tier(TopicPartition, Option<crate::tier::TierPointer>),
     /// The name and value of a setting of a topic in the trash, whose name another topic may have.
     TrashedTopicConfig(TopicId, Arc<str>, Arc<str>),
+    /// A mark is set or cleared. From [`crate::version::TYPED_RECORDS`] on.
+    Mark(crate::marks::Mark),
+    /// A note about the group with this id. From [`crate::version::TYPED_RECORDS`] on.
+    GroupNote(Arc<str>, crate::group_notes::GroupNote),
 }
 
 /// A broker as it registers.
@@ -231,7 +235,7 @@ pub enum ConfigResource {
     User(Arc<str>),
     /// Clients with a quota.
     Quota(crate::config::quota::Entity),
-    /// Connections from an IP address, or from each that has no quota of its own. From [`crate::version::ACLS`] on.
+    /// Connections from an IP address, or from each that has no quota of its own.
     AddressQuota(crate::config::quota::Address),
     /// A subscription to clients' metrics (KIP-714), which exists by its entries.
     ClientMetrics(Arc<str>),

@@ -9,29 +9,25 @@ use semel_model::{BrokerId, ControllerId};
 
 use crate::{ClusterImage, CoordinatorId, CoordinatorKind, feature::METADATA_VERSION};
 
-/// The first level. Kafka's tools call it 4.0-IV3.
-pub const FIRST: i16 = 25;
-/// Deleted topics go to the [trash](crate::trash). Kafka's tools call it 4.1-IV0.
-pub const TRASH: i16 = 26;
-/// Log directories have a journal, which an earlier build would not replay. Kafka's tools call it 4.1-IV1.
-pub const JOURNAL: i16 = 27;
-/// ACLs, and quotas of addresses. Kafka's tools call it 4.2-IV0.
-pub const ACLS: i16 = 28;
-/// Topics can check idempotency keys, whose index an earlier build would not keep. Kafka's tools call it 4.2-IV1.
-pub const IDEMPOTENCY_KEYS: i16 = 29;
-/// Replicas report their logs before one is elected, and log directories have checksummed checkpoints. Kafka's tools call it 4.3-IV0.
-pub const RECOVERY: i16 = 30;
-/// Brokers validate records against schemas. An earlier build would ignore those topic settings.
-pub const SCHEMA_VALIDATION: i16 = RECOVERY;
-/// Topics can be mirrors of another cluster's. An earlier build would let clients write to them.
-pub const MIRRORS: i16 = RECOVERY;
-/// Topics can be tiered, and the cluster backed up. An earlier build would take tiered records for deleted.
-pub const OBJECT_STORAGE: i16 = RECOVERY;
-/// There are work queues, of which an earlier build would take inconsistent backups, and topics have settings for webhooks, which it
-/// would ignore. Kafka's tools call it 4.4-IV0.
-pub const QUEUES: i16 = 31;
+/// The newest level of the previous release, and the oldest that this build runs at. Kafka's tools call it 4.4-IV0.
+///
+/// Older metadata is raised to it once all nodes have been stopped.
+pub const OLDEST: i16 = 31;
+/// Marks and the brokers' notes on groups are typed records, and a queue can start at a time or at a group's offsets.
+pub const TYPED_RECORDS: i16 = 32;
 /// The newest level that this build supports.
-pub const LATEST: i16 = QUEUES;
+pub const LATEST: i16 = TYPED_RECORDS;
+
+/// A running cluster is too old for this build to join.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "nodes of an earlier release run this cluster at metadata.version {level}, and a rolling upgrade needs {OLDEST}: upgrade to \
+     Semel 0.1.3 and run `semel cluster upgrade` first, or stop all nodes and then start them with this release"
+)]
+pub struct OutdatedCluster {
+    /// The cluster's level.
+    pub level: i16,
+}
 
 /// A process of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,13 +63,19 @@ impl NodeVersion {
     /// This build.
     #[must_use]
     pub fn own() -> Self {
-        Self { release: env!("CARGO_PKG_VERSION").into(), levels: FIRST..=LATEST }
+        Self { release: env!("CARGO_PKG_VERSION").into(), levels: OLDEST..=LATEST }
     }
 
-    /// A build from before nodes told their versions, or a node that has not been heard of.
+    /// For a node that has not told its build: no level is known to be supported.
     #[must_use]
-    pub fn untold() -> Self {
-        Self { release: "".into(), levels: FIRST..=FIRST }
+    pub fn unknown() -> Self {
+        Self { release: "".into(), levels: 0..=0 }
+    }
+
+    /// Whether it is of an earlier release than this build.
+    #[must_use]
+    pub fn is_earlier(&self) -> bool {
+        *self.levels.start() < OLDEST
     }
 }
 
@@ -81,7 +83,13 @@ impl ClusterImage {
     /// The level of `metadata.version` that the cluster is at.
     #[must_use]
     pub fn metadata_version(&self) -> i16 {
-        self.feature(METADATA_VERSION).max(FIRST)
+        self.feature(METADATA_VERSION)
+    }
+
+    /// Errors: this is a cluster below [`OLDEST`].
+    pub fn check_not_outdated(&self) -> Result<(), OutdatedCluster> {
+        let level = self.metadata_version();
+        if self.cluster_id().is_some() && level < OLDEST { Err(OutdatedCluster { level }) } else { Ok(()) }
     }
 
     /// Whether a node is a member of the cluster, running or not.
@@ -97,7 +105,7 @@ impl ClusterImage {
     /// The build that a node last said it runs.
     #[must_use]
     pub fn version_of(&self, node: NodeId) -> NodeVersion {
-        self.versions.get(&node).cloned().unwrap_or_else(NodeVersion::untold)
+        self.versions.get(&node).cloned().unwrap_or_else(NodeVersion::unknown)
     }
 
     /// Every member of the cluster, running or not, with its build.

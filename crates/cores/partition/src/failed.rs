@@ -39,15 +39,6 @@ pub fn steps_aside(
     !image.is_offline(id, me) && others >= min_insync_replicas.max(1)
 }
 
-/// Whether an empty replica on `me` must not be elected. If all replicas are offline, those that only an unclean election could choose
-/// return: otherwise a partition that never had a record could never be led again.
-fn stays_out_if_empty(id: TopicPartition, me: BrokerId, image: &ClusterImage) -> bool {
-    let Some(state) = image.partition(id) else { return false };
-    let is_eligible = state.isr.contains(&me) || state.elr.contains(&me);
-    let has_candidate = state.replicas.iter().any(|broker| !image.is_offline(id, *broker));
-    state.leader.is_none() && state.replicas.len() > 1 && (is_eligible || has_candidate)
-}
-
 impl FailedLogs {
     /// This log has failed.
     pub fn insert(&mut self, id: TopicPartition) {
@@ -112,23 +103,18 @@ impl FailedLogs {
 
     /// What broker `me` has to tell the controllers of its offline replicas; `None` if nothing, or not by this image.
     ///
-    /// `unavailable` are its replicas that could not be opened or are offline. `is_empty` says whether one is open and has never
-    /// had a record, or has lost records; that counts only in a cluster whose elections do not go by reports.
+    /// `unavailable` are its replicas that could not be opened or are offline.
     pub fn offline_report(
         &mut self,
         me: BrokerId,
         broker_epoch: BrokerEpoch,
         image: &ClusterImage,
         mut unavailable: BTreeSet<TopicPartition>,
-        is_empty: impl Fn(TopicPartition) -> bool,
     ) -> Option<OfflineReport> {
         // An image from before this registration knows nothing of it.
         image.broker(me).filter(|known| known.epoch == broker_epoch)?;
         let listed: BTreeSet<TopicPartition> = image.offline_replicas_of(me).collect();
         unavailable.extend(self.untold(me, image));
-        // Listed because a log directory is new, and rightly: nothing was found here, and others may have more.
-        let stays_out = |id| !image.has_recoveries() && stays_out_if_empty(id, me, image) && is_empty(id);
-        unavailable.extend(listed.iter().filter(|id| stays_out(**id)));
         (unavailable != listed).then(|| OfflineReport {
             offline: unavailable.difference(&listed).copied().collect(),
             returned: listed.difference(&unavailable).copied().collect(),
@@ -192,8 +178,7 @@ mod tests {
             ("unavailable", true, Some(2), 5, &None),
             ("reopened", false, Some(1), 5, &offline),
             ("reopened", true, Some(2), 5, &returned),
-            ("empty", true, None, 5, &None),
-            ("empty", true, Some(2), 5, &returned),
+            ("serving", true, None, 5, &returned),
         ] {
             let mut image = image(leader, &[1, 2], 0);
             register(&mut image, ME);
@@ -207,27 +192,8 @@ mod tests {
                 BrokerEpoch(broker_epoch),
                 &image,
                 unavailable,
-                |_| state == "empty",
             );
             assert_eq!(&report, expected, "{state} {is_listed} {leader:?} {broker_epoch}");
-        }
-    }
-
-    #[test]
-    fn when_all_replicas_are_offline_an_empty_one_returns_unless_it_is_in_sync() {
-        for (isr, is_other_offline, returns) in [(2, true, true), (1, true, false), (2, false, false)] {
-            let mut image = image(None, &[isr], 0);
-            register(&mut image, ME);
-            for (broker, offline) in [(ME, true), (BrokerId(2), is_other_offline)] {
-                image.apply(MetadataIndex(6), &Record::ReplicaOffline { partition: ID, broker, offline });
-            }
-            let report =
-                failed_logs(false).offline_report(ME, BrokerEpoch(5), &image, BTreeSet::new(), |_| true);
-            assert_eq!(
-                report.is_some_and(|report| report.returned == [ID]),
-                returns,
-                "{isr} {is_other_offline}"
-            );
         }
     }
 

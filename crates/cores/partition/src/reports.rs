@@ -105,7 +105,7 @@ impl LogReporter {
         now: Duration,
         timeout: Duration,
     ) -> Option<DueReports> {
-        if !image.has_recoveries() || !image.has_registration(me, broker_epoch) {
+        if !image.has_registration(me, broker_epoch) {
             return None;
         }
         let is_current = |id, epoch| image.partition(id).is_some_and(|state| state.leader_epoch == epoch);
@@ -156,9 +156,7 @@ impl LogReporter {
         (me, broker_epoch): (BrokerId, BrokerEpoch),
         image: &ClusterImage,
     ) -> bool {
-        let Some(state) =
-            image.partition(id).filter(|state| state.leader.is_none() && image.has_recoveries())
-        else {
+        let Some(state) = image.partition(id).filter(|state| state.leader.is_none()) else {
             return false;
         };
         self.logs.get(&id).is_none_or(|(leader_epoch, log, _)| {

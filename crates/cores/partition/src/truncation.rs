@@ -9,8 +9,6 @@ use semel_model::{BrokerId, LeaderEpoch, TopicPartition};
 /// The recorded decisions that bear on one follower's truncations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TruncationRules {
-    /// Whether every unclean election since its log was last in sync is recorded.
-    is_recorded: bool,
     /// Whether a reassignment adds it: elections may have been forgotten since an earlier assignment.
     is_added: bool,
     is_in_sync: bool,
@@ -40,8 +38,7 @@ impl TruncationRules {
         // A log that is left from an earlier assignment may be older than any record of a decision.
         let is_added = image.partition(id).is_some_and(|state| state.adding_replicas.contains(&me));
         Self {
-            is_recorded: image.has_recoveries() && !is_added,
-            is_added: image.has_recoveries() && is_added,
+            is_added,
             is_in_sync: image.partition(id).is_some_and(|state| state.isr.contains(&me)),
             unclean_epoch: recovery.and_then(|one| one.unclean_epoch),
             unverified_epoch: recovery.and_then(|one| one.unverified_epoch),
@@ -69,7 +66,7 @@ impl TruncationRules {
         if self.is_added || precedes(self.unclean_epoch) {
             Truncation::SetAside
         } else if is_committed {
-            if self.is_recorded { Truncation::Refuse } else { Truncation::SetAside }
+            Truncation::Refuse
         } else if precedes(self.unverified_epoch) {
             // The high watermark of a follower that crashed lags, and this leader was never compared with it.
             if self.has_objected { Truncation::SetAside } else { Truncation::Refuse }
@@ -88,12 +85,11 @@ mod tests {
 
     #[test]
     fn committed_records_go_only_by_a_recorded_decision() {
-        let plain = TruncationRules { is_recorded: true, ..TruncationRules::default() };
+        let plain = TruncationRules::default();
         let unclean = TruncationRules { unclean_epoch: Some(LeaderEpoch(5)), ..plain };
         let unverified = TruncationRules { unverified_epoch: Some(LeaderEpoch(5)), ..plain };
         for (rules, last_epoch, expected) in [
             (plain, 4, [Discard, Refuse]),
-            (TruncationRules::default(), 4, [Discard, SetAside]),
             (TruncationRules { is_added: true, ..TruncationRules::default() }, 4, [SetAside, SetAside]),
             (TruncationRules { precedes_restore: Some(LeaderEpoch(9)), ..plain }, 4, [SetAside, Refuse]),
             (unclean, 4, [SetAside, SetAside]),

@@ -61,13 +61,12 @@ pub fn route(image: &ClusterImage, marker: &Marker) -> Route {
     match at.map(|at| at.partition.topic) {
         Some(topic) if image.trashed(topic).is_some() => return Route::To(Place::Nobody),
         Some(topic) if image.topic(topic).is_none() => return Route::To(Place::UnknownTopic),
-        // Brokers of earlier releases would take a deferred marker for an ordinary one.
-        None if image.has_recoveries() => {
+        None => {
             if let Some(deleted) = deleted(image, &marker.partition).find(|one| !earlier.contains(one)) {
                 return Route::Defer(deleted);
             }
         }
-        Some(_) | None => {}
+        Some(_) => {}
     }
     Route::To(match place_of(image, &marker.partition) {
         Place::Writer(_, to) if earlier.iter().any(|one| one.partition == to.partition) => Place::Nobody,

@@ -20,6 +20,8 @@ pub mod metadata;
 #[cfg(feature = "internal")]
 mod mirror;
 #[cfg(feature = "internal")]
+mod notes;
+#[cfg(feature = "internal")]
 pub mod pieces;
 #[cfg(feature = "internal")]
 pub mod recovery;

@@ -19,7 +19,7 @@ use semel_model::{
     TopicPartition,
 };
 
-use crate::{files, internal::v1 as pb, mirror, tier, version};
+use crate::{files, internal::v1 as pb, mirror, notes, tier, version};
 
 /// Why bytes or a message are no metadata.
 #[derive(Debug, thiserror::Error)]
@@ -264,6 +264,8 @@ impl From<&Record> for pb::MetadataRecord {
                 key: key.to_string(),
                 value: value.to_string(),
             }),
+            Record::Mark(mark) => P::Mark(notes::encode_mark(mark)),
+            Record::GroupNote(id, note) => P::GroupNote(notes::encode_group_note(id, note)),
             Record::Tier(id, pointer) => P::Tier(tier::encode(*id, pointer.as_ref())),
             Record::MirroredTopic(id, topic) => P::MirroredTopic(mirror::topic_record(*id, topic)),
             Record::PartitionRecovery { partition, recovery } => {
@@ -378,6 +380,8 @@ impl TryFrom<pb::MetadataRecord> for Record {
             P::TrashedTopicConfig(config) => {
                 Self::TrashedTopicConfig(topic_id(&config.topic_id)?, config.key.into(), config.value.into())
             }
+            P::Mark(record) => notes::decode_mark(record)?,
+            P::GroupNote(record) => notes::decode_group_note(record)?,
             P::Tier(record) => tier::decode(record)?,
             P::Mirror(record) => mirror::mirror(record)?,
             P::MirroredTopic(record) => mirror::topic(record)?,

@@ -30,7 +30,7 @@ fn build(version: &NodeVersion) -> pb::Build {
 #[must_use]
 pub fn told(build: Option<&pb::Build>) -> NodeVersion {
     let level = |level: i32| i16::try_from(level.max(0)).unwrap_or(i16::MAX);
-    build.map_or_else(NodeVersion::untold, |build| NodeVersion {
+    build.map_or_else(NodeVersion::unknown, |build| NodeVersion {
         release: build.release.chars().take(RELEASE_LENGTH_MAX).collect::<String>().into(),
         levels: level(build.min_metadata_version)..=level(build.max_metadata_version),
     })

@@ -1,7 +1,6 @@
 //! Requests and replies of `semel.internal.v1`, to and from the controller's own.
 
-use std::iter::repeat;
-use std::sync::Arc;
+use std::{iter::repeat, sync::Arc};
 
 use bytes::Bytes;
 use semel_control::{
@@ -406,7 +405,6 @@ pub(crate) fn alter_partition(request: pb::AlterPartitionRequest) -> Result<Requ
                 .new_isr
                 .into_iter()
                 .map(BrokerId)
-                // A broker of an earlier version sends none.
                 .zip(partition.broker_epochs.into_iter().map(BrokerEpoch).chain(repeat(BrokerEpoch::NONE)))
                 .collect(),
         })

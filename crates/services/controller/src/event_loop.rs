@@ -1,6 +1,7 @@
 //! The one thread that owns the node: events in, answers, messages and changes out.
 
 use std::{
+    ops::ControlFlow,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -12,7 +13,11 @@ use semel_control::{
     ops::auto_moves::ChangeAutoMoves,
 };
 use semel_env::{Clock, Entropy};
-use semel_metadata::{ClusterImage, Configs, Message, NodeVersion, Record, probes::Peer};
+use semel_metadata::{
+    ClusterImage, Configs, Message, NodeVersion, Record,
+    probes::Peer,
+    version::{OLDEST, OutdatedCluster},
+};
 use semel_model::{ControllerEpoch, ControllerId, MetadataIndex};
 use semel_proto::metadata::{MalformedMetadata, decode_batch, decode_image, encode_batch, encode_image};
 use semel_runtime::budget::Permit;
@@ -26,6 +31,8 @@ use crate::{
     watchers::{CHANGES_MAX, WatchSender, Watchers},
 };
 
+/// How long a controller with outdated metadata waits to hear from other nodes. Running ones call several times in it.
+const LISTEN: Duration = Duration::from_secs(4);
 /// How many events may wait. Beyond it callers are told to come back.
 pub(crate) const INBOX: usize = 8192;
 /// How many events one turn takes, and so how many changes share one flush at the most.
@@ -160,6 +167,11 @@ impl EventLoop {
 
     fn turns(&mut self) -> Result<(), NodeError> {
         self.node.controller_runs(self.own_id, NodeVersion::own());
+        if let Some(outdated) = self.node.outdated_log()?
+            && self.listen_for_earlier_releases(outdated)?.is_break()
+        {
+            return Ok(());
+        }
         self.finish_turn()?;
         let mut next_tick = self.clock.monotonic() + self.tick;
         let mut next_census = Duration::ZERO;
@@ -205,6 +217,36 @@ impl EventLoop {
                 }
             }
         }
+    }
+
+    /// Stores and sends nothing for [`LISTEN`]. Breaks if it is told to stop.
+    ///
+    /// Errors: a node of an earlier release has called, so this is no start after a full stop.
+    fn listen_for_earlier_releases(
+        &mut self,
+        outdated: OutdatedCluster,
+    ) -> Result<ControlFlow<()>, NodeError> {
+        tracing::info!(
+            metadata_version = outdated.level,
+            "checking that no node of an earlier release is running"
+        );
+        let deadline = self.clock.monotonic() + LISTEN;
+        while let Some(left) = deadline.checked_sub(self.clock.monotonic()) {
+            for event in self.inbox.take(left, TURN) {
+                match &event {
+                    Event::Heard(_, _, Some((build, _))) | Event::CallFrom(build, ..)
+                        if build.is_earlier() =>
+                    {
+                        return Err(outdated.into());
+                    }
+                    Event::Stop => return Ok(ControlFlow::Break(())),
+                    // Raft sends them again.
+                    Event::Raft(_) => {}
+                    _ => self.take(event)?,
+                }
+            }
+        }
+        Ok(ControlFlow::Continue(()))
     }
 
     /// Checks a part of the stored log; whether that completed a pass.
@@ -277,6 +319,15 @@ impl EventLoop {
     }
 
     fn watch(&mut self, after: MetadataIndex, sender: WatchSender) -> Result<(), NodeError> {
+        // A node exits if it is sent outdated metadata, which here is only about to be raised or replayed further.
+        if self.node.image().metadata_version() < OLDEST {
+            let error = semel_proto::v1::Error::new(
+                semel_proto::v1::ErrorCode::NotController,
+                "this controller has no current metadata yet",
+            );
+            let _ = sender.try_send(Err(error.into_status()));
+            return Ok(());
+        }
         if self.watchers.len() >= self.watchers_max {
             let _ = sender
                 .try_send(Err(tonic::Status::resource_exhausted("too many nodes are watching the metadata")));

@@ -75,7 +75,8 @@ fn recover(settings: &settings::Settings, accepts_loss: bool) -> anyhow::Result<
          Check these numbers: a truncated copy cannot be detected automatically.\n\
          All later changes will be lost: topics, partitions, settings, users and quotas. Brokers set aside logs that are not in \
          this metadata.\n\
-         {}\n\
+         Each partition waits until the brokers have reported its logs, and the most complete replica becomes the leader: \
+         start all brokers.\n\
          The other controllers must never start on their old data again: empty their directories, and add them again.",
         image.cluster_id().unwrap_or_default(),
         image.controller_epoch(),
@@ -83,13 +84,6 @@ fn recover(settings: &settings::Settings, accepts_loss: bool) -> anyhow::Result<
         image.topic_count(),
         image.partition_count(),
         image.brokers().count(),
-        if image.has_recoveries() {
-            "Each partition waits until the brokers have reported its logs, and the most complete replica becomes the leader: \
-             start all brokers."
-        } else {
-            "Replicas that this metadata lists as in sync may be missing newer records. If such a replica becomes the leader, \
-             the others delete those records."
-        },
     );
     if accepts_loss {
         println!("Controller {} is now the only voter. Start it as usual.", config.node_id);

@@ -93,6 +93,8 @@ pub(crate) struct Store {
     is_full: bool,
     clock: Arc<dyn Clock>,
     sync_seconds: Histogram,
+    /// The lock of a store of format version 1, which counts until the first write: a controller of that version knows no other.
+    migrating: Option<<RealDisk as Disk>::Lock>,
     _lock: <RealDisk as Disk>::Lock,
 }
 
@@ -102,7 +104,7 @@ impl Store {
         [semel_raft_store::FILE_NAME, format_v1::DATABASE].iter().any(|name| dir.join(name).is_file())
     }
 
-    /// Makes the directory if it is missing, and migrates it if it is of format version 1.
+    /// Makes the directory if it is missing, and reads it if it is of format version 1. The first write migrates that.
     pub(crate) fn open(
         dir: &Path,
         on_damage: OnDamage,
@@ -113,10 +115,18 @@ impl Store {
         RealDisk.create_dir_durably(dir).map_err(in_directory(dir))?;
         let reserve = Reserve::of(dir);
         let lock = reserve.cover(|| lock(&RealDisk, dir, LOCK))?;
-        let log =
+        let (log, migrating) =
             reserve.cover(|| open_log(&RealDisk, dir, on_damage, || format_v1::read(dir, cache_bytes)))?;
-        let mut store =
-            Self { log, dir: dir.to_owned(), reserve, is_full: false, clock, sync_seconds, _lock: lock };
+        let mut store = Self {
+            log,
+            dir: dir.to_owned(),
+            reserve,
+            is_full: false,
+            clock,
+            sync_seconds,
+            migrating,
+            _lock: lock,
+        };
         store.refill_reserve();
         Ok(store)
     }
@@ -147,13 +157,13 @@ impl Store {
     }
 }
 
-/// The mark is the one step that a migration takes effect by: before it the old store counts, and is untouched.
+/// Also returns the lock of a store of format version 1, which is untouched and counts until [`mark`].
 fn open_log<D: Disk>(
     disk: &D,
     dir: &Path,
     on_damage: OnDamage,
     read_v1: impl FnOnce() -> Result<BTreeMap<Key, Bytes>, StoreError>,
-) -> Result<RaftStore<D>, StoreError> {
+) -> Result<(RaftStore<D>, Option<D::Lock>), StoreError> {
     let names = disk.read_dir(dir).map_err(in_directory(dir))?;
     let has = |name: &str| names.iter().any(|entry| entry.name == name);
     let is_marked = match has(MARK).then(|| disk.read(&dir.join(MARK), 1 << 20)) {
@@ -163,8 +173,7 @@ fn open_log<D: Disk>(
         Some(Err(_)) | None => false,
     };
     let is_v1 = !is_marked && has(format_v1::DATABASE);
-    // Held until the old store is gone: a controller of version 1 knows no other lock.
-    let _old_lock = is_v1.then(|| lock(disk, dir, format_v1::DATABASE)).transpose()?;
+    let old_lock = is_v1.then(|| lock(disk, dir, format_v1::DATABASE)).transpose()?;
     let log = if is_v1 {
         let values = read_v1()?;
         tracing::info!(directory = %dir.display(), values = values.len(), "migrating the store to format version 2");
@@ -185,11 +194,18 @@ fn open_log<D: Disk>(
     } else {
         RaftStore::create(disk.clone(), dir, BTreeMap::<Key, Bytes>::new())?
     };
-    if !is_marked {
-        disk.write_atomic(&dir.join(MARK), MARK_TEXT).map_err(in_directory(dir))?;
+    if is_marked {
+        format_v1::remove(disk, dir).map_err(in_directory(dir))?;
+    } else if !is_v1 {
+        mark(disk, dir).map_err(in_directory(dir))?;
     }
-    format_v1::remove(disk, dir).map_err(in_directory(dir))?;
-    Ok(log)
+    Ok((log, old_lock))
+}
+
+/// The one step that a migration takes effect by.
+fn mark<D: Disk>(disk: &D, dir: &Path) -> io::Result<()> {
+    disk.write_atomic(&dir.join(MARK), MARK_TEXT)?;
+    format_v1::remove(disk, dir)
 }
 
 fn is_damage(error: &semel_raft_store::Error) -> bool {
@@ -243,6 +259,11 @@ impl LogStore for Store {
     }
 
     fn write(&mut self, batch: Batch) -> Result<(), Self::Error> {
+        if self.migrating.is_some() {
+            let failed = |cause| Self::Error::Io { doing: "migrate", path: self.dir.clone(), cause };
+            self.reserve.cover(|| mark(&RealDisk, &self.dir).map_err(failed))?;
+            self.migrating = None;
+        }
         let start = batch.sync.then(|| self.clock.monotonic());
         let is_rewrite = batch.put.iter().any(|(key, _)| *key == Key::Snapshot);
         self.reserve.cover(|| self.log.write(batch))?;
@@ -311,8 +332,15 @@ mod tests {
         // What a crash may leave behind.
         fs::write(dir.path().join("snap.0000000000000FFF"), b"").unwrap();
         fs::write(dir.path().join("snap.0000000000001FFF.generating"), b"half").unwrap();
+        drop(open(dir.path()).unwrap());
+        assert_eq!(
+            sled::open(dir.path()).unwrap().get(b"Mhard").unwrap().unwrap(),
+            b"h",
+            "nothing was written"
+        );
         for _ in 0..2 {
-            let store = open(dir.path()).unwrap();
+            let mut store = open(dir.path()).unwrap();
+            store.write(Batch::default()).unwrap();
             assert_eq!(store.entries(0..u64::MAX, u64::MAX).unwrap(), [(7, Bytes::from_static(b"seven"))]);
             assert_eq!(store.get(Key::HardState).unwrap().as_deref(), Some(&b"h"[..]));
             assert_eq!(store.get(Key::Snapshot).unwrap().unwrap(), vec![9; 1 << 20]);
@@ -350,10 +378,11 @@ mod tests {
             disk.write_atomic(&dir.join("conf"), b"sled's").unwrap();
             disk.write_atomic(&dir.join("db"), b"state").unwrap();
             let migrate = || {
-                open_log(&disk, dir, OnDamage::Refuse, || {
+                let (log, _lock) = open_log(&disk, dir, OnDamage::Refuse, || {
                     assert_eq!(disk.read(&dir.join("conf"), 99).unwrap(), b"sled's");
                     Ok([(Key::HardState, disk.read(&dir.join("db"), 99).unwrap().into())].into())
-                })
+                })?;
+                mark(&disk, dir).map(|()| log).map_err(in_directory(dir))
             };
             disk.halt_after(step);
             let is_done = migrate().is_ok();

@@ -1,7 +1,6 @@
 //! Logs that failed while the process lived: closed as by a crash, opened again, and not led before the controllers
 //! know (the shell's `partitions::heal` and `replication::given_up`).
 
-use semel_store::{ClosedLog, Health};
 use std::{collections::BTreeSet, time::Duration};
 
 use semel_control::{
@@ -11,6 +10,7 @@ use semel_control::{
 use semel_metadata::ClusterImage;
 use semel_model::{LeaderEpoch, TopicPartition};
 use semel_partition::{DueReports, FailedLogs, LogReporter, OfflineReport, acks::WaitError, steps_aside};
+use semel_store::{ClosedLog, Health};
 
 use super::Running;
 use crate::world::World;
@@ -129,7 +129,7 @@ impl Running {
         let listed = image.offline_replicas_of(self.id);
         unavailable
             .extend(listed.filter(|id| self.given_up.reporter.is_unreported(*id, (self.id, epoch), image)));
-        let report = self.given_up.failed.offline_report(self.id, epoch, image, unavailable, |_| false);
+        let report = self.given_up.failed.offline_report(self.id, epoch, image, unavailable);
         if report.is_none() && stalled.is_empty() {
             return;
         }

@@ -171,7 +171,7 @@ impl State {
         if !groups.offsets.contains_key(GROUP) {
             return Vec::new();
         }
-        let (round, mut scratch) = (Round { to, groups, ends, marks: true }, GroupMemory::default());
+        let (round, mut scratch) = (Round { to, groups, ends }, GroupMemory::default());
         let memory = if to == Side::Here { memory } else { &mut scratch };
         let plan =
             self.with_group(to, |group| memory.plan(round, GROUP, self.job.owner.as_ref(), group, false));

@@ -236,7 +236,7 @@ impl<D: Disk> PartitionLog<D> {
         self.keys.seal_to_close(self.log_end_offset())
     }
 
-    /// Has the log seal its files from now on, also after later starts: for a cluster that no earlier release can join any more.
+    /// Has the log seal its files from now on, also after later starts. A log from before there were seals gets its first ones.
     pub fn enable_seals(&mut self) {
         if !std::mem::replace(&mut self.segments.seals.is_enabled, true) {
             self.segments.snapshots.is_sealed = true;

@@ -59,13 +59,7 @@ fn advice(failure: &Failure, global: &Global, topic: Option<&str>) -> Option<Str
         Error::NoSuchPartition { .. } => {
             return Some(format!("see its partitions: semel topic describe {topic}{server}"));
         }
-        Error::Call { .. }
-        | Error::Undelivered(_)
-        | Error::RecordTooLarge { .. }
-        | Error::BufferFull { .. }
-        | Error::Serialize { .. }
-        | Error::Closed
-        | Error::NotFlushed { .. } => {}
+        _ => {}
     }
     if let Some(refusal) = error.refusal() {
         return refusal_advice(refusal, topic, &server);

@@ -1,13 +1,13 @@
 //! `semel cluster rebalance`, `drain` and `unregister`: which brokers hold the cluster's data.
 
-use semel_client::{Cluster, v1::ErrorCode};
+use semel_client::Cluster;
 use semel_metadata::planner::{Move, TooFewBrokers};
 use semel_model::BrokerId;
 use serde_json::json;
 
 use crate::{
     drained,
-    failure::{Failure, none_on},
+    failure::Failure,
     moves::{self, Pace},
     output::{Io, list, many},
 };
@@ -66,8 +66,7 @@ pub(crate) async fn drain(cluster: &Cluster, broker: i32, pace: Pace, io: &mut I
 
 /// Names the deleted topics that would be lost with these brokers: a reassignment cannot move them.
 async fn last_copies(cluster: &Cluster, brokers: &[i32]) -> Result<Option<String>, Failure> {
-    let listed = cluster.admin().list_last_copies(brokers.to_vec()).await;
-    let topics = none_on(ErrorCode::UnsupportedVersion, listed)?.unwrap_or_default();
+    let topics = cluster.admin().list_last_copies(brokers.to_vec()).await?;
     Ok(topics.split_first().map(|(first, others)| {
         let others =
             if others.is_empty() { String::new() } else { format!(", and of {} more", others.len()) };

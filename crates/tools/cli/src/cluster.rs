@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::{
     balance,
     consent::{Confirm, Yes},
-    failure::{Failure, none_on},
+    failure::Failure,
     global::Global,
     health::{self, HealthArgs},
     moves::Pace,
@@ -165,7 +165,7 @@ pub(crate) async fn run(command: ClusterCommand, global: &Global, io: &mut Io) -
     }
 }
 
-/// The cluster as the metadata describes it, and its health check. A broker of an earlier release has none.
+/// The cluster as the metadata describes it, and its health check.
 async fn survey(
     global: &Global,
     io: &mut Io,
@@ -174,8 +174,7 @@ async fn survey(
     let admin = cluster.admin();
     let (described, checked) = tokio::join!(admin.describe_cluster(), health::by_default(global));
     let mut described = described?;
-    let is_earlier_release = |why: &&Failure| matches!(why, Failure::Client(error) if error.code() == Some(v1::ErrorCode::UnsupportedVersion));
-    if let Some(why) = checked.as_ref().err().filter(|why| !is_earlier_release(why)) {
+    if let Err(why) = &checked {
         io.tell_line(&format!("warning: health is not checked, so a state may be worse than shown: {why}"));
     }
     // A follower names a dead leader until its election timeout.
@@ -476,8 +475,8 @@ async fn log_dirs(global: &Global, named: &[i32], verbose: bool, io: &mut Io) ->
     let mut truncated = Vec::new();
     for id in ids {
         let directories = admin.describe_log_dirs(id).await?;
-        let kept = none_on(v1::ErrorCode::UnsupportedVersion, admin.list_truncated_logs(id).await)?;
-        truncated.extend(kept.iter().flatten().map(|path| [id.to_string(), path.clone()]));
+        let kept = admin.list_truncated_logs(id).await?;
+        truncated.extend(kept.iter().map(|path| [id.to_string(), path.clone()]));
         for directory in directories {
             let bytes = directory.replicas.iter().map(|one| one.size_bytes).fold(0, i64::saturating_add);
             let subject = format!("{} {}", HealthSubject::Broker(id), directory.path);
@@ -508,10 +507,8 @@ async fn log_dirs(global: &Global, named: &[i32], verbose: bool, io: &mut Io) ->
             }
             let mut row = directory_json(id, &directory);
             row["causes"] = causes.into();
-            if let Some(kept) = &kept {
-                let is_here = |path: &&String| Path::new(path).parent() == Some(Path::new(&directory.path));
-                row["truncated"] = kept.iter().filter(is_here).cloned().collect();
-            }
+            let is_here = |path: &&String| Path::new(path).parent() == Some(Path::new(&directory.path));
+            row["truncated"] = kept.iter().filter(is_here).cloned().collect();
             rows.push(row);
         }
     }

@@ -263,7 +263,7 @@ async fn change(
     validate_only: bool,
     io: &mut Io,
 ) -> Result<(), Failure> {
-    // A controller of an earlier release would store `30d` as it is. What cannot be read is left to it to refuse.
+    // What cannot be read is left to the controller to refuse.
     for (name, value) in changes.iter_mut().filter_map(|(name, value)| Some((&*name, value.as_mut()?))) {
         if let Some(canonical) = declared(resource, name).and_then(|setting| setting.canonical(value).ok()) {
             *value = canonical;

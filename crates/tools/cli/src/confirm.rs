@@ -49,9 +49,8 @@ pub(crate) async fn clear(command: &Command, global: &Global, io: &mut Io) -> Re
             | Command::Mirror(_)
     );
     if io.flags.dry_run && !has_own_dry_run {
-        if let Command::Topic(TopicCommand::ElectLeaders { topics, unclean: true, .. }) = command
-            && let Some(planned) = election::plan(&global.connect().await?, topics).await?
-        {
+        if let Command::Topic(TopicCommand::ElectLeaders { topics, unclean: true, .. }) = command {
+            let planned = global.connect().await?.admin().describe_recoveries(topics.clone()).await?;
             return election::print_dry_run(&planned, io).map(|()| false);
         }
         let actions = actions(command, global).await?;
@@ -253,7 +252,8 @@ async fn record_losses(
 }
 
 async fn elections(cluster: &Cluster, names: &[String], unclean: bool) -> Result<Vec<String>, Failure> {
-    if unclean && let Some(planned) = election::plan(cluster, names).await? {
+    if unclean {
+        let planned = cluster.admin().describe_recoveries(names.to_vec()).await?;
         return Ok(planned.iter().map(election::action).collect());
     }
     let mut elections = Vec::new();
@@ -261,10 +261,7 @@ async fn elections(cluster: &Cluster, names: &[String], unclean: bool) -> Result
         for one in &topic.partitions {
             let partition = format!("{}-{}", topic.name, one.partition);
             let preferred = one.replicas.first().filter(|id| **id != one.leader && one.isr.contains(id));
-            if unclean && one.leader < 0 {
-                elections
-                    .push(format!("elect any live replica as leader of {partition}, which may lose records"));
-            } else if let Some(id) = preferred.filter(|_| !unclean) {
+            if let Some(id) = preferred {
                 elections.push(format!("elect broker {id} as leader of {partition}"));
             }
         }

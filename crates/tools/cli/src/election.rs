@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use crate::{
     dry_run::end_dry_run,
-    failure::{Failure, none_on},
+    failure::Failure,
     moves,
     output::{Io, Table, many},
     trash,
@@ -32,7 +32,8 @@ pub(crate) async fn elect(
     io: &mut Io,
 ) -> Result<(), Failure> {
     // The election itself reports a topic that does not exist, and does not need the right to describe it.
-    let planned = if unclean { plan(cluster, &names).await.ok().flatten() } else { None }.unwrap_or_default();
+    let planned = if unclean { cluster.admin().describe_recoveries(names.clone()).await.ok() } else { None }
+        .unwrap_or_default();
     let topic = |name| v1::elect_leaders_request::Topic { name, partitions: Vec::new() };
     let results = cluster.admin().elect_leaders(names.into_iter().map(topic).collect(), unclean).await?;
     let recovery_of = |result: &v1::elect_leaders_response::Result| {
@@ -121,7 +122,7 @@ fn elected_log_end(recovery: &PartitionRecovery) -> Option<Offset> {
 
 /// An unclean election may cut off a transaction's marker. The election stands whatever comes of this.
 async fn abort_unmarked(cluster: &Cluster, topic: &str, io: &mut Io) {
-    let Ok(Ok(aborted)) = timeout(ABORT_TIMEOUT, trash::abort_orphans(cluster, topic, false)).await else {
+    let Ok(Ok(aborted)) = timeout(ABORT_TIMEOUT, trash::abort_orphans(cluster, topic)).await else {
         return io.tell(&format!(
             "transactions may hang in {topic}: see `semel txn find-hanging --topic {topic} --open-for 0`\n"
         ));
@@ -132,14 +133,6 @@ async fn abort_unmarked(cluster: &Cluster, topic: &str, io: &mut Io) {
             one.partition, one.producer.producer_id, one.from
         ));
     }
-}
-
-/// What an unclean election of these topics would do; `None` from a broker of an earlier release.
-pub(crate) async fn plan(
-    cluster: &Cluster,
-    names: &[String],
-) -> Result<Option<Vec<PartitionRecovery>>, Failure> {
-    none_on(ErrorCode::UnsupportedVersion, cluster.admin().describe_recoveries(names.to_vec()).await)
 }
 
 /// The output of `--unclean --dry-run`.

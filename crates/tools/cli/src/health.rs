@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use semel_client::{
     Config, Error,
-    v1::{self, ErrorCode, HealthSeverity},
+    v1::{self, HealthSeverity},
 };
 use semel_model::input::escaped;
 use serde_json::{Value, json};
@@ -71,12 +71,6 @@ pub(crate) async fn run(args: HealthArgs, global: &Global, io: &mut Io) -> Resul
         }
         Err(Failure::Client(Error::Unreachable { tried })) => {
             (tried.iter().filter_map(expired).chain(tried.iter().map(unreachable)).collect(), None)
-        }
-        Err(Failure::Client(error)) if error.code() == Some(ErrorCode::UnsupportedVersion) => {
-            return Err(Failure::advised(
-                format!("{error}: this broker does not support health checks"),
-                "point --server at the gRPC port of an upgraded broker, or run: semel cluster status",
-            ));
         }
         Err(failure) => return Err(failure),
     };

@@ -192,7 +192,7 @@ fn percentage(text: &str) -> Result<f64, &'static str> {
     positive(text.trim().trim_end_matches('%'))
 }
 
-/// Byte rates are whole numbers, and all that a broker of an earlier release tells.
+/// Byte rates are whole numbers.
 fn rate(quota: &Quota, name: &str) -> Value {
     match (name, quota.rates.get(name)) {
         (PRODUCER_BYTE_RATE | CONSUMER_BYTE_RATE, Some(bytes)) => json!(bytes),

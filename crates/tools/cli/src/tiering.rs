@@ -14,11 +14,7 @@ pub(crate) async fn describe(
     cluster: &Cluster,
     names: &[String],
 ) -> Result<BTreeMap<String, Vec<PartitionTiering>>, Failure> {
-    let topics = match Box::pin(cluster.admin().tiered_topics_at_leaders(names)).await {
-        // An earlier release with node authentication refuses anonymous calls of services that it does not know.
-        Err(error) if error.is_unauthenticated() => Vec::new(),
-        topics => topics?,
-    };
+    let topics = Box::pin(cluster.admin().tiered_topics_at_leaders(names)).await?;
     Ok(topics.into_iter().map(|topic| (topic.name, topic.partitions)).collect())
 }
 

@@ -545,7 +545,7 @@ async fn delete(cluster: &Cluster, names: &[String], if_exists: bool, io: &mut I
     if io.is_json {
         return io.json(&Value::Array(gone));
     }
-    // Only advice: the topics are deleted whatever this says, and a broker of an earlier build does not know the question.
+    // Only advice: the topics are deleted whatever this says.
     let restorable = cluster.admin().list_deleted_topics().await.unwrap_or_default();
     for topic in names.iter().filter_map(|name| restorable.iter().find(|topic| topic.name == *name)) {
         io.tell(&format!(

@@ -70,8 +70,6 @@ pub(crate) async fn list(cluster: &Cluster, io: &mut Io) -> Result<(), Failure> 
 pub(crate) async fn restore(cluster: &Cluster, args: RestoreArgs, io: &mut Io) -> Result<(), Failure> {
     let topic = one(cluster, &args).await?;
     let RestoreArgs { topic: name, replace, .. } = args;
-    // Then a transaction that this user may not list gets its own outcome, which an abort here could contradict.
-    let keeps_markers = crate::upgrade::level(cluster).await? >= i32::from(semel_metadata::version::RECOVERY);
     let request = v1::RestoreTopicRequest { topic_id: topic.topic_id.clone(), replace };
     cluster.admin().restore_topic(&name, request).await.map_err(|error| match error.code() {
         Some(ErrorCode::TopicAlreadyExists) => name_taken(Failure::chain(&error).to_string()),
@@ -82,7 +80,7 @@ pub(crate) async fn restore(cluster: &Cluster, args: RestoreArgs, io: &mut Io) -
             "note: offsets that were committed for the replaced {name} do not apply to the restored one; set them with `semel group reset-offsets`, and restart producers that wrote to both"
         ));
     }
-    let aborted = abort_orphans(cluster, &name, !keeps_markers).await.map_err(|cause| Failure::Partly {
+    let aborted = abort_orphans(cluster, &name).await.map_err(|cause| Failure::Partly {
         done: format!(
             "topic {name} is restored, but transactions may hang in it: see `semel txn find-hanging --topic {name} --open-for 0`"
         ),
@@ -121,15 +119,11 @@ pub(crate) fn name_taken(what: String) -> Failure {
 }
 
 /// Aborts the transactions whose markers are lost: they would hold readers back, and join their producers' next ones.
-/// `even_unlisted`: also those of producers that no coordinator lists to this user.
-pub(crate) async fn abort_orphans(
-    cluster: &Cluster,
-    topic: &str,
-    even_unlisted: bool,
-) -> Result<Vec<txn::Open>, Failure> {
+/// One that no coordinator lists to this user gets its own outcome, which an abort here could contradict.
+pub(crate) async fn abort_orphans(cluster: &Cluster, topic: &str) -> Result<Vec<txn::Open>, Failure> {
     let mut aborted = Vec::new();
     let hanging = txn::hanging(cluster, Some(topic), i64::MAX).await?;
-    for (one, _) in hanging.into_iter().filter(|(_, id)| even_unlisted || id.is_some()) {
+    for (one, _) in hanging.into_iter().filter(|(_, id)| id.is_some()) {
         let partition = PartitionIndex(one.partition);
         if let Err(error) =
             cluster.abort_hanging(topic, partition, one.producer.producer_id, Offset(one.from)).await
@@ -171,11 +165,7 @@ pub(crate) async fn named(cluster: &Cluster, name: &str, id: Option<&str>) -> Re
     if !topics.is_empty() {
         return Ok(topics);
     }
-    let next = if crate::upgrade::level(cluster).await? < i32::from(semel_metadata::version::TRASH) {
-        "topic deletion is permanent in this cluster until you run `semel cluster upgrade`"
-    } else {
-        "`semel topic deleted` lists restorable topics and their ids; the broker setting semel.topic.restore.window.ms sets how long they are kept"
-    };
+    let next = "`semel topic deleted` lists restorable topics and their ids; the broker setting semel.topic.restore.window.ms sets how long they are kept";
     let which = id.map_or_else(String::new, |id| format!(" with id {id}"));
     Err(Failure::advised(format!("no deleted topic {name}{which} can be restored"), next))
 }

@@ -72,7 +72,7 @@ pub(crate) fn version_of(versions: &[Version], node: Node) -> (String, Value) {
     let release = Some(known.release.as_str()).filter(|release| !release.is_empty());
     let (min, max) = (known.min_metadata_version, known.max_metadata_version);
     (
-        format!("{} (metadata {min}-{max})", release.unwrap_or("unknown")),
+        release.map_or_else(|| "unknown".to_owned(), |release| format!("{release} (metadata {min}-{max})")),
         json!({"release": release, "min_metadata_version": min, "max_metadata_version": max}),
     )
 }

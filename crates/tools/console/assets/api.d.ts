@@ -12,8 +12,7 @@ export interface Get {
   /** The paging applies to `replicas`, which has only topics that the user may describe. */
   "/api/broker/disks": { query: { id: string } & Paging<"name" | "size">; response: { directories: LogDirectory[]; replicas: Page<BrokerReplica> } };
   "/api/broker/settings": { query: { id: string }; response: { settings: Setting[] } };
-  /** Null for a cluster of an earlier release. */
-  "/api/auto-reassign": { query: {}; response: AutoReassign | null };
+  "/api/auto-reassign": { query: {}; response: AutoReassign };
   /** Takes up to 2 s while a node is down. */
   "/api/health": { query: {}; response: Health };
   "/api/shards": { query: {}; response: Shards };
@@ -58,8 +57,7 @@ export interface Get {
   /** `offset` and `limit` page the partitions. Each call adds a point to `lagHistory`, at most one a second. */
   "/api/group": { query: { id: string; offset?: number; limit?: number }; response: Group };
 
-  /** Null for a cluster of an earlier release. */
-  "/api/queues": { query: Paging<never>; response: Page<QueueRow> | null };
+  "/api/queues": { query: Paging<never>; response: Page<QueueRow> };
   "/api/queue": { query: { name: string }; response: Queue };
   /** Up to 50 jobs, the oldest first. `page` is an earlier response's `nextPage`. */
   "/api/queue/jobs": { query: { name: string; state?: JobState; page?: string }; response: { rows: JobRow[]; nextPage: string | null } };

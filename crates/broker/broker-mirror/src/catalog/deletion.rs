@@ -9,7 +9,7 @@ use semel_metadata::{
 use semel_mirror::catalog::{
     deletion::Deletion,
     groups::{CopyMode, Groups, GroupsCopied, Offsets, common_ends},
-    owners::{Owner, marks_copies, siblings, topics_owned_by},
+    owners::{Owner, siblings, topics_owned_by},
     selection::Selection,
     some_of,
 };
@@ -65,9 +65,9 @@ impl Coordinators<'_> {
         let (all, is_wave) = (mirrored_names(&image, name), has_any_topic_moved(&image, mirror));
         let topics = match doomed {
             _ if mirror.phase.is_writable() => return Ok(Vec::new()),
-            Doomed::Topics(topics) if is_wave || marks_copies(&image) => topics,
+            Doomed::Topics(topics) => topics,
             Doomed::Mirror if is_wave => &all,
-            _ => return Ok(Vec::new()),
+            Doomed::Mirror => return Ok(Vec::new()),
         };
         let mut groups = self.readers(name, mirror).await?;
         groups.offsets.retain(|_, offsets| offsets.keys().any(|(topic, _)| topics.contains(topic.as_str())));
@@ -160,7 +160,7 @@ impl Coordinators<'_> {
             return Ok(effects);
         }
         let topics = &mirrored_names(&image, name);
-        if !has_any_topic_moved(&image, mirror) && marks_copies(&image) {
+        if !has_any_topic_moved(&image, mirror) {
             add(
                 "lose how far these groups have read here, as their offsets at the source stay".to_owned(),
                 Deletion { topics, groups, moved: &BTreeSet::new() }.readers(true),

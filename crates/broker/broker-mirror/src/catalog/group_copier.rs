@@ -17,7 +17,7 @@ use semel_mirror::catalog::{
     commits::{Commit, GroupMemory, Plan, Round, Standing},
     groups::{CopyMode, Ends, Group, Groups, GroupsCopied},
     offsets::{Committed, Rule},
-    owners::{Owner, marks_copies},
+    owners::Owner,
     some_of,
 };
 use semel_model::{LeaderEpoch, Offset};
@@ -112,7 +112,7 @@ impl GroupCopier {
             }
             ends.to_mut().retain(|(topic, _), _| !replaced.contains(topic));
         }
-        let round = Round { to: to.side, groups, ends: &ends, marks: marks_copies(&image) };
+        let round = Round { to: to.side, groups, ends: &ends };
         let retention = Duration::from_mins(broker_settings(to.node).size(OFFSETS_RETENTION_MINUTES) as u64);
         let (now, interval) = (to.node.clock.monotonic(), (retention / 4).min(Duration::from_hours(1)));
         let (mut outcomes, mut commits, mut carried) = (BTreeMap::new(), Vec::new(), Vec::new());

@@ -3,10 +3,7 @@
 use std::time::Duration;
 
 use semel_broker_ops::RequestContext;
-use semel_metadata::{
-    ClusterImage,
-    config::group::{SEMEL_MIRROR_OWNER, SEMEL_MIRROR_POSITIONS},
-};
+use semel_metadata::{ClusterImage, group_notes::GroupNote};
 use semel_mirror::catalog::{
     groups::{Groups, Offsets},
     kept,
@@ -86,16 +83,16 @@ impl Coordinators<'_> {
         let (image, source) = (self.node.image(), self.source_id());
         let changed =
             owners.iter().filter(|(id, owner)| Owner::of(&image, source, id).as_ref() != Some(owner));
-        let values = changed.map(|(id, owner)| (*id, owner.setting(&image, source, id)));
-        self.store(SEMEL_MIRROR_OWNER.name(), values.collect()).await
+        let values = changed.map(|(id, owner)| (*id, owner.note(&image, source, id)));
+        self.store(values.collect()).await
     }
 
     /// Stores the groups' offsets on `topics`, before those are deleted.
     pub(super) async fn keep(self, groups: &Groups, topics: &[&str]) -> Result<(), String> {
         let image = self.node.image();
         let here = groups.offsets.iter().filter(|(id, _)| !groups.share_groups.contains(*id));
-        let values = here.map(|(id, offsets)| (id.as_str(), kept::setting(&image, id, topics, offsets)));
-        self.store(SEMEL_MIRROR_POSITIONS.name(), values.collect()).await
+        let values = here.map(|(id, offsets)| (id.as_str(), kept::note(&image, id, topics, offsets)));
+        self.store(values.collect()).await
     }
 
     /// Forgets the positions that were [kept](Self::keep) for a mirror's topics, once the group runs at the source, or has its offsets here again.
@@ -128,26 +125,30 @@ impl Coordinators<'_> {
                     .map(|kept| kept.topic)
                     .filter(|topic| own.contains(topic) && missing.keys().all(|(one, _)| one != topic)),
             );
-            values
-                .extend((!done.is_empty()).then(|| (id, kept::setting(&image, id, &done, &Offsets::new()))));
+            values.extend((!done.is_empty()).then(|| (id, kept::note(&image, id, &done, &Offsets::new()))));
         }
-        self.store(SEMEL_MIRROR_POSITIONS.name(), values).await
+        self.store(values).await
     }
 
     pub(crate) fn is_here(self, image: &ClusterImage, id: &str) -> bool {
         matches!(Owner::of(image, self.source_id(), id), Some(Owner::Here(_)))
     }
 
-    /// Gives each group its value of a setting. An empty one removes it.
-    async fn store(self, setting: &str, values: Vec<(&str, String)>) -> Result<(), String> {
+    /// Gives each group its note.
+    async fn store(self, values: Vec<(&str, GroupNote)>) -> Result<(), String> {
         // A group's id can be empty, and the name of a resource cannot.
         let resources =
-            Vec::from_iter(values.into_iter().filter(|(id, _)| !id.is_empty()).map(|(id, value)| {
+            Vec::from_iter(values.into_iter().filter(|(id, _)| !id.is_empty()).map(|(id, note)| {
+                let value = note.to_string();
                 let operation = if value.is_empty() { Operation::Delete } else { Operation::Set };
                 Resource {
                     r#type: ResourceType::Group.into(),
                     name: id.to_owned(),
-                    changes: vec![Change { name: setting.to_owned(), value, operation: operation.into() }],
+                    changes: vec![Change {
+                        name: note.setting().to_owned(),
+                        value,
+                        operation: operation.into(),
+                    }],
                     ..Default::default()
                 }
             }));
@@ -161,7 +162,10 @@ impl Coordinators<'_> {
             if let Some((resource, Err(failure))) =
                 some.iter().zip(results).find(|(_, result)| result.is_err())
             {
-                return Err(format!("cannot set {setting} for group {}: {failure}", resource.name));
+                return Err(format!(
+                    "cannot set {} for group {}: {failure}",
+                    resource.changes[0].name, resource.name
+                ));
             }
         }
         Ok(())

@@ -8,12 +8,13 @@ use semel_broker_replicas::Failure;
 use semel_metadata::{
     acl::{Operation as Right, Resource as Guarded},
     config::{
-        dead_letters::{Owner, topic_of},
+        dead_letters::topic_of,
         group::{
             ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE as COPY, ERRORS_DEADLETTERQUEUE_TOPIC_NAME as TOPIC,
             SEMEL_DEADLETTERQUEUE_OWNER as OWNER,
         },
     },
+    group_notes::{DeadLetterOwner, GroupNote},
 };
 use semel_node::access::Rights;
 use semel_proto::{
@@ -53,10 +54,11 @@ impl Admin {
         }
         // Only the request itself can tell that no topic is left: this broker's metadata may be behind.
         let (operation, value) = if rights.is_limited() && named != Some("") {
-            (
-                Operation::Set,
-                Owner { user: &context.principal, host: context.host.map(|host| host.ip()) }.to_string(),
-            )
+            let owner = DeadLetterOwner {
+                user: context.principal.to_string(),
+                host: context.host.map(|host| host.ip()),
+            };
+            (Operation::Set, GroupNote::DeadLetterOwner(Some(owner)).to_string())
         } else {
             (Operation::Delete, String::new())
         };

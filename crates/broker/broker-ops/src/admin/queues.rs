@@ -11,7 +11,6 @@ use semel_metadata::{
     config::topic::{MIN_INSYNC_REPLICAS, SEMEL_QUEUE_POLICY},
     min_isr,
     queue::{self, FIXED_SETTINGS, QueuePolicy},
-    version,
 };
 use semel_node::controller_client::Repeat;
 use semel_proto::{
@@ -61,13 +60,6 @@ impl Admin {
                 rights.require_unless(Operation::Create, Operation::Create, Resource::topic(name))?;
             } else {
                 rights.require(Operation::AlterConfigs, Resource::group(name))?;
-            }
-            if image.metadata_version() < version::QUEUES {
-                let why = format!(
-                    "queues need metadata.version {}: finish the cluster's upgrade first",
-                    version::QUEUES
-                );
-                return Err(Failure::new(ErrorCode::UnsupportedVersion, why));
             }
             let fixed = FIXED_SETTINGS.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
             let settings = fixed.chain([(SEMEL_QUEUE_POLICY.name().to_owned(), policy.to_string())]);
@@ -164,8 +156,8 @@ impl Admin {
 }
 
 /// Refuses a client's topic that would be taken for a queue's state.
-pub(super) fn check_new_topic(image: &ClusterImage, topic: &v1::NewTopic) -> Result<(), Failure> {
-    if is_reserved(image, &topic.name) {
+pub(super) fn check_new_topic(topic: &v1::NewTopic) -> Result<(), Failure> {
+    if topic.name.starts_with(queue::PREFIX) {
         let why = format!(
             "names that begin with {} are for the state of queues: use semel queue create",
             queue::PREFIX
@@ -173,11 +165,6 @@ pub(super) fn check_new_topic(image: &ClusterImage, topic: &v1::NewTopic) -> Res
         return Err(Failure::new(ErrorCode::InvalidTopicException, why));
     }
     topic.configs.iter().try_for_each(|(name, value)| check_not_policy(name, value))
-}
-
-/// Whether only a queue may get a topic of this name.
-pub(super) fn is_reserved(image: &ClusterImage, topic: &str) -> bool {
-    topic.starts_with(queue::PREFIX) && image.metadata_version() >= version::QUEUES
 }
 
 /// Refuses a client's change of what a queue relies on.

@@ -92,7 +92,7 @@ impl Admin {
         missing
             .into_iter()
             .filter_map(|name| TopicName::new(name).ok())
-            .filter(|name| !name.is_internal() && !queues::is_reserved(&image, name.as_str()))
+            .filter(|name| !name.is_internal() && !name.as_str().starts_with(semel_metadata::queue::PREFIX))
             .collect()
     }
 
@@ -122,7 +122,7 @@ impl Admin {
                         format!("{KAFKA_METADATA_TOPIC} is the name of Kafka's metadata log: choose another");
                     return Err(Failure::new(ErrorCode::InvalidRequest, why));
                 }
-                queues::check_new_topic(&image, topic)?;
+                queues::check_new_topic(topic)?;
                 topic.configs.iter().try_for_each(|(name, value)| self.require_registry_for(name, value))?;
                 if !is_real || image.topic_by_name(&topic.name).is_some() {
                     return Ok(());

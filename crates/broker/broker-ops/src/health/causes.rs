@@ -29,7 +29,7 @@ use semel_proto::{
         probe_broker_response::{Directory, Faults, WaitingLetters},
     },
     jobs_v1,
-    v1::{self, ControllerState, ErrorCode},
+    v1::{self, ControllerState},
 };
 use semel_rsm::shard::route::Owner;
 
@@ -268,10 +268,8 @@ impl Diagnosis<'_> {
 
     fn broker(&mut self, broker: &Broker) {
         let (subject, probed) = (HealthSubject::Broker(broker.id), self.facts.brokers.get(&broker.id));
-        let is_earlier_release = |error: &v1::Error| error.error_code() == ErrorCode::UnsupportedVersion;
-        let error = probed.and_then(|probed| probed.as_ref().err());
-        let unreachable = error
-            .filter(|error| !is_earlier_release(error))
+        let unreachable = probed
+            .and_then(|probed| probed.as_ref().err())
             .map(|error| format!("unreachable at {}: {}", broker.grpc_address, error.message));
         if broker.fenced {
             let detail = unreachable.map(|why| format!("; {why}")).unwrap_or_default();
@@ -290,10 +288,6 @@ impl Diagnosis<'_> {
             }
             let message = format!("{why}; it is not fenced, so the partitions that it leads have not moved");
             self.add(kind::BROKER_UNREACHABLE, subject, message, led);
-        } else if error.is_some() {
-            let message =
-                "it runs an earlier release, which does not report its disks, ISRs and transactions";
-            self.add(kind::BROKER_UNCHECKED, subject, message.to_owned(), None);
         }
         let Some(Ok(report)) = probed else { return };
         if !report.metadata_error.is_empty() {
@@ -466,9 +460,7 @@ impl Diagnosis<'_> {
                 processes.get(address).and_then(|one| one.as_ref().err()),
                 probed.and_then(|one| one.as_ref().err()),
             ];
-            if let Some(error) =
-                errors.into_iter().flatten().find(|error| error.error_code() != ErrorCode::UnsupportedVersion)
-            {
+            if let Some(error) = errors.into_iter().flatten().next() {
                 let message =
                     format!("unreachable: {}; the {name}s of its shards are not served", error.message);
                 self.add_if_any(kind::COORDINATOR_UNREACHABLE, subject, &message, shards_of(Some(address)));

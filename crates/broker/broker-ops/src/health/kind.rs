@@ -40,8 +40,6 @@ kinds! {
         "repair the network between the two nodes, or restart the one that hangs; the isolation then ends by itself";
     LINK_BROKEN = "link_broken", Critical,
         "repair the network between the two nodes; or start another coordinator of that kind, or another broker, that can take over";
-    BROKER_UNCHECKED = "broker_unchecked", Warning,
-        "finish the upgrade; until then see semel cluster log-dirs";
     METADATA_REFUSED = "metadata_refused", Critical,
         "stop the controllers, and recover them from the newest copy of the metadata as in docs/how-to/recovery.md; if the broker cannot read the metadata, upgrade it";
     METADATA_STALE = "metadata_stale", Critical,
@@ -147,11 +145,8 @@ mod tests {
             let start = format!("| `{}` | {severity} |", kind.name);
             let row = manual.lines().find(|line| line.starts_with(&start)).expect(&start);
             let alert = row.trim_end_matches('|').rsplit('|').next().unwrap().trim().trim_matches('`');
-            if *kind != BROKER_UNCHECKED {
-                let rule =
-                    rules.split("- alert: ").find(|rule| rule.lines().next() == Some(alert)).expect(row);
-                assert!(!rule.contains("semel_health_causes") || rule.contains(kind.name), "{row}");
-            }
+            let rule = rules.split("- alert: ").find(|rule| rule.lines().next() == Some(alert)).expect(row);
+            assert!(!rule.contains("semel_health_causes") || rule.contains(kind.name), "{row}");
         }
     }
 }

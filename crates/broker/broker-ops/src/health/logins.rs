@@ -7,7 +7,7 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 const CONFIGURED: &str = "semel-logins-configured";
 const OPEN_LISTENER: &str = "semel-open-listener";
 
-/// The logins of one broker. An earlier release reports the default.
+/// The logins of one broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListenerLogins {
     /// Whether a Kafka listener or gRPC asks for a login.

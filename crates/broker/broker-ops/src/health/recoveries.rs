@@ -19,8 +19,7 @@ pub fn describe_recoveries(image: &ClusterImage, topic: &Topic) -> Vec<Partition
     let described = topic.iter().filter_map(|(id, state)| {
         let outcome = match state.leader {
             Some(leader) => contested(image, id, leader)?,
-            None if image.has_recoveries() => leaderless(image, id)?,
-            None => without_reports(image, id, state),
+            None => leaderless(image, id)?,
         };
         Some(PartitionRecovery {
             topic: topic.name.to_string(),
@@ -75,17 +74,6 @@ fn leaderless(image: &ClusterImage, id: TopicPartition) -> Option<PartitionRecov
         uncertainty: uncertainty.to_owned(),
         ..Default::default()
     })
-}
-
-/// Below the `metadata.version` of recoveries, the first replica that is online is elected.
-fn without_reports(image: &ClusterImage, id: TopicPartition, state: &Partition) -> PartitionRecovery {
-    let candidate = state.replicas.iter().find(|broker| image.is_online(id, **broker));
-    PartitionRecovery {
-        state: if candidate.is_some() { NEEDS_OPERATOR } else { OFFLINE }.to_owned(),
-        candidate: candidate.map(|broker| broker.get()),
-        uncertainty: "brokers report their logs only with metadata.version 30 or later".to_owned(),
-        ..Default::default()
-    }
 }
 
 fn replica(image: &ClusterImage, id: TopicPartition, state: &Partition, broker: BrokerId) -> ReplicaRecovery {

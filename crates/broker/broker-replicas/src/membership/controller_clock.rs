@@ -14,20 +14,20 @@ pub(crate) struct ControllerClock(Mutex<Readings>);
 
 #[derive(Default)]
 struct Readings {
-    /// The last one, with its arrival. A controller of an earlier release reports no time.
-    last: Option<(Option<Timestamp>, Instant)>,
+    /// The last one, with its arrival.
+    last: Option<(Timestamp, Instant)>,
     has_warned: bool,
 }
 
 impl ControllerClock {
-    pub(crate) fn record(&self, time: Option<Timestamp>, now: Instant) {
+    pub(crate) fn record(&self, time: Timestamp, now: Instant) {
         self.0.lock().last = Some((time, now));
     }
 
     /// The broker's `own` time, or the controller's if that is much earlier. `None` before the first heartbeat.
     pub(crate) fn confirm(&self, own: Timestamp, now: Instant) -> Option<Timestamp> {
         let mut readings = self.0.lock();
-        let (Some(time), at) = readings.last? else { return Some(own) };
+        let (time, at) = readings.last?;
         let time = time.plus(Millis(i64::try_from(now.duration_since(at).as_millis()).unwrap_or(0)));
         let is_ahead = own.since(time) > TOLERANCE;
         if !std::mem::replace(&mut readings.has_warned, is_ahead) && is_ahead {
@@ -51,9 +51,7 @@ mod tests {
         let (clock, start) = (ControllerClock::default(), Instant::now());
         let confirm = |own| clock.confirm(Timestamp(own), start + Duration::from_secs(5)).map(Timestamp::get);
         assert_eq!(confirm(7), None);
-        clock.record(Some(Timestamp(1_000)), start);
+        clock.record(Timestamp(1_000), start);
         assert_eq!([7, 66_000, 66_001].map(confirm), [7, 66_000, 6_000].map(Some));
-        clock.record(None, start);
-        assert_eq!(confirm(66_001), Some(66_001));
     }
 }

@@ -127,7 +127,7 @@ impl Life for HeartbeatStream<'_> {
             return;
         }
         self.membership.last_heartbeat.record(answer.fenced);
-        self.membership.metadata.clock.record(answer.time_ms.map(Timestamp), Instant::now());
+        self.membership.metadata.clock.record(Timestamp(answer.time_ms()), Instant::now());
         self.prover.answered(MetadataIndex(answer.committed_index));
         if answer.fenced != self.fenced {
             info!(fenced = answer.fenced, "the controller changed this broker's state");

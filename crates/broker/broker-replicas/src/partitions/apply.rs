@@ -6,7 +6,7 @@ use std::{
 };
 
 use semel_log::{Known, PartitionName};
-use semel_metadata::{Change, ClusterImage, changes_between, config::broker::SEMEL_JOURNAL_BYTES, version};
+use semel_metadata::{Change, ClusterImage, changes_between, config::broker::SEMEL_JOURNAL_BYTES};
 use semel_model::{TopicId, TopicPartition};
 use semel_partition::{
     TruncationRules,
@@ -32,13 +32,10 @@ impl Partitions {
         self.registration.saw_metadata(after.index());
         let has_leapt = semel_metadata::history::has_leapt(before.index(), after.index());
         self.is_crossing_recovery.store(has_leapt, Ordering::Relaxed);
-        let reaches = |level| before.metadata_version() < level && after.metadata_version() >= level;
-        if reaches(version::JOURNAL) {
+        let is_first_image = before.index() == semel_model::MetadataIndex::ZERO;
+        if is_first_image {
             self.enable_journals();
-        }
-        if reaches(version::RECOVERY) {
             self.directories.iter().for_each(|directory| directory.dir.enable_manifest());
-            self.all().iter().for_each(|partition| _ = partition.tend(|_, log| log.enable_seals()));
         }
         let mut to_reconfigure = BTreeSet::new();
         let recovery_phase = |image: &ClusterImage| {
@@ -46,10 +43,7 @@ impl Partitions {
             let restore = history.restore().map(|restore| restore.index);
             (restore, history.awaits_inventory(self.me), semel_metadata::retention::awaits_settings(image))
         };
-        // A node's file may have turned keys on before the cluster could keep them, and retention is remembered from here on.
-        let is_new_phase = reaches(version::IDEMPOTENCY_KEYS)
-            || reaches(version::RECOVERY)
-            || recovery_phase(before) != recovery_phase(after);
+        let is_new_phase = is_first_image || recovery_phase(before) != recovery_phase(after);
         if is_new_phase {
             to_reconfigure.extend(self.all().iter().map(|partition| partition.id.topic));
         }
@@ -106,10 +100,6 @@ impl Partitions {
             if let Step::TakeRole(id) = step {
                 self.take_role(id, after);
             }
-        }
-        if reaches(version::RECOVERY) && self.is_up_to_date.load(Ordering::Relaxed) {
-            self.all().iter().for_each(|partition| self.follow_recovery(partition, after));
-            self.directories.iter().for_each(|directory| directory.checkpoint_soon());
         }
         // Once, and not before the image is one that knows this life of the broker: a controller that lags behind
         // does not know the newest topics, and their logs are not strays.

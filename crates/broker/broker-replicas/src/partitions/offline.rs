@@ -1,14 +1,14 @@
 //! Replicas whose log or directory has failed: taken offline, and opened again when that is possible.
 
-use semel_store::{ClosedLog, Health};
 use std::{sync::Arc, time::Duration};
 
 use semel_metadata::{
     ClusterImage,
     config::broker::{SEMEL_DISK_STALL_TIMEOUT_MS, SEMEL_UNCLEAN_RECOVERY_TIMEOUT_MS},
 };
-use semel_model::{BrokerEpoch, Offset, TopicPartition};
+use semel_model::{BrokerEpoch, TopicPartition};
 use semel_partition::{DueReports, OfflineReport, steps_aside};
+use semel_store::{ClosedLog, Health};
 
 use super::{FoundLog, Partitions, hosted::Hosted};
 use crate::{
@@ -142,11 +142,7 @@ impl Partitions {
         let reporter = self.given_up.reports.reporter.lock();
         let listed = image.offline_replicas_of(self.me);
         unavailable.extend(listed.filter(|id| reporter.is_unreported(*id, (self.me, broker_epoch), image)));
-        let is_empty = |id| {
-            reporter.is_incomplete(id)
-                || hosted.get(id).is_some_and(|one| one.watermarks().log_end_offset == Offset::ZERO)
-        };
-        self.given_up.failed.lock().offline_report(self.me, broker_epoch, image, unavailable, is_empty)
+        self.given_up.failed.lock().offline_report(self.me, broker_epoch, image, unavailable)
     }
 }
 

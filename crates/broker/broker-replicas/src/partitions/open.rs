@@ -25,8 +25,8 @@ impl Partitions {
     pub(super) fn settings(&self, image: &ClusterImage, topic: &Topic) -> Arc<TopicSettings> {
         let mut settings = TopicSettings::new(&self.resolve(image, topic));
         settings.partitions = topic.partitions.len();
-        // A default reaches also the coordinators' topics, and from a file a cluster whose upgrade is not finished.
-        if topic.name.is_internal() || image.metadata_version() < semel_metadata::version::IDEMPOTENCY_KEYS {
+        // A default reaches also the coordinators' topics.
+        if topic.name.is_internal() {
             settings.idempotency_window = None;
         }
         // A copy deletes what its source has deleted, and no more.
@@ -261,9 +261,7 @@ impl Partitions {
             self.given_up.look();
         }
         let (metrics, clock) = (self.metrics.clone(), self.clock.clone());
-        if image.metadata_version() >= semel_metadata::version::RECOVERY {
-            store.log.enable_seals();
-        }
+        store.log.enable_seals();
         store.follow_tier(id, image);
         let mut partition = Partition::new(id, topic.clone(), directory, settings, metrics, clock, store);
         partition.reports = self.given_up.reports.clone();
@@ -275,8 +273,7 @@ impl Partitions {
     fn may_have_lost(&self, id: TopicPartition, image: &ClusterImage) -> bool {
         let is_new = |directory: &Arc<Directory>| !directory.dir.had_manifest();
         !self.is_up_to_date.load(Ordering::Relaxed)
-            && (image.is_offline(id, self.me)
-                || image.has_recoveries() && self.directories.iter().any(is_new))
+            && (image.is_offline(id, self.me) || self.directories.iter().any(is_new))
     }
 
     pub(super) fn partition_config(&self, settings: &TopicSettings) -> semel_partition::Config {

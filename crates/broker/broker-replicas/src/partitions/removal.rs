@@ -61,8 +61,7 @@ impl Partitions {
             image.partition(id).is_some() && !precedes_restore && self.is_placement_certain(id, image);
         // A controller that ran on a backup may have purged a topic that was restored and written to since.
         let is_deleted = image.was_deleted(id.topic) && self.is_placement_certain(id, image);
-        if is_elsewhere && is_uncompared && image.has_recoveries() && may_have_given_up(id, last_epoch, image)
-        {
+        if is_elsewhere && is_uncompared && may_have_given_up(id, last_epoch, image) {
             tell_of_given_up(name, &reserve.cover(|| dir.keep_partition(name, id.topic, self.clock.now()))?);
             return Ok(());
         }
@@ -181,7 +180,7 @@ impl Partitions {
             let is_elsewhere = state.is_some_and(|state| !state.replicas.contains(&self.me));
             let has_left = self.has_left(id, image);
             // It has left while this broker was down, like a log that was not in the trash.
-            if let Some(topic) = image.topic(id.topic).filter(|_| has_left && image.has_recoveries()) {
+            if let Some(topic) = image.topic(id.topic).filter(|_| has_left) {
                 let name = PartitionName { topic: topic.name.clone(), partition: id.partition };
                 if directory.dir.take_partition_back(&name, id.topic)? {
                     self.retire_unused(directory, &name, Some(id.topic), None, image);
@@ -259,7 +258,7 @@ impl Partitions {
     ) {
         let (dir, id) =
             (&directory.dir, topic.map(|topic| TopicPartition { topic, partition: name.partition }));
-        let Some(id) = id.filter(|id| image.has_recoveries() && self.has_left(*id, image)) else {
+        let Some(id) = id.filter(|id| self.has_left(*id, image)) else {
             let path = dir.path().join(name.to_string());
             return tracing::warn!(partition = %name, path = %path.display(), "log is not in use, leaving it unchanged");
         };

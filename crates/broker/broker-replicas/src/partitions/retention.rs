@@ -80,7 +80,7 @@ impl Partitions {
         image: &ClusterImage,
         topics: impl Iterator<Item = &'a Topic>,
     ) {
-        if !image.has_recoveries() || image.history().awaits_inventory(self.me) {
+        if image.history().awaits_inventory(self.me) {
             return;
         }
         let mut has_new = false;
@@ -133,7 +133,7 @@ impl Partitions {
 
     pub(super) fn store_retentions(&self, directory: &Directory) {
         let image = self.metadata.image();
-        if image.has_recoveries() && self.is_up_to_date.load(Ordering::Relaxed) {
+        if self.is_up_to_date.load(Ordering::Relaxed) {
             self.store_remembered(directory, &image);
         }
     }

@@ -13,7 +13,7 @@ use semel_proto::{
     },
     v1::{Error, ErrorCode},
 };
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 
 use super::{ANSWER_WITHIN, ControllerClient};
 
@@ -85,9 +85,7 @@ impl ControllerClient {
                 return Ok(Lineage::Continued);
             }
             let mut client = HistoryServiceClient::new(self.channel(address)?);
-            // A controller of an earlier release has no such service, and keeps no history.
-            let answer = self.once(address, client.check_history(request)).await?;
-            let lineage = answer.map_or(Lineage::Continued, |answer| answer.lineage());
+            let lineage = self.once(address, client.check_history(request)).await?.lineage();
             if lineage != Lineage::Continued {
                 self.forget(address);
             }
@@ -114,15 +112,13 @@ impl ControllerClient {
         self.once(&address, client.report_checkpoints(request)).await.map(drop)
     }
 
-    /// `None` if the controller does not know the call.
     async fn once<T>(
         &self,
         address: &str,
         call: impl Future<Output = Result<Response<T>, Status>>,
-    ) -> Result<Option<T>, Error> {
+    ) -> Result<T, Error> {
         match tokio::time::timeout(ANSWER_WITHIN, call).await {
-            Ok(Ok(response)) => Ok(Some(response.into_inner())),
-            Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(None),
+            Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => {
                 self.learn(address, &status);
                 Err(Error::from_status(&status))

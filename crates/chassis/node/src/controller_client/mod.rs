@@ -1,4 +1,3 @@
-//! Internal to Semel.
 //! A node's life with the controllers: finding the one that leads, following the metadata, giving signs of life.
 //!
 //! What a message means is decided by [`semel_metadata::Session`] and by the controller; this only carries.

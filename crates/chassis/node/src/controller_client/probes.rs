@@ -19,7 +19,6 @@ use tokio::{
     sync::watch,
     time::{Instant, sleep_until, timeout},
 };
-use tonic::Code;
 
 use super::{ControllerClient, Repeat};
 use crate::transport::grpc::{Channel, ChannelPool};
@@ -76,11 +75,8 @@ pub fn probe_peers(
 
 /// The scheduling delay of the node behind `channel`, if it responds.
 pub(super) async fn ping(channel: Option<Channel>, within: Duration) -> Option<Duration> {
-    match timeout(within, PingServiceClient::new(channel?).ping(PingRequest {})).await.ok()? {
-        Ok(response) => Some(Duration::from_millis(response.get_ref().scheduling_delay_ms.into())),
-        // An earlier release may be overloaded, for all that this node knows.
-        Err(status) => (status.code() == Code::Unimplemented).then_some(within),
-    }
+    let response = timeout(within, PingServiceClient::new(channel?).ping(PingRequest {})).await.ok()?.ok()?;
+    Some(Duration::from_millis(response.get_ref().scheduling_delay_ms.into()))
 }
 
 async fn report(controllers: &ControllerClient, me: Peer, unreachable: Vec<Peer>, within: Duration) {

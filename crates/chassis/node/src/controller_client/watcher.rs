@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use semel_metadata::{ClusterImage, Session, SessionError};
+use semel_metadata::{ClusterImage, Message, Session, SessionError, version::OutdatedCluster};
 use semel_model::{Backoff, MetadataIndex};
 use semel_proto::{
     internal::v1::{WatchMetadataRequest, WatchMetadataResponse},
     metadata::watch_message,
     v1::{Error, ErrorCode},
 };
-use tonic::Streaming;
+use tonic::{Response, Streaming};
 use tracing::{debug, warn};
 
-use super::{ANSWER_WITHIN, ControllerClient, RECONNECT_PAUSE, client::client};
+use super::{ANSWER_WITHIN, Client, ControllerClient, RECONNECT_PAUSE, client::client};
 
 /// How long the metadata stream may be silent before somebody is asked whether there is news; and, if there is, how
 /// long it may still take. It grows while nothing arrives: a large image on a slow link takes longer.
@@ -45,11 +45,14 @@ impl MetadataWatcher {
 
     /// The next image; waits for it as long as it takes, and looks for another controller where one fails.
     ///
-    /// Each change is in one image first. Dropping the future loses nothing.
+    /// Each change is in one image first. Dropping the future loses nothing. Ends the process if the cluster is outdated.
     pub async fn next(&mut self) -> ClusterImage {
         loop {
             match self.receive().await {
-                Ok(()) => return self.session.image().clone(),
+                Ok(()) => match self.session.image().check_not_outdated() {
+                    Ok(()) => return self.session.image().clone(),
+                    Err(outdated) => semel_runtime::critical::exit("metadata", &outdated.to_string()),
+                },
                 Err(error) if is_refusal(&error) => {
                     warn!(%error, "a controller refused to authenticate this process as a node")
                 }
@@ -158,6 +161,30 @@ impl MetadataWatcher {
                 self.controllers.forget(&address);
                 Err(ended(&format!("{address} did not begin a stream within {ANSWER_WITHIN:?}")))
             }
+        }
+    }
+}
+
+impl ControllerClient {
+    /// Waits until a controller answers, for a node that must not register in an outdated cluster. Any other obstacle is left for the
+    /// registration to name.
+    pub async fn check_not_outdated(&self) -> Result<(), OutdatedCluster> {
+        let first_message = |mut client: Client| async move {
+            let mut messages =
+                client.watch_metadata(WatchMetadataRequest { after_index: 0 }).await?.into_inner();
+            messages.message().await.map(Response::new)
+        };
+        loop {
+            match self.ask(SILENCE.max, first_message).await {
+                Ok(message) => match message.map(watch_message) {
+                    Some(Ok(Message::Image(image))) => return image.check_not_outdated(),
+                    Some(Err(_)) => return Ok(()),
+                    Some(Ok(Message::Delta(_))) | None => {}
+                },
+                Err(error) if is_refusal(&error) => return Ok(()),
+                Err(error) => debug!(%error, "no controller has sent the metadata yet"),
+            }
+            tokio::time::sleep(RECONNECT_PAUSE).await;
         }
     }
 }

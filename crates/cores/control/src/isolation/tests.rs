@@ -62,7 +62,7 @@ impl Bench {
             for mark in self.isolation.changes(&self.image, self.now, &|peer| !self.unheard.contains(&peer)) {
                 self.isolations +=
                     usize::from(matches!(&mark, Mark::Link(_, Some(fault)) if fault.is_isolated));
-                self.image.apply(MetadataIndex(2), &mark.record());
+                self.image.apply(MetadataIndex(2), &semel_metadata::Record::Mark(mark.clone()));
             }
             self.now += Duration::from_secs(1);
         }

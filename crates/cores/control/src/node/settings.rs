@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use semel_metadata::{
-    ClusterImage, Configs, NodeId, NodeVersion,
+    Configs,
     config::{FileOwner, broker},
-    min_isr, version,
 };
 use semel_model::{ControllerId, MetadataIndex};
 use semel_rsm::Phase;
@@ -51,7 +50,6 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         self.record_file(moment, &file)?;
         let image = self.driver.latest_state().image();
         if let Request::Heartbeat(beat) = request
-            && min_isr::counts_files(image)
             && file.is_change(image)
         {
             beat.metadata_index = MetadataIndex::ZERO;
@@ -96,10 +94,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
 
     fn record_file(&mut self, moment: &Moment, file: &RecordFile) -> Result<(), NodeError> {
         let image = self.driver.latest_state().image();
-        if self.driver.phase() != Phase::Active
-            || !file.is_change(image)
-            || !all_controllers_keep_files(image)
-        {
+        if self.driver.phase() != Phase::Active || !file.is_change(image) {
             return Ok(());
         }
         for name in image
@@ -115,10 +110,4 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         }
         self.decide(moment, Request::RecordFile(file.clone()), Token::Own)
     }
-}
-
-/// A controller that does not know the record would leave it out of what it serves to nodes, and out of its snapshots.
-fn all_controllers_keep_files(image: &ClusterImage) -> bool {
-    let tells_version = |id| image.version_of(NodeId::Controller(id)) != NodeVersion::untold();
-    image.metadata_version() > version::FIRST || image.controllers().all(|known| tells_version(known.id))
 }

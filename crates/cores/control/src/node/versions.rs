@@ -1,10 +1,13 @@
 //! What a controller hears of other nodes' builds, on its way into the metadata.
 
-use semel_metadata::{Configs, NodeId, NodeVersion};
+use semel_metadata::{
+    Configs, NodeId, NodeVersion,
+    version::{OLDEST, OutdatedCluster},
+};
 use semel_model::ControllerId;
 use semel_rsm::{Ended, Phase};
 
-use super::{Codec, Moment, Node, NodeError, Token};
+use super::{Codec, Moment, Node, NodeError, Token, delta_of};
 use crate::{
     log_store::LogStore,
     machine::Request,
@@ -41,10 +44,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
             self.hold(Token::Caller(token), Ended::Answered(Err(error)));
             return Ok(());
         }
-        // An earlier build sends no settings, whatever its file says.
-        if version != NodeVersion::untold() {
-            self.record_senders_file(moment, &mut request, file)?;
-        }
+        self.record_senders_file(moment, &mut request, file)?;
         self.request(moment, request, token)?;
         if is_member { self.note_version(moment, node, version) } else { Ok(()) }
     }
@@ -57,6 +57,29 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         {
             self.builds.insert(id, version);
         }
+    }
+
+    /// The stored metadata, if it is below [`OLDEST`]. A leader would raise it, so the shell first makes sure that no node of an
+    /// earlier release is running. Changes nothing.
+    pub fn outdated_log(&self) -> Result<Option<OutdatedCluster>, NodeError> {
+        let (log, mut image) = (self.raw.store(), self.image().clone());
+        if image.metadata_version() < OLDEST {
+            for entry in log.read_entries(self.applied + 1, log.last() + 1, u64::MAX)? {
+                image.apply_delta(&delta_of(&self.codec, &entry)?);
+                if image.metadata_version() >= OLDEST {
+                    break;
+                }
+            }
+        }
+        Ok(image.check_not_outdated().err())
+    }
+
+    /// Errors: the metadata is outdated, and a controller of an earlier release has started since this one did. A follower bears
+    /// with the previous release, as it may only be replaying old entries.
+    pub(super) fn check_peers_releases(&self) -> Result<(), OutdatedCluster> {
+        let leads = self.driver.phase() == Phase::Active;
+        let is_too_old = |build: &NodeVersion| build.is_earlier() && (leads || *build.levels.end() < OLDEST);
+        if self.builds.values().any(is_too_old) { self.image().check_not_outdated() } else { Ok(()) }
     }
 
     /// Of those that answer: what another one said may be from before it was replaced.

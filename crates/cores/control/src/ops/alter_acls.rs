@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 
 use semel_metadata::{
-    ClusterImage, Record,
+    Record,
     acl::{Acl, Filter},
-    version,
 };
 use semel_model::MetadataIndex;
 use semel_rsm::{Ctx, Outcome};
@@ -42,20 +41,8 @@ pub struct AlteredAcls {
     pub index: MetadataIndex,
 }
 
-/// Errors: [`Error::InvalidRequest`] while a node may run a build that would not understand `what`.
-pub(crate) fn require_level(image: &ClusterImage, what: &str) -> Result<(), Error> {
-    match image.metadata_version() {
-        version::ACLS.. => Ok(()),
-        level => Err(Error::InvalidRequest(format!(
-            "{what} need metadata.version {}, and the cluster is at {level}: finish its upgrade first",
-            version::ACLS
-        ))),
-    }
-}
-
 impl Control {
     pub(crate) fn alter_acls(&self, ctx: &Ctx, request: &AlterAcls) -> Result<Outcome<Self>, Error> {
-        require_level(&self.image, "ACLs")?;
         request
             .create
             .iter()

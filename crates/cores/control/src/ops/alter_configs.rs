@@ -10,15 +10,11 @@ use semel_metadata::{
         broker_def, broker_setting, client_metrics, dead_letters,
         group::ERRORS_DEADLETTERQUEUE_TOPIC_NAME,
         group_setting, quota, split_list,
-        topic::{
-            CLEANUP_POLICY, SEMEL_HTTP_HEADERS, SEMEL_HTTP_IDEMPOTENCY_KEY, SEMEL_IDEMPOTENCY_KEYS,
-            SEMEL_QUEUE_POLICY, enables_schema_validation,
-        },
+        topic::CLEANUP_POLICY,
         topic_def,
         validate::{canonical_broker, canonical_group, canonical_topic},
         validate_topic_together, validation_turned_off,
     },
-    version,
 };
 use semel_model::{BrokerId, MetadataIndex, TopicName};
 use semel_rsm::{Ctx, Outcome};
@@ -125,7 +121,7 @@ pub(crate) fn alter(
         ConfigResource::Topic(name) => changes.image().topic_configs(name.as_str()).clone(),
         ConfigResource::Broker(id) => changes.image().broker_configs(*id).clone(),
         ConfigResource::Cluster => changes.image().cluster_configs().clone(),
-        ConfigResource::Group(id) => changes.image().group_configs(id).clone(),
+        ConfigResource::Group(id) => changes.image().group_configs_with_notes(id),
         ConfigResource::User(name) => changes.image().user_configs(name).clone(),
         ConfigResource::Quota(entity) => changes.image().quota(entity).clone(),
         ConfigResource::AddressQuota(address) => changes.image().address_quota(*address).clone(),
@@ -144,7 +140,7 @@ pub(crate) fn alter(
         match value(&resource, name, operation, now.get(name.as_str()))? {
             Some(value) => {
                 let value = canonical(&resource, name, value)?;
-                require_level_for(changes.image(), name, &value)?;
+                check_supported(changes.image(), name, &value)?;
                 next.insert(name.as_str().into(), value.into());
             }
             None => drop(next.remove(name.as_str())),
@@ -203,29 +199,9 @@ fn check_new_subscription(image: &ClusterImage) -> Result<(), Error> {
     Ok(())
 }
 
-/// Errors: [`Error::InvalidConfig`] for a setting that a node of an earlier build, or without an object store, would not act on.
-pub(crate) fn require_level_for(image: &ClusterImage, name: &str, value: &str) -> Result<(), Error> {
-    let level = image.metadata_version();
+/// Errors: [`Error::InvalidConfig`] for a setting that needs an object store or a feature that the cluster lacks.
+pub(crate) fn check_supported(image: &ClusterImage, name: &str, value: &str) -> Result<(), Error> {
     let enables_backups = name == SEMEL_BACKUP_INTERVAL_MS.name() && value != "0";
-    let needed = if name == SEMEL_IDEMPOTENCY_KEYS.name() && value == "true" {
-        version::IDEMPOTENCY_KEYS
-    } else if enables_schema_validation(name, value) {
-        version::SCHEMA_VALIDATION
-    } else if enables_backups {
-        version::OBJECT_STORAGE
-    } else if [SEMEL_HTTP_HEADERS.name(), SEMEL_HTTP_IDEMPOTENCY_KEY.name(), SEMEL_QUEUE_POLICY.name()]
-        .contains(&name)
-        && !value.is_empty()
-    {
-        version::QUEUES
-    } else {
-        version::FIRST
-    };
-    if level < needed {
-        return Err(Error::InvalidConfig(format!(
-            "{name} needs metadata.version {needed}, and the cluster is at {level}: finish its upgrade first"
-        )));
-    }
     let url = SEMEL_OBJECT_STORE_URL.name();
     let has_store = |id| {
         image.file(FileOwner::Broker(id)).and_then(|file| file.get(url)).is_some_and(|url| !url.is_empty())
@@ -241,7 +217,7 @@ pub(crate) fn require_level_for(image: &ClusterImage, name: &str, value: &str) -
         && !dead_letters::are_enabled(image)
     {
         return Err(Error::InvalidConfig(format!(
-            "{name} needs share.version {level}: finish the cluster's upgrade, then run semel cluster features --set share.version={level}",
+            "{name} needs share.version {level}: run semel cluster features --set share.version={level}",
             level = dead_letters::SHARE_LEVEL
         )));
     }
@@ -272,7 +248,6 @@ fn find(changes: &Changes<'_>, resource: &ResourceRef) -> Result<ConfigResource,
         ResourceRef::ClientMetrics(name) => Ok(ConfigResource::ClientMetrics(name.as_str().into())),
         ResourceRef::User(name) => Ok(ConfigResource::User(name.as_str().into())),
         ResourceRef::Quota(text) if let Some(address) = quota::Address::parse(text) => {
-            super::alter_acls::require_level(changes.image(), "IP address quotas")?;
             Ok(ConfigResource::AddressQuota(address))
         }
         ResourceRef::Quota(text) => quota::Entity::parse(text).map(ConfigResource::Quota).ok_or_else(|| {
@@ -320,7 +295,15 @@ fn canonical(resource: &ConfigResource, name: &str, value: String) -> Result<Str
             }
             value
         }
-        ConfigResource::Group(_) => canonical_group(name, &value, None)?,
+        ConfigResource::Group(_) => {
+            let value = canonical_group(name, &value, None)?;
+            if semel_metadata::group_notes::GroupNote::parse(name, &value)
+                .is_some_and(|note| note.to_string() != value)
+            {
+                return Err(Error::InvalidConfig(format!("{name} is malformed; brokers set it themselves")));
+            }
+            value
+        }
         ConfigResource::AddressQuota(_) => quota::Address::validate(name, &value).map(|()| value)?,
         ConfigResource::Quota(_) => quota::validate(name, &value).map(|()| value)?,
         ConfigResource::ClientMetrics(_) => {

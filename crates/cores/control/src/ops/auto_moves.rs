@@ -4,7 +4,7 @@
 //! state that it was planned for, and is an ordinary reassignment from then on.
 
 use semel_metadata::{
-    ClusterImage,
+    ClusterImage, Record,
     marks::{AutoMove, Mark},
 };
 use semel_model::{BrokerId, PartitionEpoch, TopicPartition};
@@ -37,14 +37,14 @@ impl Control {
     pub fn change_auto_moves(&self, ctx: &Ctx, request: &ChangeAutoMoves) -> Result<Outcome<Self>, Error> {
         let mut changes = Changes::on(self, ctx);
         if let Some(paused) = request.paused.filter(|paused| *paused != self.image.are_auto_moves_paused()) {
-            changes.push(Mark::Paused(paused).record());
+            changes.push(Record::Mark(Mark::Paused(paused)));
         }
         for &(broker, is_drained) in &request.drained {
             if is_drained && self.image.broker(broker).is_none() {
                 return Err(Error::BrokerIdNotRegistered(format!("there is no broker {broker}")));
             }
             if changes.image().is_drained(broker) != is_drained {
-                changes.push(Mark::Drained(broker, is_drained).record());
+                changes.push(Record::Mark(Mark::Drained(broker, is_drained)));
             }
         }
         for (partition, moved) in self.image.auto_moves() {
@@ -75,7 +75,7 @@ fn begin(changes: &mut Changes<'_>, partition: TopicPartition, epoch: PartitionE
         tracing::info!(partition = name(image, partition), goal = moved.goal.name(), %from, %to, "automatic reassignment begins");
         settle_one(changes, partition, Draft::of(moving));
         if !is_operators {
-            changes.push(Mark::Move(partition, Some(moved)).record());
+            changes.push(Record::Mark(Mark::Move(partition, Some(moved))));
         }
     }
 }

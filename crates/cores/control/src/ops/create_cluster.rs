@@ -12,7 +12,8 @@ use crate::{
     random::Random,
 };
 
-/// Asked by a new leader of itself: gives the cluster its id and its features, unless it has them.
+/// Asked by a new leader of itself: gives the cluster its id and its features, unless it has them, and raises an
+/// outdated `metadata.version`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreateCluster {
     /// The id the operator chose; `None` draws one.
@@ -22,6 +23,11 @@ pub struct CreateCluster {
 /// Whether a cluster has its first records. One from before there were features lacks those.
 pub(crate) fn is_created(image: &ClusterImage) -> bool {
     image.cluster_id().is_some() && image.feature(METADATA_VERSION) > 0
+}
+
+/// The record that brings an older cluster to the oldest level of this build.
+pub(crate) fn raise_to_oldest() -> Record {
+    Record::FeatureLevel { name: METADATA_VERSION.into(), level: version::OLDEST }
 }
 
 impl Control {
@@ -39,11 +45,12 @@ impl Control {
         }
         if !is_created(changes.image()) {
             for feature in FEATURES {
-                // One that is older than features may still have nodes that are.
-                let is_old = feature.name == METADATA_VERSION && self.image.cluster_id().is_some();
-                let level = if is_old { version::FIRST } else { *feature.levels.end() };
-                changes.push(Record::FeatureLevel { name: feature.name.into(), level });
+                changes
+                    .push(Record::FeatureLevel { name: feature.name.into(), level: *feature.levels.end() });
             }
+        }
+        if changes.image().check_not_outdated().is_err() {
+            changes.push(raise_to_oldest());
         }
         changes.finish(false, Reply::Done)
     }

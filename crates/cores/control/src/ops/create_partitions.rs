@@ -127,9 +127,7 @@ pub(crate) fn widen(
 
 /// Idempotency keys that were stored before `partition` came are where their hashes put them among fewer partitions.
 pub(crate) fn note_added(changes: &mut Changes<'_>, partition: TopicPartition) {
-    if changes.image().has_recoveries() {
-        let mut recovery = changes.image().recovery(partition).cloned().unwrap_or_default();
-        recovery.added_at = Some(changes.now());
-        changes.push(Record::PartitionRecovery { partition, recovery });
-    }
+    let mut recovery = changes.image().recovery(partition).cloned().unwrap_or_default();
+    recovery.added_at = Some(changes.now());
+    changes.push(Record::PartitionRecovery { partition, recovery });
 }

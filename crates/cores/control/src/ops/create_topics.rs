@@ -15,8 +15,10 @@ use crate::{
     election::{Draft, is_eligible, settle_one},
     error::Error,
     machine::{Changes, Control, Reply},
-    ops::file_settings::setting,
-    ops::{alter_configs::CONFIG_VALUE_LENGTH_MAX, budget::Budget, coordinators::settle_all, repeated},
+    ops::{
+        alter_configs::CONFIG_VALUE_LENGTH_MAX, budget::Budget, coordinators::settle_all,
+        file_settings::setting, repeated,
+    },
     placement::place,
     random::Random,
 };
@@ -116,7 +118,7 @@ impl Control {
         super::inventory::check_not_awaited(&self.image, &name)?;
         let configs = canonical_configs(&topic.configs)?;
         for (name, value) in &configs {
-            super::alter_configs::require_level_for(&self.image, name, value)?;
+            super::alter_configs::check_supported(&self.image, name, value)?;
         }
         let given =
             configs.iter().map(|(key, value)| (Arc::<str>::from(*key), Arc::<str>::from(value.as_str())));

@@ -123,7 +123,7 @@ fn elect(changes: &mut Changes<'_>, id: TopicPartition, election: Election) -> R
         Some(next) if !needs(&next, election) => Ok(()),
         _ if election == Election::Unclean => {
             let image = changes.image();
-            let awaited = assess(image, id).filter(|_| image.has_recoveries()).map(|one| one.awaited);
+            let awaited = assess(image, id).map(|one| one.awaited);
             let is_online = |broker: &BrokerId| image.is_online(id, *broker);
             Err(Error::EligibleLeadersNotAvailable(match awaited.into_iter().flatten().find(is_online) {
                 Some(broker) => format!("broker {broker} has not reported its log of {id} yet; try again"),

@@ -94,11 +94,7 @@ impl Control {
 fn has_nothing_to_move(image: &ClusterImage, broker: BrokerId) -> bool {
     let others =
         |among: &[BrokerId]| among.iter().any(|other| *other != broker && is_eligible(image, *other));
-    let must_move = |partition: &Partition| {
-        let is_in_sync = partition.isr.contains(&broker);
-        let leads = partition.leader == Some(broker);
-        // An eligible leader replica is elected by its report, which it makes once nobody leads.
-        (is_in_sync && others(&partition.isr)) || (leads && !image.has_recoveries() && others(&partition.elr))
-    };
+    // An eligible leader replica is elected by its report, which it makes once nobody leads.
+    let must_move = |partition: &Partition| partition.isr.contains(&broker) && others(&partition.isr);
     !image.replicas_of(broker).any(|(_, partition)| must_move(partition))
 }

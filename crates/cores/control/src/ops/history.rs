@@ -3,7 +3,6 @@
 use semel_metadata::{
     ClusterImage, Record,
     history::{Checkpoints, Leadership, Lineage, Restore, Seen, lineage},
-    version,
 };
 use semel_model::{BrokerEpoch, BrokerId, MetadataIndex};
 use semel_rsm::{Ctx, Outcome};
@@ -26,7 +25,7 @@ pub struct BeginLeadership {
 
 /// Whether the metadata has yet to record the leadership of its controller epoch.
 pub(crate) fn is_unrecorded(image: &ClusterImage) -> bool {
-    image.metadata_version() >= version::RECOVERY
+    image.cluster_id().is_some()
         && image.history().last_leadership().is_none_or(|last| last.epoch != image.controller_epoch())
 }
 

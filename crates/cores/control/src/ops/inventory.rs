@@ -63,10 +63,10 @@ impl Control {
         };
         if let Some(mut restore) = self.image.history().restore().filter(is_awaited).cloned() {
             let mut budget = self.partition_budget();
-            for (kind, id) in request.coordinator_topics.iter().filter(|_| self.image.has_recoveries()) {
+            for (kind, id) in &request.coordinator_topics {
                 create_again(&mut changes, *kind, *id)?;
             }
-            for id in request.logs.iter().filter(|_| self.image.has_recoveries()) {
+            for id in &request.logs {
                 let Some(topic) = changes.image().topic_or_trashed(id.topic) else { continue };
                 let has_leases = CoordinatorKind::of_topic(topic.name.as_str()).is_some();
                 let missing = topic.partition_count()..id.partition.0.saturating_add(1);
@@ -91,13 +91,7 @@ impl Control {
                     set_again(&mut changes, *topic, name, value);
                 }
             }
-            if self.image.has_recoveries() {
-                request
-                    .elections
-                    .missing_in(changes.image())
-                    .into_iter()
-                    .for_each(|record| changes.push(record));
-            }
+            request.elections.missing_in(changes.image()).into_iter().for_each(|record| changes.push(record));
             restore.inventoried.insert(broker);
             changes.push(Record::Restore(restore));
             settle_restored(&mut changes);
@@ -161,7 +155,7 @@ fn create_again(changes: &mut Changes<'_>, kind: CoordinatorKind, id: TopicId) -
 
 /// Errors: [`Error::PolicyViolation`] for a coordinators' topic while a broker may yet report logs of it.
 pub(crate) fn check_not_awaited(image: &ClusterImage, name: &TopicName) -> Result<(), Error> {
-    if CoordinatorKind::of_topic(name.as_str()).is_none() || !image.has_recoveries() {
+    if CoordinatorKind::of_topic(name.as_str()).is_none() {
         return Ok(());
     }
     match first_awaited(image, image.alive_brokers().map(|broker| broker.id)) {

@@ -141,13 +141,7 @@ impl Control {
 /// ([`GiveUpReplicas`](crate::ops::give_up_replicas::GiveUpReplicas)), and takes none of them for complete.
 fn hold_back(changes: &mut Changes<'_>, broker: BrokerId) {
     let image = changes.image().clone();
-    let is_last = |partition: &Partition| {
-        if image.has_recoveries() {
-            partition.isr.contains(&broker) || partition.elr.contains(&broker)
-        } else {
-            partition.isr[..] == [broker] && partition.replicas.len() > 1
-        }
-    };
+    let is_last = |partition: &Partition| partition.isr.contains(&broker) || partition.elr.contains(&broker);
     for (id, _) in image.replicas_of(broker).filter(|(_, partition)| is_last(partition)) {
         changes.push(Record::ReplicaOffline { partition: id, broker, offline: true });
     }

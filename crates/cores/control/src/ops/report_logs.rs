@@ -39,11 +39,9 @@ impl Control {
         let mut changes = Changes::on(self, ctx);
         let current = |changes: &Changes<'_>, id, leader_epoch| {
             let image = changes.image();
-            let state = image.partition(id).filter(|state| {
-                image.has_recoveries()
-                    && state.leader_epoch == leader_epoch
-                    && state.replicas.contains(&broker)
-            })?;
+            let state = image
+                .partition(id)
+                .filter(|state| state.leader_epoch == leader_epoch && state.replicas.contains(&broker))?;
             Some((state.clone(), image.recovery(id).cloned().unwrap_or_default()))
         };
         for (id, is_damaged) in request.damage {

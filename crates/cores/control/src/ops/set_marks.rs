@@ -1,6 +1,7 @@
 //! The leader changes marks by itself, and moves partitions and shards away from the nodes that it isolates.
 
 use semel_metadata::{
+    Record,
     marks::Mark,
     probes::{Peer, Serving},
 };
@@ -17,7 +18,7 @@ impl Control {
     #[must_use]
     pub fn set_marks(&self, ctx: &Ctx, marks: &[Mark]) -> Outcome<Self> {
         let mut changes = Changes::on(self, ctx);
-        marks.iter().for_each(|mark| changes.push(mark.record()));
+        marks.iter().for_each(|mark| changes.push(Record::Mark(mark.clone())));
         for mark in marks {
             if let Mark::Unreachable(broker, _) = mark {
                 reelect_replicas_of(&mut changes, *broker);

@@ -4,7 +4,6 @@ use semel_metadata::{
     ClusterImage, ConfigResource, Configs, Record,
     config::{Effective, StaticConfigs, broker, resolve_broker, resolve_topic, topic::*},
     tier::{ChangeTiers, TierChange, TierPointer, is_on},
-    version,
 };
 use semel_model::{BrokerId, LeaderEpoch, MetadataIndex, TopicId, TopicName, TopicPartition};
 use semel_rsm::{Ctx, Outcome};
@@ -76,7 +75,7 @@ fn decide(
         }
         TierChange::Forget | TierChange::DeleteBefore(_) | TierChange::Move { .. } => return None,
     };
-    (image.metadata_version() >= version::OBJECT_STORAGE).then_some(Record::Tier(id, next))
+    Some(Record::Tier(id, next))
 }
 
 /// Applies `semel.remote.storage.default` to a new topic.
@@ -116,11 +115,8 @@ fn file_of(image: &ClusterImage, id: BrokerId) -> StaticConfigs {
 
 /// Why a topic cannot begin to be tiered.
 fn obstacle(image: &ClusterImage, topic: &TopicName) -> Option<String> {
-    let (level, needed) = (image.metadata_version(), version::OBJECT_STORAGE);
     let is_mirrored = |id| image.mirror_of(id).is_some() || image.read_only_phase(id).is_some();
-    let why = if level < needed {
-        format!("it needs metadata.version {needed}, and the cluster is at {level}: finish its upgrade first")
-    } else if topic.is_internal() {
+    let why = if topic.is_internal() {
         "internal topics cannot be tiered".to_owned()
     } else if image.topic_by_name(topic.as_str()).is_some_and(|topic| is_mirrored(topic.id)) {
         "the topic belongs to a mirror: finish the cutover and delete the mirror first".to_owned()

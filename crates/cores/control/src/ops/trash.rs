@@ -4,7 +4,7 @@
 
 use std::cmp::Reverse;
 
-use semel_metadata::{Partition, Record, Topic, version};
+use semel_metadata::{Partition, Record, Topic};
 use semel_model::{BrokerId, MetadataIndex, Millis, PartitionIndex, Timestamp, TopicId, TopicPartition};
 use semel_rsm::{Ctx, Outcome};
 
@@ -45,10 +45,10 @@ pub struct LeftTrash {
     pub index: MetadataIndex,
 }
 
-/// Deletes a topic; it can be restored for `window`, if every node knows how.
+/// Deletes a topic; it can be restored for `window`.
 pub(crate) fn delete(changes: &mut Changes<'_>, id: TopicId, now: Timestamp, window: Millis) {
     let image = changes.image().clone();
-    if window.0 <= 0 || image.metadata_version() < version::TRASH {
+    if window.0 <= 0 {
         return changes.push(Record::TopicRemoved { id });
     }
     changes.push(Record::TopicTrashed {
@@ -121,12 +121,10 @@ impl Control {
                 partition.isr = [first].into();
                 partition.elr = partition.elr.iter().copied().filter(|id| *id != first).collect();
             }
-            if self.image.has_recoveries() {
-                let of = TopicPartition { topic: request.id, partition: PartitionIndex(index) };
-                let mut recovery = self.image.recovery(of).cloned().unwrap_or_default();
-                recovery.deleted_in = Some(partition.leader_epoch);
-                held_back.push(Record::PartitionRecovery { partition: of, recovery });
-            }
+            let of = TopicPartition { topic: request.id, partition: PartitionIndex(index) };
+            let mut recovery = self.image.recovery(of).cloned().unwrap_or_default();
+            recovery.deleted_in = Some(partition.leader_epoch);
+            held_back.push(Record::PartitionRecovery { partition: of, recovery });
             // Whatever was under way in the earlier leadership must not count in the next.
             partition.leader = None;
             partition.leader_epoch = partition.leader_epoch.next();

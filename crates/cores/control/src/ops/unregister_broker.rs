@@ -47,7 +47,7 @@ impl Control {
             changes.push(Record::UnregisterBroker { broker: id, epoch: known.epoch });
         }
         if self.image.is_drained(id) {
-            changes.push(Mark::Drained(id, false).record());
+            changes.push(Record::Mark(Mark::Drained(id, false)));
         }
         if let Some(mut restore) = restore.cloned() {
             restore.unregistered.insert(id);

@@ -4,10 +4,7 @@ use std::collections::BTreeSet;
 
 use semel_metadata::{
     Record,
-    config::dead_letters::{METADATA_LEVEL, SHARE_LEVEL},
-    feature::{
-        ELIGIBLE_LEADER_REPLICAS, KRAFT_LEVEL, KRAFT_VERSION, METADATA_VERSION, SHARE_VERSION, feature,
-    },
+    feature::{ELIGIBLE_LEADER_REPLICAS, KRAFT_LEVEL, KRAFT_VERSION, METADATA_VERSION, feature},
 };
 use semel_model::MetadataIndex;
 use semel_rsm::{Ctx, Outcome};
@@ -114,11 +111,6 @@ impl Control {
         };
         if name == METADATA_VERSION {
             check_level(&self.image, level)?;
-        }
-        if name == SHARE_VERSION && level >= SHARE_LEVEL && self.image.metadata_version() < METADATA_LEVEL {
-            return refuse(format!(
-                "{name} {level} needs {METADATA_VERSION} {METADATA_LEVEL}: raise that first"
-            ));
         }
         let now = self.image.feature(name);
         if level < now && !update.allow_downgrade {

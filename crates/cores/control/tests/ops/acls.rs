@@ -4,7 +4,6 @@ use semel_control::{Reply, Request, ops::alter_acls::AlterAcls};
 use semel_metadata::{
     acl::{Acl, Filter},
     testing::allow_read,
-    version,
 };
 
 use super::bench::{Bench, say};
@@ -48,12 +47,4 @@ fn a_principals_rules_are_replaced_in_one_step_and_those_that_stay_never_leave()
     let kept = [reads("User:bob", "a"), reads("User:alice", "b"), reads("User:alice", "c")];
     assert_eq!(Vec::from_iter(bench.image().acls().iter()), kept);
     assert_eq!(alter(&mut bench, change), Ok((Vec::new(), Vec::new())));
-}
-
-#[test]
-fn none_is_written_before_the_cluster_is_at_their_level() {
-    let mut bench = Bench::with_brokers(1);
-    bench.force_metadata_version(version::ACLS - 1);
-    let refusal = alter(&mut bench, replacing("User:alice", &["a"])).unwrap_err();
-    assert!(refusal.contains("finish its upgrade") && bench.image().acls().is_empty(), "{refusal}");
 }

@@ -19,7 +19,6 @@ use semel_control::{
 use semel_metadata::{
     ClusterImage, Partition, Record,
     recovery::{LogReport, ReplicaLog},
-    version,
 };
 use semel_model::{
     BrokerEpoch, BrokerId, ControllerEpoch, MetadataIndex, PartitionIndex, Timestamp, TopicPartition,
@@ -54,13 +53,6 @@ impl Bench {
         for id in 1..=count {
             bench.start(id);
         }
-        bench
-    }
-
-    /// As [`with_brokers`](Self::with_brokers), in a cluster that has not been upgraded to elections by reports.
-    pub(crate) fn without_reports(count: i32) -> Self {
-        let mut bench = Self::with_brokers(count);
-        bench.force_metadata_version(version::RECOVERY - 1);
         bench
     }
 

@@ -44,7 +44,7 @@ fn elect(bench: &mut Bench, names: &[&str], unclean: bool) -> String {
 
 /// Brokers with a log directory each, and a topic on three of them that needs two in sync.
 fn with_minimum(count: i32) -> Bench {
-    let mut bench = Bench::without_reports(0);
+    let mut bench = Bench::with_brokers(0);
     for id in 1..=count {
         let mut registration = Bench::registration(id, u8::try_from(id).unwrap());
         registration.broker.directories = [DirectoryId([0xd0 + u8::try_from(id).unwrap(); 16])].into();
@@ -88,7 +88,7 @@ fn the_preferred_replica_leads_when_asked_for() {
 
 #[test]
 fn an_unclean_election_is_only_for_what_nobody_leads() {
-    let mut bench = Bench::without_reports(3);
+    let mut bench = Bench::with_brokers(3);
     bench.topic_on("t", &[1, 2]);
     bench.fence(2);
     let mut told = vec![elect(&mut bench, &["t"], true)];
@@ -201,7 +201,6 @@ fn a_minimum_in_files_counts_if_every_replica_has_it() {
     };
     const NONE_ELIGIBLE: &str = "1 0 [1] of [1, 2, 3]";
     assert_eq!(with_files(Bench::with_brokers(3), &[1, 2]).whole_state("t"), NONE_ELIGIBLE);
-    assert_eq!(with_files(Bench::without_reports(3), &[1, 2, 3]).whole_state("t"), NONE_ELIGIBLE);
     // Broker 4 can never lead it.
     let mut bench = with_files(Bench::with_brokers(4), &[1, 2, 3]);
     assert_eq!(bench.whole_state("t"), "1 0 [1] elr [2] of [1, 2, 3]");
@@ -250,7 +249,7 @@ fn what_a_crash_may_have_lost_counts_by_durability() {
 
 #[test]
 fn the_last_in_sync_is_kept_whatever_it_lost() {
-    let mut bench = Bench::without_reports(2);
+    let mut bench = Bench::with_brokers(2);
     bench.topic_on("t", &[1, 2]);
     bench.set("t", "semel.durability", "os");
     bench.fence(2);

@@ -159,12 +159,6 @@ fn a_creation_can_be_repeated_and_moves_the_producer_ids() {
     assert!(bench.ask(request("unknown", None, Retry)).is_err());
     assert_eq!(bench.index, index);
     assert!(bench.image().next_producer_id().0 >= 1 << 48);
-    assert!(
-        change(&mut Bench::without_reports(1), creation())
-            .unwrap_err()
-            .to_string()
-            .contains("metadata.version")
-    );
 }
 
 #[test]

@@ -14,6 +14,7 @@ mod tiers;
 mod trash;
 mod versions;
 
+use bench::{Bench, assigned, assignment, check, named, say};
 use expect_test::expect;
 use semel_control::{
     Config, Error, Reply, Request,
@@ -28,8 +29,6 @@ use semel_control::{
 };
 use semel_metadata::DirectoryId;
 use semel_model::{BrokerEpoch, BrokerId, LeaderEpoch, MetadataIndex, PartitionEpoch, TopicId};
-
-use bench::{Bench, assigned, assignment, check, named, say};
 
 #[test]
 fn a_broker_registers_catches_up_and_is_unfenced() {
@@ -75,7 +74,7 @@ fn a_restarted_broker_shows_its_directories_and_need_not_wait() {
             directories.iter().map(|directory| DirectoryId([*directory; 16])).collect();
         Request::RegisterBroker(registration)
     };
-    let mut bench = Bench::without_reports(0);
+    let mut bench = Bench::with_brokers(0);
     bench.ask(with(1, 1, &[11, 12])).unwrap();
     bench.heartbeat(1, |_| {}).unwrap();
     bench.topic_on("t", &[1]);
@@ -149,7 +148,7 @@ fn there_are_no_more_replicas_than_brokers() {
 
 #[test]
 fn leaders_move_and_the_last_in_sync_is_kept() {
-    let mut bench = Bench::without_reports(3);
+    let mut bench = Bench::with_brokers(3);
     bench.topic_on("t", &[1, 2, 3]);
     let mut told = vec![bench.state("t")];
     for step in [-1, -2, -3, 1, 2, 3] {
@@ -175,7 +174,7 @@ fn leaders_move_and_the_last_in_sync_is_kept() {
 
 #[test]
 fn a_topic_may_choose_an_unclean_leader() {
-    let mut bench = Bench::without_reports(2);
+    let mut bench = Bench::with_brokers(2);
     bench.topic_on("t", &[1, 2]);
     bench.fence(2);
     bench.fence(1);

@@ -124,9 +124,9 @@ fn at(id: BrokerId) -> usize {
 }
 
 impl Model {
-    fn new(has_reports: bool) -> Self {
+    fn new() -> Self {
         let mut model = Self {
-            bench: if has_reports { Bench::new() } else { Bench::without_reports(0) },
+            bench: Bench::new(),
             disks: Default::default(),
             committed: Vec::new(),
             written: Vec::new(),
@@ -388,7 +388,7 @@ impl Model {
 
 #[test]
 fn an_unclean_leader_answers_only_for_what_it_had_synced() {
-    let (one, two, mut model) = (BrokerId(1), BrokerId(2), Model::new(false));
+    let (one, two, mut model) = (BrokerId(1), BrokerId(2), Model::new());
     for action in [
         Action::SetMinimum(1),
         Action::Start(one, End::InOrder),
@@ -410,8 +410,8 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 1500, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_leader_has_every_committed_record(has_reports: bool, actions in prop::collection::vec(action(), 1..100)) {
-        let mut model = Model::new(has_reports);
+    fn a_leader_has_every_committed_record(actions in prop::collection::vec(action(), 1..100)) {
+        let mut model = Model::new();
         for action in actions {
             model.act(action);
             model.settle();

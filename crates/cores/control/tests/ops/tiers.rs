@@ -172,7 +172,6 @@ fn settings_that_conflict_with_tiering_are_refused() {
         let result = create(bench, name, &format!("{ENABLE}=true {settings}"));
         assert!(result.contains(expected), "{settings}: {result}");
     };
-    check(&mut Bench::without_reports(1), "u", "", "metadata.version");
     let (mut bench, _) = tiered();
     for (settings, expected) in [
         ("cleanup.policy=compact,delete", "cannot have both"),

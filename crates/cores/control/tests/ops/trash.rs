@@ -24,7 +24,7 @@ pub(crate) fn restore(bench: &mut Bench, id: TopicId) -> Result<(), Error> {
 
 #[test]
 fn a_topic_comes_back_under_a_new_leadership_until_its_time_is_over() {
-    let mut bench = Bench::without_reports(2);
+    let mut bench = Bench::with_brokers(2);
     bench.topic_on("t", &[1, 2]);
     bench.set("t", "retention.ms", "5");
     let id = delete(&mut bench, "t");
@@ -52,7 +52,7 @@ fn a_replica_that_lost_its_disk_meanwhile_does_not_lead() {
         bench.ask(Request::RegisterBroker(registration)).unwrap();
         bench.heartbeat(id, |_| {}).unwrap();
     };
-    let mut bench = Bench::without_reports(0);
+    let mut bench = Bench::with_brokers(0);
     start(&mut bench, 1, 11);
     start(&mut bench, 2, 12);
     bench.topic_on("both", &[1, 2]);

@@ -1,7 +1,5 @@
 //! The settings of share groups' dead-letter topics (KIP-1191).
 
-use std::{fmt, net::IpAddr};
-
 use semel_model::TopicName;
 
 use super::{
@@ -10,17 +8,15 @@ use super::{
     group,
     topic::{CLEANUP_POLICY, ERRORS_DEADLETTERQUEUE_GROUP_ENABLE},
 };
-use crate::{ClusterImage, acl::USER, feature::SHARE_VERSION, version};
+use crate::{ClusterImage, feature::SHARE_VERSION};
 
 /// The level of `share.version` that brings dead letters, as in Kafka.
 pub const SHARE_LEVEL: i16 = 2;
-/// The level of `metadata.version` that it needs. An earlier build would take a record that waits for its letter as done.
-pub const METADATA_LEVEL: i16 = version::IDEMPOTENCY_KEYS;
 
 /// Whether the cluster's features allow dead letters.
 #[must_use]
 pub fn are_enabled(image: &ClusterImage) -> bool {
-    image.feature(SHARE_VERSION) >= SHARE_LEVEL && image.metadata_version() >= METADATA_LEVEL
+    image.feature(SHARE_VERSION) >= SHARE_LEVEL
 }
 
 /// The name of a group's dead-letter topic, which need not exist.
@@ -55,47 +51,4 @@ pub fn check_topic(settings: &Effective) -> Result<(), String> {
         return Err("is compacted, and would lose dead-letter records".to_owned());
     }
     Ok(())
-}
-
-/// The value of `semel.deadletterqueue.owner`: `User:NAME@ADDRESS`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Owner<'a> {
-    /// The user who changed the settings last.
-    pub user: &'a str,
-    /// The address that they came from, as ACLs may name one.
-    pub host: Option<IpAddr>,
-}
-
-impl<'a> Owner<'a> {
-    /// `None` for any other text.
-    #[must_use]
-    pub fn parse(text: &'a str) -> Option<Self> {
-        let (user, host) = text.strip_prefix(USER)?.rsplit_once('@')?;
-        Some(Self { user, host: host.parse().ok() })
-    }
-}
-
-impl fmt::Display for Owner<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{USER}{}@", self.user)?;
-        self.host.map_or(Ok(()), |host| write!(f, "{host}"))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::config::validate::canonical_group;
-
-    #[test]
-    fn an_owner_is_stored_as_it_is_whatever_its_name() {
-        for user in ["ann", "ann@example.com", " admin ", "CN=app,O=a@10.0.0.1", ""] {
-            for host in [None, "10.0.0.2".parse().ok(), "::1".parse().ok()] {
-                let owner = Owner { user, host };
-                let name = group::SEMEL_DEADLETTERQUEUE_OWNER.name();
-                let stored = canonical_group(name, &owner.to_string(), None).unwrap();
-                assert_eq!(Owner::parse(&stored), Some(owner));
-            }
-        }
-    }
 }

@@ -167,7 +167,7 @@ pub fn resolve_topic(
 /// The settings of a group as `broker` sees them.
 #[must_use]
 pub fn resolve_group(image: &ClusterImage, broker: BrokerId, statics: &StaticConfigs, id: &str) -> Effective {
-    let own = (image.group_configs(id), Source::Group);
+    let own = (&image.group_configs_with_notes(id), Source::Group);
     View::of(image, FileOwner::Broker(broker), statics).all(GROUP_SETTINGS, Some(own))
 }
 
@@ -401,9 +401,10 @@ fn scaled(value: &str, factor: i64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use semel_model::MetadataIndex;
+
     use super::*;
     use crate::{ConfigResource, CoordinatorKind, Record, config::broker};
-    use semel_model::MetadataIndex;
 
     fn set(image: &mut ClusterImage, resource: ConfigResource, key: &str, value: &str) {
         let record = Record::ConfigChange { resource, key: key.into(), value: Some(value.into()) };

@@ -22,7 +22,7 @@ pub use self::{
     assess::{Assessment, Verdict, assess, assess_state},
     forced::ForcedElections,
 };
-use crate::{ClusterImage, Partition, version};
+use crate::{ClusterImage, Partition};
 
 /// The most leader epochs in a [`ReplicaLog`].
 pub const EPOCHS_MAX: usize = 16;
@@ -149,9 +149,7 @@ impl ClusterImage {
     #[must_use]
     pub fn awaited_scrub(&self, id: TopicPartition, state: &Partition) -> Option<BrokerId> {
         let is_scrubbed = |broker| self.recovery(id).is_some_and(|one| one.scrubbed == Some(broker));
-        state
-            .sole_survivor()
-            .filter(|broker| self.has_recoveries() && !is_scrubbed(*broker) && !self.is_damaged(id, *broker))
+        state.sole_survivor().filter(|broker| !is_scrubbed(*broker) && !self.is_damaged(id, *broker))
     }
 
     /// Whether `broker` is to scrub its log now: it is [awaited](Self::awaited_scrub), and has every committed record.
@@ -162,12 +160,6 @@ impl ClusterImage {
                 && state.leader.is_some()
                 && state.isr.contains(&broker)
         })
-    }
-
-    /// Whether the cluster's `metadata.version` has recoveries.
-    #[must_use]
-    pub fn has_recoveries(&self) -> bool {
-        self.metadata_version() >= version::RECOVERY
     }
 
     /// A topic, also if it is in the trash.
@@ -245,8 +237,7 @@ impl ClusterImage {
     #[must_use]
     pub fn elects_by_reports(&self, id: TopicPartition, state: &Partition) -> bool {
         let is_restored = || self.recovery(id).is_some_and(|recovery| recovery.restored);
-        self.has_recoveries()
-            && (state.replicas.len() > 1 || is_restored() || self.log_reports(id).next().is_some())
+        state.replicas.len() > 1 || is_restored() || self.log_reports(id).next().is_some()
     }
 
     pub(crate) fn set_recovery(&mut self, id: TopicPartition, recovery: &PartitionRecovery) {

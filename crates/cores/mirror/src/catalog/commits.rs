@@ -27,8 +27,6 @@ pub struct Round<'a> {
     pub groups: &'a Groups,
     /// Offsets are clamped to these, and skipped for a partition without one.
     pub ends: &'a Ends,
-    /// See [`marks_copies`](super::owners::marks_copies).
-    pub marks: bool,
 }
 
 /// Where a group is after its commits, the least important first.
@@ -75,7 +73,7 @@ impl GroupMemory {
         current: Group<'_>,
         is_due: bool,
     ) -> Plan<'a> {
-        let (Round { to, groups, ends, marks }, has_members) = (round, current.has_members);
+        let (Round { to, groups, ends }, has_members) = (round, current.has_members);
         let rule = match (to, owner) {
             (Side::Here, Some(owner)) if owner.is_still_here(&groups.sums[id]) => Rule::Fill,
             (Side::Source, Some(owner)) if owner.is_still_here(&sums(current.offsets)) => Rule::Overwrite,
@@ -83,7 +81,7 @@ impl GroupMemory {
             _ => Rule::Follow,
         };
         let (is_bystander, copies) = (groups.bystanders.contains(id), groups.copies.get(id));
-        let marks = marks && to == Side::Here && !current.is_share;
+        let marks = to == Side::Here && !current.is_share;
         let is_idle_copy = (to, rule) == (Side::Here, Rule::Follow) && !current.is_share && !has_members;
         let standing =
             if has_members && rule != Rule::Fill { Standing::HasMembers } else { Standing::InSync };
@@ -157,7 +155,7 @@ mod tests {
         let (mut groups, from) =
             (Groups::default(), if to == Side::Here { Side::Source } else { Side::Here });
         groups.add((from, &topics), "g", owner, origin, &[]);
-        let round = Round { to, groups: &groups, ends: &[(partition, Offset(end))].into(), marks: true };
+        let round = Round { to, groups: &groups, ends: &[(partition, Offset(end))].into() };
         let current = Group { offsets: &Offsets::new(), has_members, ..origin };
         GroupMemory::default().plan(round, "g", owner, current, false).standing
     }

@@ -1,10 +1,12 @@
 //! The positions of a group that has run here, between the deletion of a copy and the next copy's arrival at them.
 //!
-//! The source has them too, but the group may be deleted there. Its setting `semel.mirror.positions` has an entry for each topic, with the
-//! ids of the deleted copy and of its original: `orders COPY ORIGINAL 0=120 1=7`.
+//! The source has them too, but the group may be deleted there.
 
-use semel_metadata::{ClusterImage, config::group::SEMEL_MIRROR_POSITIONS};
-use semel_model::{Offset, TopicId};
+use semel_metadata::{
+    ClusterImage,
+    group_notes::{GroupNote, KeptPositions},
+};
+use semel_model::{PartitionIndex, TopicId};
 
 use super::{groups::Offsets, offsets::Committed};
 
@@ -21,16 +23,13 @@ pub struct Kept<'a> {
 
 /// An entry is stored before the deletion, and counts once that has happened.
 pub fn of<'a>(image: &'a ClusterImage, group: &str) -> impl Iterator<Item = Kept<'a>> + use<'a> {
-    entries(image, group).filter_map(|entry| {
-        let mut words = entry.split(' ');
-        let (topic, deleted, original) =
-            (words.next()?, TopicId::parse(words.next()?)?, TopicId::parse(words.next()?)?);
-        let offsets = words.filter_map(|word| {
-            let (partition, offset) = word.split_once('=')?;
-            let committed = Committed { offset: Offset(offset.parse().ok()?), metadata: String::new() };
-            Some(((topic.to_owned(), partition.parse().ok()?), committed))
+    let deleted =
+        image.group_notes(group).kept_positions.iter().filter(|kept| image.topic(kept.copy).is_none());
+    deleted.map(|kept| {
+        let offsets = kept.offsets.iter().map(|(partition, offset)| {
+            ((kept.topic.clone(), partition.0), Committed { offset: *offset, metadata: String::new() })
         });
-        image.topic(deleted).is_none().then(|| Kept { topic, original, offsets: offsets.collect() })
+        Kept { topic: &kept.topic, original: kept.original, offsets: offsets.collect() }
     })
 }
 
@@ -48,26 +47,22 @@ pub fn waiting<'a>(image: &'a ClusterImage, mirror: &'a str) -> impl Iterator<It
         let copy = image.topic_by_name(kept.topic).and_then(|topic| image.mirrored(topic.id));
         copy.is_some_and(|copy| copy.mirror.as_deref() == Some(mirror))
     };
-    image.configured_groups().filter(move |id| of(image, id).any(is_own))
+    image.noted_groups().filter(move |id| of(image, id).any(is_own))
 }
 
-/// The group's setting, with `offsets` in place of what it has for `topics`. Empty if nothing is left.
+/// The group's note, with `offsets` in place of what it has for `topics`.
 #[must_use]
-pub fn setting(image: &ClusterImage, group: &str, topics: &[&str], offsets: &Offsets) -> String {
+pub fn note(image: &ClusterImage, group: &str, topics: &[&str], offsets: &Offsets) -> GroupNote {
     let others =
-        entries(image, group).filter(|entry| !topics.contains(&entry.split(' ').next().unwrap_or_default()));
+        image.group_notes(group).kept_positions.iter().filter(|kept| !topics.contains(&&*kept.topic));
     let own = topics.iter().filter_map(|topic| {
         let within = offsets.iter().filter(|((one, _), _)| one == topic);
-        let words = Vec::from_iter(within.map(|((_, partition), at)| format!("{partition}={}", at.offset)));
-        let (copy, original) = ids(image, topic).filter(|_| !words.is_empty())?;
-        Some(format!("{topic} {copy} {original} {}", words.join(" ")))
+        let offsets = within.map(|((_, partition), at)| (PartitionIndex(*partition), at.offset)).collect();
+        let (copy, original) = ids(image, topic)?;
+        Some(KeptPositions { topic: (*topic).to_owned(), copy, original, offsets })
+            .filter(|kept| !kept.offsets.is_empty())
     });
-    Vec::from_iter(others.map(str::to_owned).chain(own)).join(";")
-}
-
-fn entries<'a>(image: &'a ClusterImage, group: &str) -> impl Iterator<Item = &'a str> + use<'a> {
-    let text = image.group_configs(group).get(SEMEL_MIRROR_POSITIONS.name());
-    text.into_iter().flat_map(|text| text.split_terminator(';'))
+    GroupNote::KeptPositions(others.cloned().chain(own).collect())
 }
 
 /// Of the copy with this name, and of its original.

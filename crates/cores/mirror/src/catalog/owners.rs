@@ -1,13 +1,13 @@
 //! Which cluster has the original of a topic or a group. All mirrors of one source share this, and it outlasts each of them.
 //!
-//! A topic's owner follows from its [`MirroredTopic`](semel_metadata::mirror::MirroredTopic). A group's is its setting `semel.mirror.owner`.
+//! A topic's owner follows from its [`MirroredTopic`](semel_metadata::mirror::MirroredTopic). A group's is a [`GroupNote`].
 //! A cutover or a rollback sets that, and it changes when the group shows up in the other cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use semel_metadata::{
     ClusterImage,
-    config::group::SEMEL_MIRROR_OWNER,
+    group_notes::{GroupNote, MirrorOwner},
     mirror::{Mirror, Phase},
 };
 use semel_model::TopicId;
@@ -69,7 +69,6 @@ pub struct Survey<'a> {
     is_promoted: bool,
     has_any_topic_moved: bool,
     has_siblings: bool,
-    marks: bool,
 }
 
 impl<'a> Survey<'a> {
@@ -78,7 +77,7 @@ impl<'a> Survey<'a> {
     pub fn new(image: &ClusterImage, name: &str, groups: &'a Groups, is_promoted: bool) -> Self {
         let has_any_topic_moved = !topics_owned_by(image, Side::Here).is_empty();
         let has_siblings = siblings(image, name).next().is_some();
-        Self { groups, is_promoted, has_any_topic_moved, has_siblings, marks: marks_copies(image) }
+        Self { groups, is_promoted, has_any_topic_moved, has_siblings }
     }
 
     /// Whether a group is worth a look in this cluster. An offset in an open transaction would be missing from its sums.
@@ -93,9 +92,9 @@ impl<'a> Survey<'a> {
     /// `here` is the group in this cluster, if it exists.
     #[must_use]
     pub fn review(self, id: &str, stored: Option<&Owner>, here: Option<Group<'_>>) -> Verdict {
-        let Self { groups, is_promoted, has_any_topic_moved, marks, .. } = self;
+        let Self { groups, is_promoted, has_any_topic_moved, .. } = self;
         let source = &groups.offsets[id];
-        let has_moved_on_here = here.filter(|here| marks && !here.is_share).is_some_and(|here| {
+        let has_moved_on_here = here.filter(|here| !here.is_share).is_some_and(|here| {
             moved_on_here(source, here.offsets, &copies(stored, here.offsets, here.marked))
         });
         let is_behind = |here: Group<'_>| {
@@ -159,32 +158,20 @@ impl Owner {
     #[must_use]
     pub fn of(image: &ClusterImage, source: &str, group: &str) -> Option<Self> {
         let source = word(source);
-        let mut words = entries(image, group)
-            .find_map(|entry| entry.strip_prefix(&source)?.strip_prefix(' '))?
-            .split(' ');
-        let sum = |word: &str| {
-            word.split_once('=').and_then(|(topic, sum)| Some((topic.to_owned(), sum.parse().ok()?)))
-        };
-        match words.next()? {
-            "source" => words.map(sum).collect::<Option<_>>().map(Self::Source),
-            "here" => words.map(sum).collect::<Option<_>>().map(Self::Here),
-            _ => None,
-        }
+        let stored = image.group_notes(group).mirror_owners.iter().find(|one| one.source == source)?;
+        Some(if stored.is_here { Self::Here(stored.sums.clone()) } else { Self::Source(stored.sums.clone()) })
     }
 
-    /// The group's setting with this owner, such as `CLUSTER here orders=120`. It keeps the entries of other sources.
+    /// The group's note with this owner. It keeps the entries of other sources.
     #[must_use]
-    pub fn setting(&self, image: &ClusterImage, source: &str, group: &str) -> String {
-        let prefix = word(source) + " ";
-        let (side, sums) = match self {
-            Self::Source(sums) => ("source", sums),
-            Self::Here(sums) => ("here", sums),
-        };
-        let mut words = vec![word(source), side.to_owned()];
-        words.extend(sums.iter().map(|(topic, sum)| format!("{topic}={sum}")));
-        let (own, others) =
-            (words.join(" "), entries(image, group).filter(|entry| !entry.starts_with(&prefix)));
-        others.chain([&*own]).collect::<Vec<_>>().join(";")
+    pub fn note(&self, image: &ClusterImage, source: &str, group: &str) -> GroupNote {
+        let (Self::Source(sums) | Self::Here(sums)) = self;
+        let own =
+            MirrorOwner { source: word(source), is_here: matches!(self, Self::Here(_)), sums: sums.clone() };
+        let mut owners = image.group_notes(group).mirror_owners.clone();
+        owners.retain(|other| other.source != own.source);
+        owners.push(own);
+        GroupNote::MirrorOwners(owners)
     }
 
     /// Whether the group is here, and has not committed at the source since. Offsets that have expired there do not count.
@@ -230,12 +217,6 @@ fn moved_on_here(source: &Offsets, here: &Offsets, copies: &Partitions) -> bool 
     own.any(|(partition, own)| source.get(partition).is_some_and(|theirs| own.offset > theirs.offset))
 }
 
-/// Whether copied offsets are marked as such. Nodes of these releases would show the mark to clients.
-#[must_use]
-pub fn marks_copies(image: &ClusterImage) -> bool {
-    !image.node_versions().any(|(_, version)| ["", "0.1.0", "0.1.1", "0.1.2"].contains(&&*version.release))
-}
-
 /// The [`Sums`] of a group's offsets.
 #[must_use]
 pub fn sums(offsets: &Offsets) -> Sums {
@@ -270,14 +251,6 @@ pub fn siblings<'a>(image: &'a ClusterImage, name: &'a str) -> impl Iterator<Ite
     same.map(|(other, mirror)| (&**other, &**mirror))
 }
 
-fn entries<'a>(image: &'a ClusterImage, group: &str) -> impl Iterator<Item = &'a str> {
-    image
-        .group_configs(group)
-        .get(SEMEL_MIRROR_OWNER.name())
-        .into_iter()
-        .flat_map(|text| text.split_terminator(';'))
-}
-
 /// A cluster id can be any text, or none.
 fn word(cluster_id: &str) -> String {
     if cluster_id.is_empty() {
@@ -289,7 +262,7 @@ fn word(cluster_id: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use semel_metadata::{ConfigResource, Record};
+    use semel_metadata::Record;
     use semel_model::{MetadataIndex, Offset};
 
     use super::*;
@@ -301,10 +274,9 @@ mod tests {
             (ClusterImage::new(), Owner::Here([("a".into(), 7), ("b.c".into(), 0)].into()));
         let (back, never) = (Owner::Source([("a".into(), 3)].into()), Owner::Source(Sums::new()));
         for (source, owner) in [("one", &back), ("on e;", &back), ("", &never), ("one", &here)] {
-            let (key, value) =
-                (SEMEL_MIRROR_OWNER.name().into(), Some(owner.setting(&image, source, "g").into()));
-            let resource = ConfigResource::Group("g".into());
-            image.apply(MetadataIndex(1), &Record::ConfigChange { resource, key, value });
+            let text = owner.note(&image, source, "g").to_string();
+            let note = GroupNote::parse("semel.mirror.owner", &text).unwrap();
+            image.apply(MetadataIndex(1), &Record::GroupNote("g".into(), note));
         }
         let owners = ["one", "on e;", "", "on"].map(|source| Owner::of(&image, source, "g"));
         assert_eq!(owners, [Some(here), Some(back), Some(never), None]);

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, error::Error, time::Duration};
 
-use semel_metadata::{ClusterImage, version::OBJECT_STORAGE};
+use semel_metadata::ClusterImage;
 use semel_model::{Backoff, BrokerId, Timestamp};
 
 use crate::cut::{
@@ -98,10 +98,6 @@ impl Taker<'_> {
     /// Whether the cut is complete. If not, the uploads ran out of time.
     async fn round(&mut self) -> RoundResult<bool> {
         let host = self.host;
-        if host.image().metadata_version() < OBJECT_STORAGE {
-            let why = format!("backups need metadata.version {OBJECT_STORAGE}: finish the cluster's upgrade");
-            return Err(why.into());
-        }
         let store = host.store()?;
         let is_behind = host.newest_listed().is_some_and(|listed| listed.number > self.base.number);
         let is_reloaded = is_behind || !self.base.is_current;

@@ -128,6 +128,8 @@ impl Life for Membership {
 pub(crate) fn keep_up(mut membership: Membership) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let controllers = membership.controllers.clone();
+        // An outdated cluster ends this process with its first image, and must not have heard of it by then.
+        drop(membership.image.clone().wait_for(|image| image.cluster_id().is_some()).await);
         while let Err(error) = live(&controllers, INTERVAL, &mut membership).await {
             tracing::debug!(%error, "session with the controller ended");
             membership.prover.lost();

@@ -1,7 +1,6 @@
 //! Storing a decision directly after the records that it was decided on.
 
 use semel_env::{Entropy as _, RealEntropy};
-use semel_metadata::version;
 use semel_proto::v1::{Error, ErrorCode, Header, Record};
 
 use super::{Leader, RETRY_PAUSE, Snapshot, Store, StoreError, topic};
@@ -23,7 +22,6 @@ impl Store {
         on: &Snapshot,
         records: Vec<semel_schema::subjects::Record>,
     ) -> Result<AppendOutcome, StoreError> {
-        self.require_conditional_appends()?;
         let Some(mut leader) = on.leader.clone() else {
             let new = topic::new_topic(&self.cluster.image(), &self.topic, self.replication_factor);
             self.cluster.create_topic(new).await?;
@@ -64,17 +62,6 @@ impl Store {
             // The offset is still free, or holds a record that is not committed yet.
             tracing::info!(topic = self.topic, %error, "retrying a write to the schema topic");
             tokio::time::sleep(RETRY_PAUSE).await;
-        }
-    }
-
-    /// An older broker would ignore the expected offset.
-    pub(super) fn require_conditional_appends(&self) -> Result<(), StoreError> {
-        match self.cluster.image().metadata_version() {
-            version::IDEMPOTENCY_KEYS.. => Ok(()),
-            level => Err(StoreError::Unusable(format!(
-                "the registry needs metadata.version {}, and the cluster is at {level}: finish its upgrade first",
-                version::IDEMPOTENCY_KEYS
-            ))),
         }
     }
 }

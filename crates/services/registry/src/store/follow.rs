@@ -272,9 +272,8 @@ impl Follower<'_> {
     /// A failure does not stop reads: the next round tries again, and every change includes the repairs.
     async fn write_repairs(&mut self, leader: &Leader) {
         let repairs = self.read.state.repairs();
-        let is_done = repairs.is_empty()
-            || self.store.require_conditional_appends().is_ok()
-                && leader.append(batch_of(repairs), Some(self.read.position)).await.is_ok();
+        let is_done =
+            repairs.is_empty() || leader.append(batch_of(repairs), Some(self.read.position)).await.is_ok();
         self.owes_repairs = !is_done;
     }
 }

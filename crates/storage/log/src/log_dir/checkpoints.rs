@@ -28,7 +28,7 @@ pub(super) struct ManifestState {
     pub(super) ends: super::Ends,
     /// The sequence of the one that the directory had when it was opened.
     found_sequence: Option<u64>,
-    /// Whether it is written: an earlier release would let it go stale.
+    /// Whether it is written: not before the broker has been admitted to its cluster.
     pub(super) is_enabled: bool,
     /// Whether both copies are known to say the same as `manifest`.
     pub(super) is_stored: bool,

@@ -120,8 +120,8 @@ pub(crate) async fn run(args: MirrorArgs, global: &Global, io: &mut Io) -> Resul
             Some(ErrorCode::ResourceNotFound) => {
                 Some(format!("list the mirrors: semel mirror list{}", global.server_flag()))
             }
-            // The usual advice for these is about ports and topic settings.
-            Some(ErrorCode::UnsupportedVersion | ErrorCode::InvalidConfig) => None,
+            // The usual advice for this is about topic settings.
+            Some(ErrorCode::InvalidConfig) => None,
             _ => return failure,
         };
         Failure::Other { what: one_line(error), next }
@@ -169,9 +169,7 @@ pub(crate) async fn visible(cluster: &Cluster) -> Result<Vec<MirrorStatus>, Fail
         return Ok(Vec::new());
     }
     match Box::pin(admin.describe_mirrors("", false)).await {
-        Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) || error.is_permission_denied() => {
-            Ok(Vec::new())
-        }
+        Err(error) if error.is_permission_denied() => Ok(Vec::new()),
         described => Ok(described?),
     }
 }

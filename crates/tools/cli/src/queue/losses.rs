@@ -3,7 +3,6 @@
 use semel_client::{
     Admin,
     jobs_v1::{DescribeQueuesRequest, Queue},
-    v1::ErrorCode,
 };
 use semel_metadata::queue::PREFIX;
 use semel_model::causes::one_line;
@@ -17,7 +16,6 @@ pub(crate) async fn of_deleting(admin: &Admin, topics: &[String]) -> Vec<String>
         tokio::time::timeout(NOTE_TIMEOUT, admin.describe_queues(DescribeQueuesRequest::default())).await;
     let queues = match listed {
         Ok(Ok(response)) => Ok(response.queues),
-        Ok(Err(error)) if error.code() == Some(ErrorCode::UnsupportedVersion) => return Vec::new(),
         Ok(Err(error)) => Err(one_line(&error)),
         Err(_) => Err("the queues were not listed in time".to_owned()),
     };

@@ -21,7 +21,6 @@ export function queuesView(view) {
     filters(),
     live(view, 5000, async (signal) => {
       const page = await get("/api/queues", listing(), signal);
-      if (!page) return card(null, empty("This cluster has no work queues yet", "Upgrade the brokers, then run semel cluster upgrade."));
       const content = pagedTable(page, {
         label: "Queues",
         key: (queue) => queue.name,

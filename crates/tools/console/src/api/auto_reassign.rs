@@ -1,10 +1,7 @@
 //! Automatic reassignment: its state and moves, and its pause.
 
 use axum::Json;
-use semel_client::{
-    reassign_v1::{AlterAutoReassignRequest, AutoMove},
-    v1::ErrorCode,
-};
+use semel_client::reassign_v1::{AlterAutoReassignRequest, AutoMove};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -19,12 +16,8 @@ pub(crate) struct Pause {
     paused: bool,
 }
 
-/// `null` for a cluster of an earlier release.
 pub(crate) async fn describe(Caller(session): Caller) -> Reply {
-    let described = match session.cluster.admin().describe_auto_reassign().await {
-        Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => return Ok(Json(Value::Null)),
-        described => described?,
-    };
+    let described = session.cluster.admin().describe_auto_reassign().await?;
     let one = |AutoMove { topic, partition, goal, from, to }: &AutoMove| json!({"topic": topic, "partition": partition, "goal": goal, "from": from, "to": to});
     Ok(Json(json!({
         "state": described.state,

@@ -4,10 +4,7 @@ use axum::{
     Json,
     response::{IntoResponse as _, Response},
 };
-use semel_client::{
-    jobs_v1::{self, JobDescription, JobState, Queue},
-    v1::ErrorCode,
-};
+use semel_client::jobs_v1::{self, JobDescription, JobState, Queue};
 use semel_schema::frame::{KEY_HEADER, VALUE_HEADER};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -68,12 +65,7 @@ pub(crate) struct Selection {
 
 pub(crate) async fn list(Caller(session): Caller, Params(paging): Params<Paging>) -> Reply {
     let queues =
-        match session.cluster.admin().describe_queues(jobs_v1::DescribeQueuesRequest::default()).await {
-            Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => {
-                return Ok(Json(Value::Null));
-            }
-            described => described?.queues,
-        };
+        session.cluster.admin().describe_queues(jobs_v1::DescribeQueuesRequest::default()).await?.queues;
     Ok(Json(paging.of(queues, |queue| &queue.name, row)))
 }
 

@@ -54,11 +54,7 @@ pub(crate) async fn explain(
         name: name.to_owned(),
     };
     match cluster.admin().explain_access(request).await {
-        Err(error)
-            if matches!(error.code(), Some(ErrorCode::SecurityDisabled | ErrorCode::UnsupportedVersion)) =>
-        {
-            Ok(None)
-        }
+        Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Ok(None),
         result => result.map(Some),
     }
 }

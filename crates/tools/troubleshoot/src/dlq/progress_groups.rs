@@ -30,11 +30,7 @@ impl Progress {
     ) -> Result<BTreeMap<PartitionIndex, Self>, Error> {
         let partitions = spans.iter().map(|span| span.partition.get()).collect();
         let wanted = v1::GroupPartitions { topic: topic.to_owned(), partitions };
-        let known = match cluster.group(group).positions(vec![wanted]).await {
-            // A server of an earlier release, where every replay needs a right to the shared group.
-            Err(error) if group != GROUP && error.is_permission_denied() => Vec::new(),
-            known => known?,
-        };
+        let known = cluster.group(group).positions(vec![wanted]).await?;
         let known: BTreeMap<_, _> = known.into_iter().map(|one| (one.partition, one)).collect();
         let view = cluster.topic(topic).await?;
         let progress = |span: &Span| {

@@ -135,17 +135,11 @@ impl<'a> TargetCheck<'a> {
             );
         }
         let filter = v1::InspectGroupsRequest { topic: Some(topic.to_owned()), ..Default::default() };
-        let groups = if_supported(self.cluster.inspector().groups(filter).await)?;
-        if groups.is_none() {
-            self.note(
-                "the cluster does not report which groups read a topic; each of them receives the records"
-                    .to_owned(),
-            );
-        }
-        let groups = groups.unwrap_or_default().groups.into_iter().map(|group| group.group_id);
+        let groups =
+            self.cluster.inspector().groups(filter).await?.groups.into_iter().map(|group| group.group_id);
         let groups = groups.filter(|id| id != GROUP && !id.ends_with(GROUP_SUFFIX)).map(TopicReader::Group);
-        let queues = if_supported(self.cluster.admin().describe_queues(Default::default()).await)?;
-        let queues = queues.unwrap_or_default().queues.into_iter().filter(|queue| {
+        let queues = self.cluster.admin().describe_queues(Default::default()).await?;
+        let queues = queues.queues.into_iter().filter(|queue| {
             queue.policy.as_ref().is_some_and(|policy| policy.topics.iter().any(|one| one == topic))
         });
         let readers = Arc::new(groups.chain(queues.map(|queue| TopicReader::Queue(queue.name))).collect());
@@ -204,20 +198,5 @@ impl fmt::Display for TopicReader {
             Self::Group(id) => write!(f, "group {id}"),
             Self::Queue(name) => write!(f, "queue {name}"),
         }
-    }
-}
-
-/// `None` if the cluster runs a release without this call. A secured node takes a service that it does not know for one of the nodes.
-fn if_supported<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
-    match result {
-        Err(error)
-            if matches!(
-                error.code(),
-                Some(ErrorCode::UnsupportedVersion | ErrorCode::ClusterAuthorizationFailed)
-            ) =>
-        {
-            Ok(None)
-        }
-        result => result.map(Some),
     }
 }

@@ -121,13 +121,8 @@ pub async fn address_notes(cluster: &Cluster) -> Vec<v1::HealthCause> {
     });
     let unchecked = failed.into_iter().filter_map(|node| {
         let (subject, error) = (format!("broker {}", node.broker?), node.result.err()?);
-        Some(if error.code() == Some(v1::ErrorCode::UnsupportedVersion) {
-            let message = "it runs an earlier release, which cannot check its advertised addresses".to_owned();
-            note("address_unchecked", subject, message, "Finish the upgrade.")
-        } else {
-            let message = format!("a request from this host to its advertised gRPC address {} failed, so its Kafka addresses were not checked: {}", node.address, one_line(&error));
-            note("address_unchecked", subject, message, "If gRPC clients cannot connect, correct grpc.advertised and restart the broker.")
-        })
+                    let message = format!("a request from this host to its advertised gRPC address {} failed, so its Kafka addresses were not checked: {}", node.address, one_line(&error));
+Some(note("address_unchecked", subject, message, "If gRPC clients cannot connect, correct grpc.advertised and restart the broker."))
     });
     unreachable.chain(unchecked).collect()
 }

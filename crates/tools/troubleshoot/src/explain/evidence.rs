@@ -173,11 +173,6 @@ impl Partition {
         self.log.error.is_none().then_some(&self.log)
     }
 
-    /// Whether its leader runs a release that cannot be inspected, which says nothing about the partition.
-    pub(crate) fn is_unchecked(&self) -> bool {
-        self.log.error.as_ref().is_some_and(|error| error.error_code() == v1::ErrorCode::UnsupportedVersion)
-    }
-
     /// Whether an open transaction keeps its last stable offset below its high watermark.
     pub(crate) fn is_held(&self) -> bool {
         self.offsets().is_some_and(|log| log.last_stable_offset < log.high_watermark)

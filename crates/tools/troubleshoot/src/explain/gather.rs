@@ -201,14 +201,6 @@ impl<'a> Gathering<'a> {
                 ..Default::default()
             })
             .collect();
-        let unchecked: Vec<_> =
-            self.evidence.partitions.iter().filter(|one| one.is_unchecked()).map(Partition::name).collect();
-        if !unchecked.is_empty() {
-            self.gap(
-                &format!("The offsets of {}", words::list(unchecked)),
-                "the leader runs an earlier release",
-            );
-        }
     }
 
     /// Whether they could be had.
@@ -316,12 +308,7 @@ impl<'a> Gathering<'a> {
             return;
         }
         let admin = self.cluster.admin();
-        let described = async {
-            match Box::pin(admin.describe_recoveries(topics)).await {
-                Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => Ok(Vec::new()),
-                described => described,
-            }
-        };
+        let described = Box::pin(admin.describe_recoveries(topics));
         let recoveries =
             self.optional("Followers that refuse to truncate", described).await.unwrap_or_default();
         let contested = recoveries.into_iter().filter(|one| one.state == "contested");
@@ -453,7 +440,6 @@ fn within<T>(call: impl Future<Output = Result<T, Error>>) -> impl Future<Output
 fn reason(error: &Error) -> String {
     match error.code() {
         Some(ErrorCode::ClusterAuthorizationFailed) => NEEDS_CLUSTER.to_owned(),
-        Some(ErrorCode::UnsupportedVersion) => "a node runs an earlier release".to_owned(),
         _ => one_line(error),
     }
 }

@@ -5,9 +5,12 @@ use semel_metadata::{
     testing, version,
 };
 use semel_model::{Completeness, EpochEnd, LeaderEpoch, MetadataIndex, Offset, TopicId};
-use semel_proto::internal::v1::{
-    describe_quorum_response::Voter, probe_broker_response::OpenTransaction,
-    probe_process_response::Certificate,
+use semel_proto::{
+    internal::v1::{
+        describe_quorum_response::Voter, probe_broker_response::OpenTransaction,
+        probe_process_response::Certificate,
+    },
+    v1::ErrorCode,
 };
 
 use super::*;
@@ -126,7 +129,6 @@ fn a_leader_that_no_majority_follows_is_no_quorum() {
 #[test]
 fn a_broker_that_does_not_report_is_never_healthy() {
     check(|facts| drop(facts.brokers.insert(ME, failed(ErrorCode::RequestTimedOut))), "broker_unreachable");
-    check(|facts| drop(facts.brokers.insert(ME, failed(ErrorCode::UnsupportedVersion))), "broker_unchecked");
     check(|facts| report(facts).metadata_error = "older".into(), "metadata_refused");
 }
 
@@ -161,7 +163,7 @@ fn recovering(facts: &mut Facts, leader: Option<BrokerId>, recovery: PartitionRe
     let image = Arc::make_mut(&mut facts.image);
     let id = state.partition;
     for record in [
-        Record::FeatureLevel { name: "metadata.version".into(), level: version::RECOVERY },
+        Record::FeatureLevel { name: "metadata.version".into(), level: version::LATEST },
         Record::PartitionState(state),
         Record::PartitionRecovery { partition: id, recovery },
     ] {

@@ -9,10 +9,9 @@ use semel_metadata::{
     ClusterImage, Topic,
     acl::{Operation, Resource},
     config::{
-        Effective,
         broker::ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE as AUTO_CREATE,
-        dead_letters::{Owner, check_name, check_topic, topic_of},
-        group::{ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE, SEMEL_DEADLETTERQUEUE_OWNER},
+        dead_letters::{check_name, check_topic, topic_of},
+        group::ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE,
         resolve_group, resolve_topic,
         topic::{
             CLEANUP_POLICY, ERRORS_DEADLETTERQUEUE_GROUP_ENABLE, MAX_MESSAGE_BYTES, MESSAGE_TIMESTAMP_TYPE,
@@ -68,7 +67,8 @@ impl DeadLetters {
         })?;
         let group =
             resolve_group(&image, self.membership.id, self.membership.settings.statics(), &shared.group);
-        let (owner, copies) = (owner(&group)?, group.value(ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE));
+        let (owner, copies) =
+            (owner(&image, &shared.group), group.value(ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE));
         let rights = self.access.by(&image, &owner);
         rights.require(Operation::Write, Resource::topic(name))?;
         if copies {
@@ -177,22 +177,9 @@ impl DeadLetters {
 }
 
 /// The user in whose name a group's letters are written. Settings that were made without ACLs, or by a node, have none.
-fn owner(group: &Effective) -> Result<RequestContext, Failure> {
-    let (text, broker) = (group.value(SEMEL_DEADLETTERQUEUE_OWNER), RequestContext::broker().clone());
-    if text.is_empty() {
-        return Ok(broker);
-    }
-    let unreadable = || {
-        Failure::new(
-            ErrorCode::InvalidConfig,
-            format!("{} does not specify a user: {text:?}", SEMEL_DEADLETTERQUEUE_OWNER.name()),
-        )
-    };
-    let Owner { user, host } = Owner::parse(&text).ok_or_else(unreadable)?;
-    Ok(RequestContext {
-        principal: user.into(),
-        is_node: false,
-        host: host.map(|ip| SocketAddr::new(ip, 0)),
-        ..broker
-    })
+fn owner(image: &ClusterImage, group: &str) -> RequestContext {
+    let broker = RequestContext::broker().clone();
+    let Some(owner) = &image.group_notes(group).dead_letter_owner else { return broker };
+    let host = owner.host.map(|ip| SocketAddr::new(ip, 0));
+    RequestContext { principal: owner.user.as_str().into(), is_node: false, host, ..broker }
 }

@@ -7,7 +7,6 @@ use std::{collections::BTreeMap, sync::Arc};
 use semel_metadata::{
     ClusterImage, Partition, Record, Topic,
     mirror::{ChangeMirror, Mirror, MirrorChange, MirrorSpec, MirroredTopic, Phase, Position, Progress},
-    version,
 };
 use semel_model::{
     BrokerEpoch, BrokerId, LeaderEpoch, MetadataIndex, Millis, ProducerId, TopicId, TopicName,
@@ -202,13 +201,6 @@ fn create(
     source_cluster_id: String,
 ) -> Result<Mirror, Error> {
     let image = changes.image();
-    if image.metadata_version() < version::MIRRORS {
-        return Err(Error::InvalidRequest(format!(
-            "mirrors need metadata.version {}, and the cluster is at {}: finish its upgrade first",
-            version::MIRRORS,
-            image.metadata_version()
-        )));
-    }
     if name.len() > NAME_BYTES_MAX || TopicName::new(name).is_err() {
         return Err(Error::InvalidRequest(format!(
             "a mirror's name must have 1 to {NAME_BYTES_MAX} letters, digits, '.', '_' or '-'"

@@ -115,7 +115,7 @@ impl Cluster {
                 let (adding_replicas, removing_replicas) = ([moved.to].into(), [moved.from].into());
                 let replicas = target.chain([moved.from]).collect();
                 self.assign(PartitionState { replicas, adding_replicas, removing_replicas, ..state });
-                self.apply(Mark::Move(id, Some(moved)).record());
+                self.apply(Record::Mark(Mark::Move(id, Some(moved))));
                 self.moves.push(moved);
             }
             self.now += Duration::from_secs(60);
@@ -156,7 +156,7 @@ fn a_repair_is_cancelled_when_the_broker_is_back_in_sync() {
 #[test]
 fn a_drained_broker_is_emptied_and_stays_empty() {
     let mut cluster = Cluster::even(4, 4);
-    cluster.apply(Mark::Drained(BrokerId(1), true).record());
+    cluster.apply(Record::Mark(Mark::Drained(BrokerId(1), true)));
     assert_eq!((cluster.run(600), cluster.counts()), (9, vec![0, 12, 12, 12]));
     cluster.fence(2, true);
     assert_eq!(cluster.run(60), 0);
@@ -231,7 +231,7 @@ fn nothing_moves_where_it_must_not() {
             },
             0,
         ),
-        (|it| it.apply(Mark::Paused(true).record()), 0),
+        (|it| it.apply(Record::Mark(Mark::Paused(true))), 0),
         (|it| [1, 2].into_iter().for_each(|id| it.fence(id, true)), 1),
     ];
     for (at, (change, obstacles)) in changes.into_iter().enumerate() {

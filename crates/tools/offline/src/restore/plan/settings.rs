@@ -73,7 +73,9 @@ impl Plan {
                     resource: ConfigResource::Topic(_) | ConfigResource::Broker(_) | ConfigResource::User(_),
                     ..
                 } => {}
-                Record::ConfigChange { .. } | Record::FeatureLevel { .. } => self.push(&record),
+                Record::ConfigChange { .. } | Record::GroupNote(..) | Record::FeatureLevel { .. } => {
+                    self.push(&record)
+                }
                 _ => {}
             }
         }

@@ -318,10 +318,7 @@ impl<'a> TopicRestore<'a> {
 
 /// A queue knows its finished jobs by their offsets, and the restored records get new ones.
 async fn check_no_queue_reads(cluster: &Cluster, topic: &str) -> Result<()> {
-    let queues = match cluster.admin().describe_queues(Default::default()).await {
-        Err(error) if error.code() == Some(v1::ErrorCode::UnsupportedVersion) => Vec::new(),
-        described => described?.queues,
-    };
+    let queues = cluster.admin().describe_queues(Default::default()).await?.queues;
     for queue in queues {
         ensure!(
             !queue.policy.is_some_and(|policy| policy.topics.iter().any(|one| one == topic)),

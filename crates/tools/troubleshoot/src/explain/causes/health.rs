@@ -12,7 +12,7 @@ use crate::explain::{
 };
 
 /// Causes that are found from the subject's own partitions, or that block no client.
-const SKIPPED: [&str; 19] = [
+const SKIPPED: [&str; 18] = [
     "queue_not_served",
     "queue_full",
     "queue_records_lost",
@@ -26,7 +26,6 @@ const SKIPPED: [&str; 19] = [
     "partitions_under_replicated",
     "truncation_refused",
     "transaction_open_too_long",
-    "broker_unchecked",
     "disk_nearly_full",
     "listener_open",
     "certificate_expiring",

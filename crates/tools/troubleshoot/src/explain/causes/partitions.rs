@@ -42,7 +42,6 @@ pub(super) fn unavailable(case: &Case<'_>) -> Vec<Draft> {
 pub(super) fn failure(partition: &Partition) -> Option<Cause> {
     match partition.offsets() {
         _ if partition.placement.leader < 0 => Some(Cause::NoLeader),
-        None if partition.is_unchecked() => None,
         None => Some(Cause::LeaderUnavailable),
         Some(_) if partition.placement.isr.len() < partition.min_isr() => Some(Cause::UnderMinIsr),
         Some(_) => partition.is_stalled.then_some(Cause::PartitionsStalled),

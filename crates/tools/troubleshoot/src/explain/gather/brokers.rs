@@ -129,11 +129,7 @@ async fn tiered(cluster: &Cluster, topics: &[String]) -> Result<Vec<TopicTiering
 async fn mirrors(cluster: &Cluster, evidence: &Evidence) -> Result<Vec<MirrorStatus>, semel_client::Error> {
     let mut mirrors = match cluster.admin().describe_mirrors("", true).await {
         // The health check needs the same permission, and reports that gap.
-        Err(error)
-            if error.is_permission_denied() || error.code() == Some(v1::ErrorCode::UnsupportedVersion) =>
-        {
-            Vec::new()
-        }
+        Err(error) if error.is_permission_denied() => Vec::new(),
         described => described?,
     };
     mirrors.retain_mut(|mirror| {
