@@ -1,7 +1,6 @@
 //! The gRPC examples of other languages, with stubs that their own tools make from `proto/`.
 
 mod orders;
-mod workers;
 
 use std::process::Command;
 use std::time::Duration;

@@ -5,7 +5,7 @@ mod growth;
 mod gzip;
 mod keepalive;
 mod proxies;
-mod queue;
+mod replay;
 pub(crate) mod stubs;
 
 use std::time::Duration;
@@ -341,7 +341,6 @@ fn a_caller_has_its_own_rights_and_quota_on_every_node() -> Result<()> {
     stream.until(|stream| !stream.committed.is_empty())?;
     stream.ack(&stream.records[1], vec![record("secret", "x")]);
     ended(stream.failure()?, Code::PermissionDenied)?;
-    ended(queue::refused_output(&ann, "secret")?, Code::PermissionDenied)?;
     ensure!(admin.values("out", 1)? == ["allowed"] && admin.values("secret", 1)?.is_empty());
 
     // Only a node can call on another's behalf.

@@ -5,6 +5,7 @@ mod ordinary;
 mod recovery;
 mod refusals;
 mod retention;
+mod start;
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -19,7 +19,7 @@ from .clients import Console, Grpc, Kafka, Rest, StalledHttp2
 from .cluster import CONNECTIONS, MEMORY_CAP, MIB, REQUEST_BYTES, TIMEOUT_S, SharedCluster
 from .quiet import Quiet
 from .shapes import Names, Shape, batch, shapes
-from .tenant import PROCESS, PUBLISH, SUBSCRIBE, Caller, populate, table
+from .tenant import PUBLISH, SUBSCRIBE, Caller, populate, table
 
 PRODUCE, FETCH = Api("LogService/Produce"), Api("LogService/Fetch")
 READS = re.compile("Describe|List|Fetch|Metadata|Inspect|Watch|ApiVersions")
@@ -187,11 +187,11 @@ class Noise:
             connection.start(api, self.login, payload, end)
 
     def stalled_streams(self, topic: str, count: int) -> None:
-        """Process and Subscribe in turn, each in its own group."""
+        """Each in its own group."""
         connection = self.hold(StalledHttp2(self.cluster.ports["grpc"]))
-        for number, api in enumerate(islice(cycle([PROCESS, SUBSCRIBE]), count)):
-            request = api.encode({"subscription": {"group_id": f"{topic}{number}", "topics": [topic]}})
-            connection.start(api, self.login, framed(request), end=False)
+        for number in range(count):
+            request = SUBSCRIBE.encode({"subscription": {"group_id": f"{topic}{number}", "topics": [topic]}})
+            connection.start(SUBSCRIBE, self.login, framed(request), end=False)
 
     def console_connections(self, count: int, request: Callable[[str], str]) -> None:
         headers = "".join(f"{name}: {value}\r\n" for name, value in (self.session.headers | {"host": HOST}).items())

@@ -12,9 +12,9 @@ from .apis import Api
 from .clients import Console, Grpc, Kafka, Rest, decode
 from .cluster import MECHANISM, PASSWORD, TIMEOUT_S, SharedCluster, until
 from .shapes import Names
-from .tenant import APPLIED, PROCESS, PUBLISH, PUT_QUEUE, RECEIVE, SETTLE, SUBSCRIBE
+from .tenant import APPLIED, PUBLISH, PUT_QUEUE, RECEIVE, SETTLE, SUBSCRIBE
 
-TOPICS = ["quiet", "quiet-copies", "quiet-jobs", "quiet-messages", "quiet-results", "quiet-task-results", "quiet-tasks"]
+TOPICS = ["quiet", "quiet-copies", "quiet-messages", "quiet-task-results", "quiet-tasks"]
 
 
 class Quiet:
@@ -24,7 +24,7 @@ class Quiet:
         # That of its latest task.
         self.receipt = ""
         cluster.operator(f"topic create {' '.join(TOPICS)} --partitions 1")
-        activities = (self.transactions, self.messages, self.jobs, self.tasks, self.connections, self.console)
+        activities = (self.transactions, self.messages, self.tasks, self.connections, self.console)
         self.rounds = {activity.__name__: 0 for activity in activities}
         self.threads = [threading.Thread(target=self.repeat, args=[activity], daemon=True) for activity in activities]
         for thread in self.threads:
@@ -108,37 +108,17 @@ class Quiet:
                 assert not response.records and response.committed[0].offset == offset, response
                 yield
 
-    def jobs(self) -> Iterator[None]:
-        """Posts a job over HTTP, acknowledges or dead-letters it on one lasting Process stream, and reads the result over HTTP."""
-        requests = queue.SimpleQueue()
-        subscription = {"group_id": "quietj", "topics": ["quiet-jobs"], "dead_letter_topic": "quiet-results"}
-        requests.put(PROCESS.encode({"subscription": subscription}))
-        with closing(Grpc(self.cluster, "quiet")) as client:
-            rest, offset = Rest(client), 0
-            responses = (decode(PROCESS, response) for response in client.start(PROCESS, iter(requests.get, None), None))
-            for number in count():
-                value = f"job {number}"
-                if number % 2:
-                    rest.call("quiet-jobs/batches", json.dumps({"records": [{"value": value}]}))
-                else:
-                    rest.call("quiet-jobs/records", value)
-                (delivery,) = next(response.deliveries for response in responses if response.deliveries)
-                assert (delivery.record.value.decode(), delivery.delivery_count) == (value, 1), delivery
-                ack = {"acks": [{"id": delivery.id, "outputs": [{"topic": "quiet-results", "value": value}]}]}
-                requests.put(PROCESS.encode(ack if number % 3 else {"nacks": [{"id": delivery.id, "dead_letter": True}]}))
-                page = rest.call(f"quiet-results/records?partition=0&offset={offset}&wait_ms=20000")
-                assert [record["value"] for record in page["records"]] == [value], f"the results of {value} are {page}"
-                offset = page["next_offset"]
-                yield
-
     def tasks(self) -> Iterator[None]:
-        """Publishes a job for a named queue, fails every third one once, and acknowledges it with an output, which it reads."""
+        """Posts a job over HTTP, fails every third one once, and acknowledges it with an output, which it reads."""
         with closing(Grpc(self.cluster, "quiet")) as client:
             rest, offset, queue = Rest(client), 0, {"queue": "quietq"}
             client.call(PUT_QUEUE, queue | {"policy": {"topics": ["quiet-tasks"], "min_backoff_ms": 1}})
             for number in count():
                 value, attempts = f"task {number}", 1 if number % 3 else 2
-                client.call(PUBLISH, {"records": [{"topic": "quiet-tasks", "value": value}]})
+                if number % 2:
+                    rest.call("quiet-tasks/batches", json.dumps({"records": [{"value": value}]}))
+                else:
+                    rest.call("quiet-tasks/records", value)
                 for attempt in range(1, attempts + 1):
                     (job,) = client.call(RECEIVE, queue).jobs
                     assert (job.record.value.decode(), job.attempt) == (value, attempt), job

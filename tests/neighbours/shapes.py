@@ -45,8 +45,7 @@ def values(names: Names) -> dict[str, Any]:
     group = r"(group_ids?|groups|groups_names)"
     return {
         rf"(ConsumerGroup\w+|GroupHeartbeat)\.{group}": names.group + "c", rf"\w*Share.*\.{group}": names.group + "s",
-        rf"Streams.*\.{group}": names.group + "t", rf"(Subscribe|Process).*\.{group}": names.group + "m",
-        r"dead_letter_topic": names.topic + "-dead", r"Process.*\.id": 1 << 51,
+        rf"Streams.*\.{group}": names.group + "t", rf"Subscribe.*\.{group}": names.group + "m",
         # A call takes a second to find that its queue does not exist, so only the list gets a long name.
         r"queue": names.group[:100] + "q", r"queues": names.group + "q", r"receipt": names.receipt,
         r"Receive.wait_ms|ListJobs.with_records": 1, r"JobService.*\.ids": f"{names.topic}/0/0",

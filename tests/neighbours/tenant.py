@@ -19,7 +19,6 @@ from .cluster import SharedCluster, until
 from .shapes import LONG_NAME, PARTITIONS, Names, Shape, batch
 
 SUBSCRIBE, PUBLISH = Api("MessagingService/Subscribe"), Api("MessagingService/Publish")
-PROCESS = Api("QueueService/Process")
 PUT_QUEUE, RECEIVE, SETTLE = (Api(f"JobService/{method}") for method in ("PutQueue", "Receive", "Settle"))
 APPLIED = 1
 # Reads go first and deletions last, so that each request finds what it names. The last match counts.
@@ -113,7 +112,7 @@ class Caller:
         request = shape.encode()
         if shape.api.is_grpc:
             try:
-                return request, self.subscribe(shape) if shape.api in (SUBSCRIBE, PROCESS) else self.first_response(shape.api, request)
+                return request, self.subscribe(shape) if shape.api == SUBSCRIBE else self.first_response(shape.api, request)
             except grpc.RpcError as error:
                 assert error.code() != grpc.StatusCode.UNIMPLEMENTED, f"{shape.api} went to the wrong node"
                 if error.code() == grpc.StatusCode.DEADLINE_EXCEEDED:
@@ -144,18 +143,13 @@ class Caller:
         message, requests, responses = shape.message(), queue.SimpleQueue(), b""
         if shape.target and shape.target[0] != "subscription" and len(shape.names.topic) == LONG_NAME:
             # Otherwise the stream would fail before the list under test is sent.
-            message["subscription"] |= {"topics": ["noisy"], "dead_letter_topic": "noisy-dead"}
+            message["subscription"] |= {"topics": ["noisy"]}
         message["subscription"]["group_id"] += uuid.uuid4().hex[:8]
         requests.put(shape.api.encode({"subscription": message.pop("subscription") | {"max_in_flight": 10}}))
         try:
             for response in self.grpc.start(shape.api, iter(requests.get, None)):
                 responses += response
-                if shape.api == PROCESS and (deliveries := decode(PROCESS, response).deliveries):
-                    for answer in chain.from_iterable(filter(None, message.values())):
-                        answer["id"] = deliveries[0].id
-                    requests.put(PROCESS.encode(message))
-                    requests.put(None)
-                elif shape.api == SUBSCRIBE and (records := decode(SUBSCRIBE, response).records):
+                if records := decode(SUBSCRIBE, response).records:
                     if ack := message.pop("ack", None):
                         for position in ack["positions"]:
                             position.update(partition=records[0].position.partition, offset=records[0].position.offset)

@@ -1,6 +1,6 @@
 """Prints a topic's first committed records as lines of JSON. It runs in the environment of `scripts/tools pythongrpc`.
 
-  grpc_reader.py fetch|subscribe|process ADDRESS TOPIC COUNT
+  grpc_reader.py fetch|subscribe ADDRESS TOPIC COUNT
 """
 import itertools
 import json
@@ -9,7 +9,6 @@ import sys
 from collections.abc import Iterator
 
 import grpc
-from semel.queue.v1 import queue_pb2, queue_pb2_grpc
 from semel.v1 import log_pb2, log_pb2_grpc, messaging_pb2, messaging_pb2_grpc
 
 Records = Iterator[tuple[int, int, bytes]]
@@ -28,16 +27,9 @@ def subscribe(channel: grpc.Channel, topic: str) -> Records:
         yield from ((one.position.offset, one.timestamp_ms, one.value) for one in response.records)
 
 
-def process(channel: grpc.Channel, topic: str) -> Records:
-    requests = queue.SimpleQueue()
-    requests.put(queue_pb2.ProcessRequest(subscription={"group_id": f"{topic}-process", "topics": [topic], "max_in_flight": 100}))
-    for response in queue_pb2_grpc.QueueServiceStub(channel).Process(iter(requests.get, None)):
-        yield from ((one.record.position.offset, one.record.timestamp_ms, one.record.value) for one in response.deliveries)
-
-
 def main(call: str, address: str, topic: str, count: str) -> None:
     with grpc.insecure_channel(address, [("grpc.enable_http_proxy", 0)]) as channel:
-        records = {"fetch": fetch, "subscribe": subscribe, "process": process}[call](channel, topic)
+        records = {"fetch": fetch, "subscribe": subscribe}[call](channel, topic)
         for offset, timestamp, value in itertools.islice(records, int(count)):
             print(json.dumps([offset, timestamp, value.decode()]))
 

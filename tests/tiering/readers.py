@@ -137,7 +137,7 @@ def protocols(cluster: Deployment) -> None:
     """Readers over gRPC and HTTP wait for objects that are not cached."""
     for read in (read_cli, read_http):
         check_reader(with_transactions(cluster, read.__name__), read)
-    for call in ("fetch", "subscribe", "process"):
+    for call in ("fetch", "subscribe"):
         check_reader(with_transactions(cluster, call), partial(read_grpc, call))
 
 

@@ -6,6 +6,7 @@ import logging
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime
 
 from . import _signals, _wire
 from ._connection import Connection, Tls
@@ -63,23 +64,29 @@ class _BaseClient:
 
     def _creating(self, queue: str, topics: str | Sequence[str], skip_existing: bool | None, lease: float | None,
                   max_attempts: int | None, min_backoff: float | None, max_backoff: float | None, order_by_key: bool | None,
-                  dead_blocks_key: bool | None, max_running: int | None) -> Call[bool]:
+                  dead_blocks_key: bool | None, max_running: int | None, start_time: datetime | None,
+                  start_group: str | None) -> Call[bool]:
+        start_time_ms = None if start_time is None else round(start_time.timestamp() * 1000)
         policy = _wire.jobs.Policy(
             topics=[topics] if isinstance(topics, str) else topics, skip_existing=skip_existing, lease_ms=millis("lease", lease),
             max_attempts=max_attempts, min_backoff_ms=millis("min_backoff", min_backoff), max_backoff_ms=millis("max_backoff", max_backoff),
-            order_by_key=order_by_key, dead_blocks_key=dead_blocks_key, max_running=max_running)
+            order_by_key=order_by_key, dead_blocks_key=dead_blocks_key, max_running=max_running, start_time_ms=start_time_ms,
+            start_group=start_group)
         request = _wire.jobs.PutQueueRequest(queue=queue, policy=policy, mode=_wire.jobs.PutQueueRequest.MODE_CREATE)
 
         def call(abandoned: threading.Event) -> bool:
             try:
-                return self._connection.call_with_retries("jobs.v1.JobService/PutQueue", request, _wire.jobs.PutQueueResponse,
-                                                          self._request_timeout, is_idempotent=True, abandoned=abandoned).created
+                response = self._connection.call_with_retries("jobs.v1.JobService/PutQueue", request, _wire.jobs.PutQueueResponse,
+                                                              self._request_timeout, is_idempotent=True, abandoned=abandoned)
             except Error as error:
                 # An operator who tunes a queue must not make its application fail at the next start.
                 if error.name != "TOPIC_ALREADY_EXISTS" or not self._reads(queue, policy.topics, abandoned):
                     raise
                 _log.warning("queue %s keeps its policy: %s", queue, error)
                 return False
+            if any(policy.HasField(field) and not response.policy.HasField(field) for field in ("start_time_ms", "start_group")):
+                raise ValueError(f"the broker ignored the start of queue {queue}: delete the queue, and upgrade the cluster")
+            return response.created
 
         return call
 
@@ -132,13 +139,14 @@ class Client(_BaseClient):
 
     def create_queue(self, queue: str, topics: str | Sequence[str], *, skip_existing: bool | None = None, lease: float | None = None,
                      max_attempts: int | None = None, min_backoff: float | None = None, max_backoff: float | None = None,
-                     order_by_key: bool | None = None, dead_blocks_key: bool | None = None, max_running: int | None = None) -> bool:
+                     order_by_key: bool | None = None, dead_blocks_key: bool | None = None, max_running: int | None = None,
+                     start_time: datetime | None = None, start_group: str | None = None) -> bool:
         """Returns False if the queue exists and reads these topics. It keeps its policy, with a warning if that differs.
 
         Durations are in seconds.
         """
         return self._creating(queue, topics, skip_existing, lease, max_attempts, min_backoff, max_backoff, order_by_key, dead_blocks_key,
-                              max_running)(threading.Event())
+                              max_running, start_time, start_group)(threading.Event())
 
     def work(self, queue: str, handler: Handler, *, concurrency: int = 1, shutdown_timeout: float = 25, timeout: float | None = None,
              handle_signals: bool = True) -> None:
@@ -179,10 +187,11 @@ class AsyncClient(_BaseClient):
 
     async def create_queue(self, queue: str, topics: str | Sequence[str], *, skip_existing: bool | None = None, lease: float | None = None,
                            max_attempts: int | None = None, min_backoff: float | None = None, max_backoff: float | None = None,
-                           order_by_key: bool | None = None, dead_blocks_key: bool | None = None, max_running: int | None = None) -> bool:
+                           order_by_key: bool | None = None, dead_blocks_key: bool | None = None, max_running: int | None = None,
+                           start_time: datetime | None = None, start_group: str | None = None) -> bool:
         """See `Client.create_queue`."""
         return await self._in_thread(self._creating(queue, topics, skip_existing, lease, max_attempts, min_backoff, max_backoff,
-                                                    order_by_key, dead_blocks_key, max_running))
+                                                    order_by_key, dead_blocks_key, max_running, start_time, start_group))
 
     async def work(self, queue: str, handler: AsyncHandler, *, concurrency: int = 1, shutdown_timeout: float = 25,
                    timeout: float | None = None, handle_signals: bool = True) -> None:

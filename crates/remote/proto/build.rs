@@ -16,7 +16,6 @@ const PUBLIC: &[&str] = &[
     "semel/recovery/v1/recovery.proto",
     "semel/reassign/v1/reassign.proto",
     "semel/keys/v1/keys.proto",
-    "semel/queue/v1/queue.proto",
     "semel/jobs/v1/jobs.proto",
     "semel/mirror/v1/mirror.proto",
     "semel/waves/v1/waves.proto",

@@ -93,8 +93,6 @@ pub enum Flaw {
     AbortSkipped,
     /// A stream continues after a failed commit as if it had succeeded.
     FailedCommitSkipped,
-    /// Process ignores `order_by_key`.
-    KeysUnordered,
     /// A stream begins a transaction although an earlier plain commit may still arrive.
     StrayCommitIgnored,
     /// A mirror reports everything that it has copied as compared.
@@ -164,11 +162,10 @@ impl Flaw {
     ];
 
     /// Those for [`run_messaging`].
-    pub const MESSAGING: [Self; 5] = [
+    pub const MESSAGING: [Self; 4] = [
         Self::LostResponseCalledSafe,
         Self::AbortSkipped,
         Self::FailedCommitSkipped,
-        Self::KeysUnordered,
         Self::StrayCommitIgnored,
     ];
 

@@ -153,7 +153,7 @@ impl Total {
         self.committed += outcome.committed;
         self.messaging.inputs += outcome.messaging.inputs;
         self.messaging.outputs += outcome.messaging.outputs;
-        self.messaging.dead_letters += outcome.messaging.dead_letters;
+        self.messaging.redriven += outcome.messaging.redriven;
         self.messaging.safe_failures += outcome.messaging.safe_failures;
         self.messaging.orphans += outcome.messaging.orphans;
         self.backup.restored += outcome.backup.restored;
@@ -202,12 +202,12 @@ fn tell(seed: u64, outcome: &Outcome, arguments: &Arguments) {
 fn verdict(total: &Total, took: Duration) -> ExitCode {
     let hours = total.simulated.as_secs_f64() / 3600.0;
     let Total { runs, events, acknowledged, committed, failed, .. } = total;
-    let MessagingCounts { inputs, outputs, dead_letters, safe_failures, orphans } = total.messaging;
+    let MessagingCounts { inputs, outputs, redriven, safe_failures, orphans } = total.messaging;
     let work = if !total.mirror.is_empty() {
         format!("endings {:?}", total.mirror)
     } else if total.backup.restored > 0 && inputs > 0 {
         format!(
-            "{inputs} jobs, {outputs} results, {dead_letters} redriven, {} cuts restored",
+            "{inputs} jobs, {outputs} results, {redriven} redriven, {} cuts restored",
             total.backup.restored
         )
     } else if total.backup != BackupCounts::default() {
@@ -222,7 +222,7 @@ fn verdict(total: &Total, took: Duration) -> ExitCode {
         format!("{acknowledged} records acknowledged, {committed} transactions committed")
     } else {
         format!(
-            "{inputs} inputs, {outputs} outputs, {dead_letters} dead-letter records, {safe_failures} calls safe to retry, \
+            "{inputs} inputs, {outputs} outputs, {safe_failures} calls safe to retry, \
              {orphans} orphan removals"
         )
     };

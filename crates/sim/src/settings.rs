@@ -281,7 +281,6 @@ impl Settings {
             | Flaw::LostResponseCalledSafe
             | Flaw::AbortSkipped
             | Flaw::FailedCommitSkipped
-            | Flaw::KeysUnordered
             | Flaw::StrayCommitIgnored
             | Flaw::ComparisonSkipped
             | Flaw::SourceUnobserved

@@ -57,20 +57,8 @@ def publish(run: Any) -> Rounds:
         return compare(run, cluster, variants, RECORDS * RECORD_BYTES)
 
 
-def has_work_queue(cluster: Any) -> bool:
-    try:
-        Load("process").run(cluster, 1)
-    except RuntimeError as error:
-        if "Unimplemented" not in str(error):
-            raise
-        return False
-    return True
-
-
 def subscribe(run: Any) -> Rounds:
     variants = {"fetch": Load("fetch"), "subscribe": Load("subscribe"), "subscribe-routed": Load("subscribe", broker=2)}
     with started(run) as cluster:
         Load("produce").run(cluster, RECORDS)
-        if has_work_queue(cluster):
-            variants["process"] = Load("process")
         return compare(run, cluster, variants, 0)

@@ -27,7 +27,6 @@ fn public(method: &str) -> Option<&str> {
             "semel.jobs.v1.",
             "semel.keys.v1.",
             "semel.mirror.v1.",
-            "semel.queue.v1.",
             "semel.reassign.v1.",
             "semel.recovery.v1.",
             "semel.storage.v1.",

@@ -4,9 +4,6 @@
 #[path = "../../../crates/tools/offline/src/import/batches.rs"]
 pub(crate) mod batches;
 #[allow(dead_code)]
-#[path = "../../../crates/cores/messaging/src/queue/failures.rs"]
-mod failures;
-#[allow(dead_code)]
 #[path = "../../../crates/tools/offline/src/import/kraft.rs"]
 mod kraft;
 
@@ -16,7 +13,7 @@ use bytes::Bytes;
 use semel_control::log_store::{Key, LogStore as _};
 use semel_env::sim::SimDisk;
 use semel_metadata::{ClusterImage, retention::Retentions};
-use semel_model::{CoordinatorEpoch, MetadataIndex, Offset, ProducerEpoch, ProducerId};
+use semel_model::{CoordinatorEpoch, MetadataIndex, ProducerEpoch, ProducerId};
 use semel_proto::metadata::{decode_batch, decode_image, encode_batch, encode_image};
 use semel_raft_store::RaftStore;
 use semel_record::BatchBuilder;
@@ -26,7 +23,6 @@ use crate::{
     Check,
     input::{Input, Section, text, with_crc},
     log::{NOW, new_disk, write},
-    stand_ins::{Config, Outcome},
 };
 
 pub(crate) const CHECKS: &[Check] = &[
@@ -36,7 +32,6 @@ pub(crate) const CHECKS: &[Check] = &[
     metadata_image,
     raft_log,
     retentions,
-    queue_failures,
     kraft_records,
 ];
 
@@ -129,12 +124,6 @@ fn retentions(data: &[u8]) -> Option<()> {
     again.merge(&read.to_string());
     assert_eq!(again, read);
     (read != Retentions::default()).then_some(())
-}
-
-fn queue_failures(data: &[u8]) -> Option<()> {
-    let read = failures::decode(text(data)?);
-    assert_eq!(failures::decode(&failures::encode(&read, Offset::ZERO, usize::MAX)), read);
-    (!read.is_empty()).then_some(())
 }
 
 /// A section for each record of Kafka's metadata log, as `semel import` reads it.

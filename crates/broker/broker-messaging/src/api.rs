@@ -4,7 +4,6 @@ mod job_service;
 
 use std::{
     convert::Infallible,
-    marker::PhantomData,
     sync::Arc,
     task::{Context, Poll},
 };
@@ -21,7 +20,6 @@ use semel_broker_ops::{Operations, RequestContext};
 use semel_node::transport::grpc::Server;
 use semel_proto::{
     jobs_v1::job_service_server,
-    queue_v1::queue_service_server,
     v1::{self, ErrorCode, messaging_service_server},
 };
 use semel_runtime::{budget::Budget, critical, telemetry::trace_context};
@@ -47,10 +45,10 @@ use crate::{
     orphans::abort_orphaned_transactions,
     publish::publish,
     shares::principal,
-    subscribe::{Connection, Cumulative, Mode, Process, subscribe},
+    subscribe::{Connection, subscribe},
 };
 
-/// Subscribe and Process streams of one broker.
+/// Subscribe streams of one broker.
 const STREAMS_MAX: usize = 10_000;
 
 /// The messaging service of one broker. Until it is opened, and after it is closed, calls fail with UNAVAILABLE. Cheap to clone;
@@ -78,13 +76,10 @@ impl MessagingApi {
         }
     }
 
-    /// Adds MessagingService, QueueService and JobService to a server.
+    /// Adds MessagingService and JobService to a server.
     #[must_use]
     pub fn add_to(&self, server: Server) -> Server {
-        server
-            .add_service(Routes::<0>(self.clone()))
-            .add_service(Routes::<1>(self.clone()))
-            .add_service(Routes::<2>(self.clone()))
+        server.add_service(Routes::<0>(self.clone())).add_service(Routes::<1>(self.clone()))
     }
 
     /// Begins to serve. Must be called once, within a runtime.
@@ -133,11 +128,8 @@ impl MessagingApi {
 struct Routes<const SERVICE: usize>(MessagingApi);
 
 impl<const SERVICE: usize> NamedService for Routes<SERVICE> {
-    const NAME: &'static str = [
-        messaging_service_server::SERVICE_NAME,
-        queue_service_server::SERVICE_NAME,
-        job_service_server::SERVICE_NAME,
-    ][SERVICE];
+    const NAME: &'static str =
+        [messaging_service_server::SERVICE_NAME, job_service_server::SERVICE_NAME][SERVICE];
 }
 
 impl<const SERVICE: usize> Service<http::Request<Body>> for Routes<SERVICE> {
@@ -152,8 +144,7 @@ impl<const SERVICE: usize> Service<http::Request<Body>> for Routes<SERVICE> {
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         match request.uri().path() {
             "/semel.v1.MessagingService/Publish" => serve_publish(&self.0, request),
-            "/semel.v1.MessagingService/Subscribe" => serve_stream::<Cumulative>(&self.0, request),
-            "/semel.queue.v1.QueueService/Process" => serve_stream::<Process>(&self.0, request),
+            "/semel.v1.MessagingService/Subscribe" => serve_subscribe(&self.0, request),
             _ => job_service::route(&self.0, request),
         }
     }
@@ -165,10 +156,10 @@ fn serve_publish(api: &MessagingApi, request: http::Request<Body>) -> Responding
     async move { Ok(grpc.unary(handler, request).await) }.boxed()
 }
 
-fn serve_stream<M: Mode>(api: &MessagingApi, request: http::Request<Body>) -> Responding {
+fn serve_subscribe(api: &MessagingApi, request: http::Request<Body>) -> Responding {
     let (request, handler) = Handler::new(api, request, true);
     let mut grpc = Grpc::new(Undecoded::default()).max_decoding_message_size(api.admission.message_bytes_max);
-    async move { Ok(grpc.streaming(Streamed::<M>(handler, PhantomData), request).await) }.boxed()
+    async move { Ok(grpc.streaming(handler, request).await) }.boxed()
 }
 
 /// One call whose headers have arrived.
@@ -180,11 +171,8 @@ struct Handler {
     admitted: Admitted,
 }
 
-/// The handler of a stream.
-struct Streamed<M>(Handler, PhantomData<M>);
-
 type Responding = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
-type Responses<M> = BoxStream<'static, Result<<M as Mode>::Response, Status>>;
+type Responses = BoxStream<'static, Result<v1::SubscribeResponse, Status>>;
 
 impl Handler {
     fn new(
@@ -204,7 +192,7 @@ impl Handler {
         publish(&Call::new(node, self.context), request, self.deadline).await
     }
 
-    fn subscribe<M: Mode>(self, request: Request<Streaming<Bytes>>) -> Result<Responses<M>, Status> {
+    fn subscribe(self, request: Request<Streaming<Bytes>>) -> Result<Responses, Status> {
         let keepalive = request
             .extensions()
             .get()
@@ -224,7 +212,7 @@ impl Handler {
         });
         // One message ahead of HTTP/2's own window.
         let (responses, receiver) = mpsc::channel(1);
-        let connection = Connection::<M> {
+        let connection = Connection {
             requests: requests.boxed(),
             responses,
             keepalive,
@@ -257,12 +245,12 @@ impl UnaryService<Bytes> for Handler {
     }
 }
 
-impl<M: Mode> StreamingService<Bytes> for Streamed<M> {
-    type Response = M::Response;
-    type ResponseStream = Responses<M>;
-    type Future = Ready<Result<Response<Responses<M>>, Status>>;
+impl StreamingService<Bytes> for Handler {
+    type Response = v1::SubscribeResponse;
+    type ResponseStream = Responses;
+    type Future = Ready<Result<Response<Responses>, Status>>;
 
     fn call(&mut self, request: Request<Streaming<Bytes>>) -> Self::Future {
-        ready(self.0.clone().subscribe::<M>(request).map(Response::new))
+        ready(self.clone().subscribe(request).map(Response::new))
     }
 }

@@ -15,7 +15,7 @@ use semel_node::{
 };
 use semel_proto::v1::{
     self, Error, ErrorCode, Isolation,
-    list_offsets_request::{Position, Query, query::At},
+    list_offsets_request::{Query, query::At},
     list_offsets_response::Answer,
     log_service_client::LogServiceClient,
 };
@@ -143,11 +143,10 @@ impl Call {
         &self,
         topic: String,
         partition: TopicPartition,
-        position: Position,
+        at: At,
         isolation: Isolation,
     ) -> Result<Answer, Error> {
-        let query =
-            Query { topic, partition: partition.partition.get(), at: Some(At::Position(position.into())) };
+        let query = Query { topic, partition: partition.partition.get(), at: Some(at) };
         let list = |address| self.list_offsets(address, vec![query], isolation);
         match self.at_leader(partition, list).await?.pop() {
             Some(Answer { error: Some(error), .. }) => Err(error),

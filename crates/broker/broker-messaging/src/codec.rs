@@ -8,7 +8,7 @@ use prost::{
     encoding::{DecodeContext, WireType, decode_key, skip_field},
 };
 use semel_proto::{
-    jobs_v1, queue_v1,
+    jobs_v1,
     v1::{self, Error},
 };
 use tonic::{
@@ -71,15 +71,6 @@ impl Measured for v1::SubscribeRequest {
     const FIELDS: &'static [Field] = &[
         Field { number: 1, element: None, within: SUBSCRIPTION },
         Field { number: 2, element: None, within: ACK },
-    ];
-}
-
-impl Measured for queue_v1::ProcessRequest {
-    const FIELDS: &'static [Field] = &[
-        Field { number: 1, element: None, within: SUBSCRIPTION },
-        repeated(2, Element::Answer, &[repeated(2, Element::Record, RECORD)]),
-        repeated(3, Element::Answer, &[]),
-        repeated(4, Element::Answer, &[]),
     ];
 }
 

@@ -199,7 +199,14 @@ impl PartitionReader {
 
     /// The offset of a named position.
     pub async fn offset_of(&self, position: Position) -> Result<i64, Error> {
-        let list = || self.call.list_offset(self.topic.clone(), self.partition, position, self.isolation);
+        let list = || {
+            self.call.list_offset(
+                self.topic.clone(),
+                self.partition,
+                v1::list_offsets_request::query::At::Position(position.into()),
+                self.isolation,
+            )
+        };
         Ok(retry(Instant::now() + READ_TIMEOUT, list).await?.offset)
     }
 

@@ -1,4 +1,4 @@
-//! `MessagingService`, `JobService` and `QueueService`: publishing, subscribing and queues for callers that have only generated stubs and one address.
+//! `MessagingService` and `JobService`: publishing, subscribing and queues for callers that have only generated stubs and one address.
 //!
 //! The broker that takes a call acts as the caller's client. It routes by its own copy of the metadata, and calls the public services
 //! of leaders and coordinators on the caller's behalf, so they apply the caller's ACLs and quotas.

@@ -19,7 +19,7 @@ use crate::{pool::Pool, weak_map::WeakMap};
 
 /// Bytes of records that all streams hold for their callers.
 const READ_AHEAD_BYTES: usize = 128 << 20;
-/// Bytes of records and outputs that Process streams and Settle calls hold until their commit.
+/// Bytes of outputs that Settle calls hold until their commit.
 pub(crate) const QUEUE_BYTES: usize = 256 << 20;
 /// Calls to leaders beyond the first of each Publish. Each costs both nodes far more than the few bytes that ask for it.
 const APPENDS_MAX: usize = 1024;

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use futures::future::try_join_all;
 use semel_broker_ops::{Failure, PendingAppend, QueueLog};
 use semel_messaging::{
-    jobs::{Key, Write},
     producer::ProducerIdAndEpoch,
+    queue::{Key, Write},
 };
 use semel_model::{Offset, Sequence, Timestamp};
 use semel_proto::v1::{Error, ErrorCode};

@@ -1,4 +1,4 @@
-//! The headers of a dead-letter record, as the client and the broker's work queue write them.
+//! The headers of a dead-letter record.
 
 use bytes::Bytes;
 use semel_model::{Offset, PartitionIndex, Timestamp};

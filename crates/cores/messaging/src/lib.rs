@@ -1,16 +1,15 @@
-//! The decisions behind Publish, Subscribe, Process and named queues, without I/O. The broker and the simulator both run them.
+//! The decisions behind Publish, Subscribe and queues, without I/O. The broker and the simulator both run them.
 //!
 //! Invariants:
 //! - a commit covers a gapless run of each partition's records, with all their outputs;
 //! - a call or a transaction is safe to repeat only if none of its requests can have had an effect;
 //! - a partition is released to the group only when no commit for it is due or running.
 //!
-//! Start with [`jobs`] for named queues, [`queue`] for Process, or [`ledger`] for Subscribe.
+//! Start with [`queue`], or with [`ledger`] for Subscribe.
 
 pub mod assignment;
 pub mod error;
 pub mod incarnation;
-pub mod jobs;
 pub mod ledger;
 pub mod member;
 pub mod producer;

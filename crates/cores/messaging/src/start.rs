@@ -61,10 +61,9 @@ impl StartPolicy {
     }
 
     /// What is committed with each offset in a topic, for the group's later streams.
-    pub fn metadata(&self, topic: TopicId, more: String) -> String {
+    pub fn metadata(&self, topic: TopicId) -> String {
         let count = self.first_partitions.get(&topic).filter(|_| self.start == StartAt::Latest);
-        let Some(count) = count else { return more };
-        format!("{FIRST_PARTITIONS}{count} {more}").trim_end().to_owned()
+        count.map_or_else(String::new, |count| format!("{FIRST_PARTITIONS}{count}"))
     }
 
     /// Takes the metadata of a committed offset.
@@ -89,7 +88,7 @@ mod tests {
         let topic = TopicId::ZERO;
         let policy = |count| StartPolicy::new(StartAt::Latest, [(topic, count)].into());
         let mut later = policy(3);
-        later.read_metadata(topic, &policy(2).metadata(topic, "more".into()), &ClusterImage::new());
+        later.read_metadata(topic, &(policy(2).metadata(topic) + " more"), &ClusterImage::new());
         let starts =
             [1, 2].map(|index| later.start(TopicPartition { topic, partition: PartitionIndex(index) }));
         assert_eq!(starts, [StartAt::Latest, StartAt::Earliest]);

@@ -2,7 +2,8 @@
 
 use std::{fmt, ops::RangeInclusive};
 
-use semel_model::{PartitionIndex, TopicName, TopicPartition};
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
+use semel_model::{PartitionIndex, Timestamp, TopicName, TopicPartition};
 
 use crate::{ClusterImage, Topic, config::topic::SEMEL_QUEUE_POLICY};
 
@@ -16,6 +17,8 @@ pub const DELAY_MS: RangeInclusive<i64> = 0..=366 * 86_400_000;
 pub const COPY_BYTES_MAX: usize = 16 << 20;
 const NAME_BYTES_MAX: usize = 200;
 const TOPICS_MAX: usize = 100;
+/// In a group's id.
+const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
 
 /// The settings that a state topic has besides the policy. Clients cannot change them.
 pub const FIXED_SETTINGS: [(&str, &str); 12] = [
@@ -43,7 +46,7 @@ pub const FIXED_SETTINGS: [(&str, &str); 12] = [
 pub struct QueuePolicy {
     /// Sorted, and each once.
     pub topics: Vec<String>,
-    pub skip_existing: bool,
+    pub start: Start,
     pub lease_ms: i64,
     pub max_attempts: i64,
     pub min_backoff_ms: i64,
@@ -55,6 +58,19 @@ pub struct QueuePolicy {
     pub max_unfinished_bytes: i64,
     /// The user whose share of a broker's memory the queue takes.
     pub creator: String,
+}
+
+/// Where a queue begins in the topics that were added last.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Start {
+    /// At the oldest record.
+    Earliest,
+    /// After the existing records.
+    Latest,
+    /// At the first record of each partition with this time or a later one.
+    Time(Timestamp),
+    /// At this consumer group's committed offsets.
+    Group(String),
 }
 
 /// The name of a queue's state topic. Errors: why no queue can have that name.
@@ -94,7 +110,7 @@ impl Default for QueuePolicy {
     fn default() -> Self {
         Self {
             topics: Vec::new(),
-            skip_existing: false,
+            start: Start::Earliest,
             lease_ms: 30_000,
             // With these delays they take 58 minutes.
             max_attempts: 20,
@@ -125,7 +141,11 @@ impl QueuePolicy {
         for field in fields.split(' ') {
             match field.split_once('=')? {
                 ("topics", names) => policy.topics = names.split(',').map(str::to_owned).collect(),
-                ("skip_existing", value) => policy.skip_existing = value.parse().ok()?,
+                ("skip_existing", "true") => policy.start = Start::Latest,
+                ("start_time_ms", value) => policy.start = Start::Time(Timestamp(value.parse().ok()?)),
+                ("start_group", id) => {
+                    policy.start = Start::Group(percent_decode_str(id).decode_utf8().ok()?.into_owned())
+                }
                 ("lease_ms", value) => policy.lease_ms = value.parse().ok()?,
                 ("max_attempts", value) => policy.max_attempts = value.parse().ok()?,
                 ("min_backoff_ms", value) => policy.min_backoff_ms = value.parse().ok()?,
@@ -178,13 +198,18 @@ impl QueuePolicy {
 
 impl fmt::Display for QueuePolicy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { skip_existing, lease_ms, max_attempts, min_backoff_ms, max_backoff_ms, .. } = self;
+        let start = match &self.start {
+            Start::Earliest | Start::Latest => format!("skip_existing={}", self.start == Start::Latest),
+            Start::Time(time) => format!("start_time_ms={}", time.get()),
+            Start::Group(id) => format!("start_group={}", utf8_percent_encode(id, ESCAPED)),
+        };
+        let Self { lease_ms, max_attempts, min_backoff_ms, max_backoff_ms, .. } = self;
         let Self { order_by_key, dead_blocks_key, max_running, max_unfinished, max_unfinished_bytes, .. } =
             self;
         // The creator is last, as a user's name may have spaces.
         write!(
             f,
-            "topics={} skip_existing={skip_existing} lease_ms={lease_ms} max_attempts={max_attempts} \
+            "topics={} {start} lease_ms={lease_ms} max_attempts={max_attempts} \
              min_backoff_ms={min_backoff_ms} max_backoff_ms={max_backoff_ms} order_by_key={order_by_key} \
              dead_blocks_key={dead_blocks_key} max_running={max_running} max_unfinished={max_unfinished} \
              max_unfinished_bytes={max_unfinished_bytes} creator={}",
@@ -203,7 +228,15 @@ mod tests {
         let (topics, creator) = (vec!["a".to_owned(), "b.c".to_owned()], "CN=a b creator=c".to_owned());
         let policy =
             QueuePolicy { topics, creator, order_by_key: true, max_running: 3, ..Default::default() };
-        assert_eq!(QueuePolicy::parse(&policy.to_string()), Some(policy.clone()));
+        for start in [
+            Start::Earliest,
+            Start::Latest,
+            Start::Time(Timestamp(7)),
+            Start::Group("a creator=%41 é".into()),
+        ] {
+            let policy = QueuePolicy { start, ..policy.clone() };
+            assert_eq!(QueuePolicy::parse(&policy.to_string()), Some(policy));
+        }
         assert_eq!(QueuePolicy::parse(&format!("later=1 {policy}")), Some(policy));
     }
 }

@@ -64,11 +64,6 @@ mod generated {
                 tonic::include_proto!("semel.mirror.v1");
             }
         }
-        pub mod queue {
-            pub mod v1 {
-                tonic::include_proto!("semel.queue.v1");
-            }
-        }
         pub mod reassign {
             pub mod v1 {
                 tonic::include_proto!("semel.reassign.v1");
@@ -114,8 +109,6 @@ pub use generated::semel::jobs::v1 as jobs_v1;
 pub use generated::semel::keys::v1 as keys_v1;
 /// The public package `semel.mirror.v1`.
 pub use generated::semel::mirror::v1 as mirror_v1;
-/// The public package `semel.queue.v1`.
-pub use generated::semel::queue::v1 as queue_v1;
 /// The public package `semel.reassign.v1`.
 pub use generated::semel::reassign::v1 as reassign_v1;
 /// The public package `semel.recovery.v1`, which the client does not re-export.

@@ -1,7 +1,7 @@
 //! A named queue under faults, in a cluster that backs itself up.
 //!
 //! Each broker is a `host` that publishes jobs, and the `owner` while it leads the state partition. The owner drives the real
-//! [`semel_messaging::jobs`]. `workers` settle the jobs in every way, and `truth::queue` has the checks.
+//! [`semel_messaging::queue`]. `workers` settle the jobs in every way, and `truth::queue` has the checks.
 
 mod host;
 mod owner;
@@ -36,7 +36,7 @@ const PROGRESS_WITHIN: Duration = Duration::from_secs(300);
 /// The most that [`Fault::SetClock`] puts a clock ahead.
 const SKEW_MS_MAX: i64 = 7_200_000;
 
-/// One of the four rules of [`semel_messaging::jobs`] that is removed: what the checks must notice.
+/// One of the four rules of [`semel_messaging::queue`] that is removed: what the checks must notice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum QueueFlaw {

@@ -1,8 +1,7 @@
-//! A queue's owner (the shell's `driver`). It learns of a new leader only at its next tick, so until then only the fence stops it.
+//! Runs the real loop of a queue's owner. It learns of a new leader only at its next tick, so until then only the fence stops it.
 
 use std::{
     cell::{Cell, RefCell},
-    collections::BTreeMap,
     future::poll_fn,
     pin::Pin,
     rc::Rc,
@@ -10,16 +9,15 @@ use std::{
     time::Duration,
 };
 
-use semel_messaging::{
-    error::RequestError,
-    jobs::{Abort, CallId, Fetched, Queue, Read, Receipt, Reply, Settlement, SourceIndex, SourceRecord},
+use semel_messaging::queue::{
+    Receipt, Reply, Settlement,
+    driver::{BACKOFF, Event, Host as _, Scheduler, Task, load, perform, serve},
 };
-use semel_model::{Offset, Timestamp};
 
 use super::{
     QueueFlaw,
     host::Host,
-    store::{Output, QueueLog},
+    store::{Failed, Output, QueueLog},
 };
 
 /// Between two ticks.
@@ -38,23 +36,15 @@ pub(super) enum Call {
     Redrive,
 }
 
-/// The result of some I/O.
-enum Event {
-    Fetched(SourceIndex, Fetched),
-    Read(Read, (Vec<SourceRecord>, Offset)),
-    Written(Option<Vec<Offset>>),
-    TransactionEnded(u64, Result<(), (RequestError, bool)>),
-}
+type Running<'a> = Pin<Box<dyn Future<Output = Event<Failed>> + 'a>>;
 
-struct Driver<'a> {
+struct Tasks<'a> {
     log: &'a QueueLog<'a>,
-    queue: Queue<Output>,
     inbox: Rc<Inbox>,
-    callers: BTreeMap<CallId, ReplySlot>,
-    running: Vec<Pin<Box<dyn Future<Output = Event> + 'a>>>,
+    running: Vec<Running<'a>>,
     tick_at: Duration,
-    /// Whether a flaw has told the queue that the running write is committed.
-    is_written_early: bool,
+    /// The latest write. Under a flaw it goes on after the loop was told that it is committed.
+    is_writing: Rc<Cell<bool>>,
 }
 
 impl Host<'_> {
@@ -64,136 +54,84 @@ impl Host<'_> {
             cluster.world(|world| world.history.note(world.now, Some(self.node), None, || text))
         };
         loop {
-            let log = QueueLog::open(self).await;
-            let Some(loader) = log.load().await else { continue };
-            let queue = cluster.world(|world| {
-                let (now, seed, model) = (world.wall(self.node), world.random.next(), world.truth.queue());
-                let mut queue = loader.finish(model.policy.clone(), now, seed, |_| true);
-                queue.follow(model.source_partitions());
-                queue
-            });
-            note(format!(
-                "loaded the queue: {:?}",
-                queue.status(cluster.world(|world| world.wall(self.node)))
-            ));
-            let (inbox, callers, running, tick_at) = Default::default();
-            let mut driver =
-                Driver { log: &log, queue, inbox, callers, running, tick_at, is_written_early: false };
-            self.sim.inboxes.borrow_mut().insert(self.node, Rc::downgrade(&driver.inbox));
-            let why = poll_fn(|context| driver.poll(context).err().map_or(Poll::Pending, Poll::Ready)).await;
-            note(format!("unloaded the queue: {why}"));
+            let log = &QueueLog::open(self).await;
+            let Ok(queue) = load(log).await else {
+                cluster.sleep(BACKOFF.first).await;
+                continue;
+            };
+            note(format!("loaded the queue: {:?}", queue.status(log.now())));
+            log.queue.replace(Some(queue));
+            let (inbox, running, tick_at, is_writing) = Default::default();
+            let tasks = Tasks { log, inbox, running, tick_at, is_writing };
+            self.sim.inboxes.borrow_mut().insert(self.node, Rc::downgrade(&tasks.inbox));
+            note(format!("unloaded the queue: {:?}", serve(log, tasks).await));
         }
     }
 }
 
-impl Driver<'_> {
-    /// Errors: why the queue must be loaded again.
-    fn poll(&mut self, context: &mut Context<'_>) -> Result<(), &'static str> {
-        let Host { sim, node, .. } = self.log.host;
-        let now = sim.cluster.world(|world| world.wall(*node));
-        let (calls, mut events) = (self.inbox.take(), Vec::new());
-        self.running
-            .retain_mut(|one| one.as_mut().poll(context).map(|event| events.push(event)).is_pending());
-        self.callers.retain(|id, slot| Rc::strong_count(slot) > 1 || !self.queue.cancel(now, *id));
-        let is_tick = sim.cluster.now() >= self.tick_at;
-        if calls.is_empty()
-            && events.is_empty()
-            && !is_tick
-            && self.queue.next_timer().is_none_or(|at| at > now)
-        {
-            return Ok(());
+impl<'a> Scheduler<QueueLog<'a>> for Tasks<'a> {
+    fn start(&mut self, task: Task<Output>) {
+        let (log, sim, is_writing) = (self.log, self.log.host.sim, self.is_writing.clone());
+        let is_flawed = sim.has(QueueFlaw::RepliedBeforeCommit) || sim.has(QueueFlaw::SlotWrittenTwice);
+        let write = match task {
+            Task::Write(write) if is_flawed => write,
+            task => return self.running.push(Box::pin(perform(log, task))),
+        };
+        // The offsets of attachments are not known yet.
+        let is_early = write.attachments.is_empty() && !is_writing.get();
+        if is_early {
+            self.running.push(Box::pin(async { Event::Written(Ok(Vec::new())) }));
+            log.holds_replies.set(sim.has(QueueFlaw::SlotWrittenTwice));
+            is_writing.set(true);
         }
-        if is_tick {
-            if !self.log.is_current() {
-                return Err("it has moved");
-            }
-            self.tick_at = sim.cluster.world(|world| world.now + world.random.between(TICK.0, TICK.1));
-            self.queue.tick(now);
-            // Records are then copied at once, and read from their copies.
-            self.queue.set_out_of_memory(sim.goes_wrong(100));
-        }
+        self.running.push(Box::pin(async move {
+            sim.cluster.until(|_| (is_early || !is_writing.get()).then_some(())).await;
+            let event = perform(log, Task::Write(write)).await;
+            is_writing.set(false);
+            log.holds_replies.set(false);
+            if is_early && matches!(event, Event::Written(Ok(_))) { Event::Woken } else { event }
+        }));
+    }
+
+    async fn next(&mut self, limit: Option<Duration>) -> Event<Failed> {
+        let until = limit.map(|limit| self.log.host.sim.cluster.now() + limit.max(Duration::from_millis(1)));
+        poll_fn(|context| self.poll(context, until)).await
+    }
+}
+
+impl Tasks<'_> {
+    fn poll(&mut self, context: &mut Context<'_>, until: Option<Duration>) -> Poll<Event<Failed>> {
+        let (log, sim) = (self.log, self.log.host.sim);
+        let (now, calls) = (log.now(), self.inbox.take());
+        log.with(|queue| {
+            log.callers.borrow_mut().retain(|id, slot| Rc::strong_count(slot) > 1 || !queue.cancel(now, *id))
+        });
+        let is_called = !calls.is_empty();
         for (call, slot) in calls {
             let id = sim.cluster.world(|world| world.number());
-            self.callers.insert(id, slot);
-            match call {
-                Call::Receive(max_jobs) => self.queue.receive(now, id, max_jobs, None),
-                Call::Settle(receipt, settlement) => self.queue.settle(now, (id, 0), receipt, settlement),
-                Call::Redrive => self.queue.redrive(now, id, None, false),
+            log.callers.borrow_mut().insert(id, slot);
+            log.with(|queue| match call {
+                Call::Receive(max_jobs) => queue.receive(now, id, max_jobs, None),
+                Call::Settle(receipt, settlement) => queue.settle(now, (id, 0), receipt, settlement),
+                Call::Redrive => queue.redrive(now, id, None, false),
+            });
+        }
+        if sim.cluster.now() >= self.tick_at {
+            self.tick_at = sim.cluster.world(|world| world.now + world.random.between(TICK.0, TICK.1));
+            // Records are then copied at once, and read from their copies.
+            log.is_out_of_memory.set(sim.goes_wrong(100));
+            return Poll::Ready(Event::Tick);
+        }
+        for at in 0..self.running.len() {
+            if let Poll::Ready(event) = self.running[at].as_mut().poll(context) {
+                drop(self.running.remove(at));
+                return Poll::Ready(event);
             }
         }
-        events.into_iter().try_for_each(|event| self.take(now, event))?;
-        if !self.is_written_early {
-            self.send_replies(now);
-        }
-        self.queue.advance(now);
-        self.begin(now);
-        Ok(())
-    }
-
-    fn take(&mut self, now: Timestamp, event: Event) -> Result<(), &'static str> {
-        match event {
-            Event::Fetched(source, fetched) => self.queue.fetched(now, source, fetched),
-            Event::Read(read, found) => self.queue.read(now, read, Ok(found)),
-            Event::Written(None) => return Err("it is fenced"),
-            Event::Written(Some(_)) if self.is_written_early => self.is_written_early = false,
-            Event::Written(Some(offsets)) => self.queue.written(&offsets),
-            Event::TransactionEnded(_, Err((_, true)))
-                if !self.log.host.sim.has(QueueFlaw::UnknownTakenForAborted) =>
-            {
-                return Err("the outcome of a transaction is unknown");
-            }
-            Event::TransactionEnded(id, result) => {
-                let abort = |(error, _): (RequestError, bool)| {
-                    error
-                        .output_fault()
-                        .map_or(Abort::Unavailable("unavailable"), |_| Abort::Refused("refused"))
-                };
-                self.queue.transaction_ended(now, id, result.map_err(abort));
-            }
-        }
-        Ok(())
-    }
-
-    /// Starts all that can be started.
-    fn begin(&mut self, now: Timestamp) {
-        let (log, sim) = (self.log, self.log.host.sim);
-        if !self.is_written_early
-            && let Some(write) = self.queue.begin_write()
-        {
-            let is_hasty = sim.has(QueueFlaw::RepliedBeforeCommit);
-            // The offsets of attachments are not known yet.
-            if (is_hasty || sim.has(QueueFlaw::SlotWrittenTwice)) && write.attachments.is_empty() {
-                self.queue.written(&[]);
-                self.is_written_early = true;
-                if is_hasty {
-                    self.send_replies(now);
-                }
-            }
-            self.running.push(Box::pin(async { Event::Written(log.write(write).await) }));
-        }
-        while let Some(transaction) = self.queue.begin_transaction() {
-            let id = transaction.id;
-            self.running
-                .push(Box::pin(async move { Event::TransactionEnded(id, log.commit(transaction).await) }));
-        }
-        while let Some(fetch) = self.queue.begin_fetch(now) {
-            let page = log.fetch(fetch.partition, fetch.position.offset);
-            self.running.push(Box::pin(async move { Event::Fetched(fetch.source, page.await) }));
-        }
-        while let Some(read) = self.queue.begin_read(now) {
-            self.running.push(Box::pin(async move { Event::Read(read, log.read(read).await) }));
-        }
-    }
-
-    fn send_replies(&mut self, now: Timestamp) {
-        for reply in self.queue.take_replies() {
-            let (Reply::Leased(id, _) | Reply::Settled((id, _), _) | Reply::Redriven(id, _)) = reply;
-            match (self.callers.remove(&id).expect("a call gets one reply"), reply) {
-                (slot, Reply::Leased(_, leases)) if Rc::strong_count(&slot) == 1 => {
-                    leases.iter().for_each(|lease| self.queue.undelivered(now, lease.receipt));
-                }
-                (slot, reply) => slot.set(Some(reply)),
-            }
+        if is_called || until.is_some_and(|until| sim.cluster.now() >= until) {
+            Poll::Ready(Event::Woken)
+        } else {
+            Poll::Pending
         }
     }
 }

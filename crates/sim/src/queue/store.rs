@@ -1,19 +1,30 @@
 //! An owner's reads and writes (the shell's `QueueLog`, `store` and `reader`).
 
-use std::time::Duration;
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    rc::Rc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use semel_kafka_wire::ErrorCode;
 use semel_messaging::{
     error::RequestError,
-    jobs::{Fetched, Key, Loader, Position, Read, SourceRecord, Transaction, Write},
+    queue::{
+        CallId, Fetch, Fetched, Key, Loader, Position, Queue, Read, Reply, SourcePartition, SourceRecord,
+        Transaction, Write,
+        driver::{self, BACKOFF, Host as _, HostError, TransactionError, Trouble},
+    },
 };
-use semel_model::{LeaderEpoch, Offset, PartitionIndex, TopicPartition};
+use semel_metadata::queue::QueuePolicy;
+use semel_model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicPartition};
 use semel_partition::Isolation;
 
 use super::{
     QueueFlaw,
     host::{Entry, Host, TIMEOUT, Writer},
+    owner::ReplySlot,
 };
 use crate::{
     client::messaging::rpc::{Request, Response},
@@ -24,7 +35,6 @@ use crate::{
 
 /// In one batch.
 const ATTACHMENTS: usize = 4;
-const BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
 
 /// The value of one result.
 pub(super) type Output = Vec<u8>;
@@ -33,64 +43,104 @@ pub(super) type Output = Vec<u8>;
 pub(super) struct QueueLog<'a> {
     pub(super) host: &'a Host<'a>,
     leadership: (u64, LeaderEpoch),
+    pub(super) queue: RefCell<Option<Queue<Output>>>,
+    pub(super) callers: RefCell<BTreeMap<CallId, ReplySlot>>,
+    pub(super) is_out_of_memory: Cell<bool>,
+    /// While a flaw has told the loop of a write that is not committed yet.
+    pub(super) holds_replies: Cell<bool>,
 }
 
-impl<'a> QueueLog<'a> {
-    /// Waits until the broker leads.
-    pub(super) async fn open(host: &'a Host<'a>) -> Self {
-        let leadership = |cluster: &mut Cluster| cluster.brokers[host.at].leadership(host.sim.state);
-        Self { host, leadership: host.sim.cluster.until(leadership).await }
+/// A failed request.
+#[derive(Debug)]
+pub(super) struct Failed(RequestError);
+
+impl HostError for Failed {
+    fn text(&self) -> String {
+        format!("{:?}", self.0)
     }
 
-    pub(super) fn is_current(&self) -> bool {
+    fn refuses_outputs(&self) -> bool {
+        self.0.output_fault().is_some()
+    }
+
+    fn is_transient(&self) -> bool {
+        self.0.is_transient()
+    }
+}
+
+impl driver::Host for QueueLog<'_> {
+    type Output = Output;
+    type Error = Failed;
+
+    fn name(&self) -> &str {
+        "simulated"
+    }
+
+    fn now(&self) -> Timestamp {
+        self.host.sim.cluster.world(|world| world.wall(self.host.node))
+    }
+
+    async fn sleep(&self, duration: Duration) {
+        self.host.sim.cluster.sleep(duration).await;
+    }
+
+    fn is_current(&self) -> bool {
         let Host { sim, at, .. } = self.host;
         sim.cluster.with(|cluster| cluster.brokers[*at].leadership(sim.state)) == Some(self.leadership)
     }
 
-    /// `None` if the leadership ends first.
-    pub(super) async fn load(&self) -> Option<Loader> {
+    fn plan(&self) -> Option<(QueuePolicy, Vec<SourcePartition>)> {
+        self.host.sim.cluster.world(|world| {
+            Some((world.truth.queue().policy.clone(), world.truth.queue().source_partitions()))
+        })
+    }
+
+    fn loader(&self) -> Loader {
         let Host { sim, at, .. } = self.host;
-        let log = sim.cluster.with(|cluster| cluster.brokers[*at].local(sim.state))?;
-        let end = if sim.has(QueueFlaw::ServedBeforeLoaded) { log.bounds.stable } else { log.log_end };
-        let mut loader = Loader::new(log.bounds.start, end);
-        while let Some(from) = loader.next_offset() {
-            let page = self.read_state(from, Isolation::ReadCommitted).await;
-            if !self.is_current() {
-                return None;
-            }
-            let Some(page) = page else { continue };
-            for (offset, record) in consumed(&page).split_off(&from) {
-                let (key, value) = (record.key.unwrap_or_default(), record.value.unwrap_or_default());
-                loader.apply(offset, &key, &value).expect("only owners write the state");
-            }
-            loader.advance(page.next_offset);
-        }
-        Some(loader)
+        let log =
+            sim.cluster.with(|cluster| cluster.brokers[*at].local(sim.state)).expect("a leader has its log");
+        Loader::new(
+            log.bounds.start,
+            if sim.has(QueueFlaw::ServedBeforeLoaded) { log.bounds.stable } else { log.log_end },
+        )
     }
 
-    /// Repeats the write until the owner is fenced. Returns the offsets of its attachments.
-    pub(super) async fn write(&self, write: Write) -> Option<Vec<Offset>> {
-        let sim = self.host.sim;
-        loop {
-            let writer = Writer::plain(sim.cluster.now() + TIMEOUT);
-            let attempt = async {
-                self.append(&write.rows, &writer).await?;
-                let mut offsets = Vec::new();
-                for batch in write.attachments.chunks(ATTACHMENTS) {
-                    let base = self.append(batch, &writer).await?;
-                    offsets.extend((0..batch.len() as i64).map(|index| base.plus(index)));
-                }
-                Ok::<_, RequestError>(offsets)
-            };
-            match attempt.await {
-                Err(_) if !self.is_fenced() => sim.pause(BACKOFF.0, BACKOFF.1).await,
-                result => return result.ok(),
-            }
+    async fn load_from(&self, mut loader: Loader, from: Offset) -> Result<Loader, Failed> {
+        let Some(page) = self.read_state(from, Isolation::ReadCommitted).await else { return Ok(loader) };
+        for (offset, record) in consumed(&page).split_off(&from) {
+            let (key, value) = (record.key.unwrap_or_default(), record.value.unwrap_or_default());
+            loader.apply(offset, &key, &value).expect("only owners write the state");
         }
+        loader.advance(page.next_offset);
+        Ok(loader)
     }
 
-    /// The error tells whether it may be committed all the same.
-    pub(super) async fn commit(&self, transaction: Transaction<Output>) -> Result<(), (RequestError, bool)> {
+    async fn finish(
+        &self,
+        loader: Loader,
+        policy: QueuePolicy,
+        _: &mut [SourcePartition],
+    ) -> Result<Queue<Output>, Failed> {
+        Ok(loader.finish(
+            policy,
+            self.now(),
+            self.host.sim.cluster.world(|world| world.random.next()),
+            |_| true,
+        ))
+    }
+
+    async fn write(&self, write: &Write) -> Result<Vec<Offset>, Failed> {
+        let writer = Writer::plain(self.host.sim.cluster.now() + TIMEOUT);
+        self.append(&write.rows, &writer).await.map_err(Failed)?;
+        let mut offsets = Vec::new();
+        for batch in write.attachments.chunks(ATTACHMENTS) {
+            let base = self.append(batch, &writer).await.map_err(Failed)?;
+            offsets.extend((0..batch.len() as i64).map(|index| base.plus(index)));
+        }
+        Ok(offsets)
+    }
+
+    async fn commit(&self, transaction: Transaction<Output>) -> Result<(), TransactionError<Failed>> {
         let (host, sim) = (self.host, self.host.sim);
         let freed: Vec<_> = transaction.freed.iter().map(|key| (*key, Bytes::new())).collect();
         let results: Vec<Entry> = transaction.outputs.into_iter().map(|value| (None, value)).collect();
@@ -103,36 +153,76 @@ impl<'a> QueueLog<'a> {
                 if !error.is_transient() || self.is_fenced() || sim.cluster.now() >= writer.deadline {
                     return Err(error);
                 }
-                sim.cluster.sleep(BACKOFF.0).await;
+                sim.cluster.sleep(BACKOFF.first).await;
             }
             if self.is_fenced() {
                 return Err(ErrorCode::NotLeaderOrFollower.into());
             }
             host.produce(sink, &results, writer).await.map(drop)
         };
-        host.transact(write).await
+        host.transact(write).await.map_err(|(error, is_uncertain)| TransactionError {
+            error: Failed(error),
+            is_uncertain: is_uncertain && !sim.has(QueueFlaw::UnknownTakenForAborted),
+        })
     }
 
     /// Sources lose no records here.
-    pub(super) async fn fetch(&self, partition: TopicPartition, from: Offset) -> Fetched {
-        if from < Offset::ZERO {
-            return Fetched::StartsAt(Offset::ZERO);
+    async fn fetch(&self, Fetch { partition, position, .. }: Fetch, _: bool) -> Result<Fetched, Failed> {
+        if position.offset < Offset::ZERO {
+            return Ok(Fetched::StartsAt(Offset::ZERO));
         }
-        let page = self.read_source(partition, from).await;
+        let page = self.read_source(partition, position.offset).await;
         let next = Position { offset: page.next_offset, ..Position::EARLIEST };
-        Fetched::Page { records: records(&page, from), next, end: page.last_stable_offset }
+        Ok(Fetched::Page { records: records(&page, position.offset), next, end: page.last_stable_offset })
     }
 
-    pub(super) async fn read(&self, Read { partition, offset, .. }: Read) -> (Vec<SourceRecord>, Offset) {
-        loop {
-            let page = match partition {
-                Some(source) => Some(self.read_source(source, offset).await),
-                None => self.read_state(offset, Isolation::ReadUncommitted).await,
-            };
-            if let Some(page) = page {
-                return (records(&page, offset), page.next_offset);
+    async fn read(
+        &self,
+        Read { partition, offset, .. }: Read,
+    ) -> Result<(Vec<SourceRecord>, Offset), Failed> {
+        let page = match partition {
+            Some(source) => Some(self.read_source(source, offset).await),
+            None => self.read_state(offset, Isolation::ReadUncommitted).await,
+        };
+        let page = page.ok_or(Failed(ErrorCode::RequestTimedOut.into()))?;
+        Ok((records(&page, offset), page.next_offset))
+    }
+
+    fn with<T>(&self, work: impl FnOnce(&mut Queue<Output>) -> T) -> T {
+        work(self.queue.borrow_mut().as_mut().expect("the queue is loaded"))
+    }
+
+    fn send_replies(&self, now: Timestamp) {
+        let replies =
+            if self.holds_replies.get() { Vec::new() } else { self.with(|queue| queue.take_replies()) };
+        for reply in replies {
+            let (Reply::Leased(id, _) | Reply::Settled((id, _), _) | Reply::Redriven(id, _)) = reply;
+            match (self.callers.borrow_mut().remove(&id).expect("a call gets one reply"), reply) {
+                (slot, Reply::Leased(_, leases)) if Rc::strong_count(&slot) == 1 => {
+                    self.with(|queue| leases.iter().for_each(|lease| queue.undelivered(now, lease.receipt)));
+                }
+                (slot, reply) => slot.set(Some(reply)),
             }
         }
+    }
+
+    fn is_out_of_memory(&self, _: usize) -> bool {
+        self.is_out_of_memory.get()
+    }
+
+    fn report(&self, _: Trouble<Failed>) {}
+}
+
+impl<'a> QueueLog<'a> {
+    /// Waits until the broker leads.
+    pub(super) async fn open(host: &'a Host<'a>) -> Self {
+        let leadership = host
+            .sim
+            .cluster
+            .until(|cluster: &mut Cluster| cluster.brokers[host.at].leadership(host.sim.state))
+            .await;
+        let (queue, callers, is_out_of_memory, holds_replies) = Default::default();
+        Self { host, leadership, queue, callers, is_out_of_memory, holds_replies }
     }
 
     /// Whether the owner may no longer append.
@@ -184,7 +274,7 @@ impl<'a> QueueLog<'a> {
         loop {
             match self.host.call(Request::Fetch(partition, offset), cluster.now() + TIMEOUT).await {
                 Ok(Response::Fetched(page)) if page.next_offset > offset => return page,
-                _ => cluster.sleep(BACKOFF.0).await,
+                _ => cluster.sleep(BACKOFF.first).await,
             }
         }
     }

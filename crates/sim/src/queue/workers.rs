@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use semel_messaging::jobs::{Lease, Outcome, Reply, Settlement};
+use semel_messaging::queue::{Lease, Outcome, Reply, Settlement};
 use semel_model::LeaderEpoch;
 
 use super::{
@@ -49,7 +49,7 @@ impl Simulation<'_> {
         loop {
             self.pause(Duration::from_secs(1), Duration::from_secs(8)).await;
             if let Some(Reply::Redriven(_, count)) = self.call(&route, Call::Redrive).await {
-                self.cluster.world(|world| world.truth.queue().counts.dead_letters += count);
+                self.cluster.world(|world| world.truth.queue().counts.redriven += count);
             }
         }
     }

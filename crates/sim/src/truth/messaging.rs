@@ -1,4 +1,4 @@
-//! The promises of Publish, Subscribe and Process, checked against the replicated logs and what callers saw.
+//! The promises of Publish and Subscribe, checked against the replicated logs and what callers saw.
 
 use std::collections::BTreeMap;
 
@@ -10,17 +10,15 @@ use semel_rsm::{Entry, Stored as _};
 
 use super::{Topics, Truth};
 
-/// Failed deliveries until a record is dead-lettered.
-pub(crate) const ATTEMPTS_MAX: u32 = 3;
+/// The group that reads the inputs.
+pub(crate) const GROUP: &str = "subscribe";
 
 const STORED_ONCE: &str = "a Publish stores each record at most once";
 const ACKNOWLEDGED: &str = "a successful Publish has stored its records";
 const SAFE_TO_RETRY: &str = "a Publish that is safe to retry has stored nothing";
 const ATOMIC: &str = "an atomic Publish stores all its records or none";
-const ONE_OUTPUT: &str = "each input has exactly one output or dead-letter record";
+const ONE_OUTPUT: &str = "each input has exactly one output";
 const OFFSETS_COUNT: &str = "8: offsets count exactly when their transaction's records do";
-const ATTEMPTS: &str = "only deliveries count as attempts";
-const KEY_ORDER: &str = "records with the same key are processed in order";
 
 /// The error is the broken promise, and what was seen.
 pub(super) type Checked = Result<(), (&'static str, String)>;
@@ -30,44 +28,19 @@ pub(super) type Checked = Result<(), (&'static str, String)>;
 pub struct MessagingCounts {
     /// Committed inputs.
     pub inputs: u64,
-    /// Committed outputs of both groups.
+    /// Committed outputs.
     pub outputs: u64,
-    /// Committed dead-letter records.
-    pub dead_letters: u64,
+    /// Dead jobs of a queue that were redriven.
+    pub redriven: u64,
     /// Publish calls that failed as safe to retry.
     pub safe_failures: u64,
     /// Requests to remove a member or abort a transaction of a departed broker.
     pub orphans: u64,
 }
 
-/// How a group reads the inputs. There is one group for each.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Api {
-    Subscribe,
-    Process,
-}
-
-/// A published record: a random number, which also determines its key and what handlers do with it.
+/// A published record: a random number, which also determines its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Input(pub(crate) u64);
-
-/// What goes wrong with every delivery of a record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Poison {
-    Fails,
-    /// The handler asks for a dead-letter record at once.
-    Invalid,
-    Hangs,
-    Crashes,
-    OutputTooLarge,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OutputKind {
-    Subscribe,
-    Process,
-    DeadLetter,
-}
 
 #[derive(Debug, Default)]
 pub(crate) struct MessagingModel {
@@ -78,7 +51,7 @@ pub(crate) struct MessagingModel {
     inputs: BTreeMap<Input, InputHistory>,
     log: BTreeMap<PartitionIndex, BTreeMap<Offset, Input>>,
     /// The first and the highest committed offset.
-    offsets: BTreeMap<(Api, PartitionIndex), (Offset, Offset)>,
+    offsets: BTreeMap<PartitionIndex, (Offset, Offset)>,
     /// Without a marker yet.
     open: BTreeMap<(TopicPartition, ProducerId), Vec<Write>>,
 }
@@ -94,31 +67,16 @@ struct Publish {
 #[derive(Debug, Default)]
 struct InputHistory {
     position: Option<(PartitionIndex, Offset)>,
-    /// By [`Api`].
-    outputs: [u32; 2],
-    /// These two are of Process.
-    deliveries: u32,
-    was_acknowledged: bool,
+    outputs: u32,
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Write {
     Input(Input, PartitionIndex, Offset),
-    Output(Input, OutputKind),
-    Offset(Api, PartitionIndex, Offset),
+    Output(Input),
+    Offset(PartitionIndex, Offset),
     /// An offset in a transaction, after which a lower one was committed without a transaction. The later record wins.
     Overridden(Offset),
-}
-
-impl Api {
-    pub(crate) const ALL: [Self; 2] = [Self::Subscribe, Self::Process];
-
-    pub(crate) const fn group(self) -> &'static str {
-        match self {
-            Self::Subscribe => "subscribe",
-            Self::Process => "process",
-        }
-    }
 }
 
 impl Input {
@@ -131,10 +89,6 @@ impl Input {
         self.0.to_be_bytes().into()
     }
 
-    pub(crate) fn output(self, kind: OutputKind) -> Vec<u8> {
-        [self.value(), vec![kind as u8]].concat()
-    }
-
     pub(crate) const fn key(self) -> u32 {
         (self.0 % 5) as u32
     }
@@ -142,11 +96,6 @@ impl Input {
     /// Whether the Subscribe caller acknowledges it without an output.
     pub(crate) const fn is_filtered(self) -> bool {
         self.0.is_multiple_of(3)
-    }
-
-    pub(crate) fn poison(self) -> Option<Poison> {
-        let all = [Poison::Fails, Poison::Invalid, Poison::Hangs, Poison::Crashes, Poison::OutputTooLarge];
-        all.get((self.0 % 128) as usize).copied()
     }
 }
 
@@ -159,8 +108,8 @@ impl Truth {
 }
 
 impl MessagingModel {
-    pub(crate) fn start(&self, api: Api) -> StartAt {
-        self.subscribe_start.filter(|_| api == Api::Subscribe).unwrap_or(StartAt::Earliest)
+    pub(crate) fn start(&self) -> StartAt {
+        self.subscribe_start.unwrap_or(StartAt::Earliest)
     }
 
     pub(crate) fn publish_began(&mut self, number: u64, inputs: Vec<Input>, is_atomic: bool) {
@@ -174,44 +123,15 @@ impl MessagingModel {
         self.publishes.entry(number).and_modify(|publish| publish.is_stored = Some(is_stored));
     }
 
-    /// A Process handler got a record with this delivery count.
-    pub(crate) fn delivered(&mut self, input: Input, count: u32, is_ordered: bool) -> Checked {
-        let history = self.inputs.entry(input).or_default();
-        history.deliveries += 1;
-        // A delivery that expires, and whose late outputs are refused, fails twice.
-        let failures_each = if input.poison() == Some(Poison::OutputTooLarge) { 2 } else { 1 };
-        require(count - 1 <= (history.deliveries - 1) * failures_each, ATTEMPTS, || {
-            format!("count {count} for {history:?}")
-        })?;
-        let Some((partition, offset)) = history.position else {
-            return Err(("5: readers see what is committed and nothing else", format!("{input:?}")));
-        };
-        let mut earlier = self.log[&partition].range(..offset).map(|(_, earlier)| *earlier);
-        let Some(previous) = earlier.rfind(|earlier| earlier.key() == input.key()) else { return Ok(()) };
-        let may_be_done = self.inputs[&previous].was_acknowledged || self.may_be_dead_lettered(previous);
-        require(may_be_done || !is_ordered, KEY_ORDER, || {
-            format!("{offset} overtook {:?}", self.inputs[&previous])
-        })
-    }
-
-    pub(crate) fn acknowledged(&mut self, input: Input) {
-        self.inputs.entry(input).or_default().was_acknowledged = true;
-    }
-
-    /// Whether all transactions have ended, and both groups have committed past all inputs.
+    /// Whether all transactions have ended, and the group has committed past all inputs.
     pub(crate) fn is_settled(&self) -> Result<(), String> {
         if let Some(open) = self.open.first_key_value() {
             return Err(format!("a transaction is open: {open:?}"));
         }
         for (partition, inputs) in &self.log {
-            for api in Api::ALL {
-                let next = self.offsets.get(&(api, *partition)).map_or(Offset::ZERO, |(_, next)| *next);
-                if let Some((offset, input)) = inputs.range(next..).next() {
-                    return Err(format!(
-                        "{api:?} has not committed {offset} of partition {partition} ({:?})",
-                        input.poison()
-                    ));
-                }
+            let next = self.offsets.get(partition).map_or(Offset::ZERO, |(_, next)| *next);
+            if let Some((offset, _)) = inputs.range(next..).next() {
+                return Err(format!("the group has not committed {offset} of partition {partition}"));
             }
         }
         Ok(())
@@ -229,13 +149,11 @@ impl MessagingModel {
             }?;
         }
         for (input, history) in &self.inputs {
-            let expected = Api::ALL.map(|api| {
-                let is_read = history.position.is_some_and(|(partition, offset)| {
-                    self.start(api) == StartAt::Earliest
-                        || self.offsets.get(&(api, partition)).is_some_and(|(first, _)| offset >= *first)
-                });
-                u32::from(is_read && (api == Api::Process || !input.is_filtered()))
+            let is_read = history.position.is_some_and(|(partition, offset)| {
+                self.start() == StartAt::Earliest
+                    || self.offsets.get(&partition).is_some_and(|(first, _)| offset >= *first)
             });
+            let expected = u32::from(is_read && !input.is_filtered());
             require(history.outputs == expected, ONE_OUTPUT, || {
                 format!("{history:?}, expected {expected:?}")
             })?;
@@ -266,10 +184,10 @@ impl MessagingModel {
     }
 
     fn override_open_offsets(&mut self, plain: Write) {
-        let Write::Offset(api, partition, offset) = plain else { return };
+        let Write::Offset(partition, offset) = plain else { return };
         for open in self.open.values_mut().flatten() {
-            if let Write::Offset(group, of, pending) = *open
-                && (group, of) == (api, partition)
+            if let Write::Offset(of, pending) = *open
+                && of == partition
                 && offset < pending
             {
                 *open = Write::Overridden(pending);
@@ -285,38 +203,19 @@ impl MessagingModel {
                 let before = self.inputs.entry(input).or_default().position.replace((partition, offset));
                 require(before.is_none(), STORED_ONCE, || format!("{write:?} is also at {before:?}"))
             }
-            Write::Output(input, kind) => {
-                if kind == OutputKind::DeadLetter {
-                    self.counts.dead_letters += 1;
-                    require(self.may_be_dead_lettered(input), ATTEMPTS, || {
-                        format!("{write:?} for {:?}", self.inputs[&input])
-                    })?;
-                } else {
-                    self.counts.outputs += 1;
-                }
-                let api = if kind == OutputKind::Subscribe { Api::Subscribe } else { Api::Process };
+            Write::Output(input) => {
+                self.counts.outputs += 1;
                 let history = self.inputs.entry(input).or_default();
-                history.outputs[api as usize] += 1;
-                require(history.outputs[api as usize] == 1, ONE_OUTPUT, || {
-                    format!("{write:?} for {history:?}")
-                })
+                history.outputs += 1;
+                require(history.outputs == 1, ONE_OUTPUT, || format!("{write:?} for {history:?}"))
             }
             Write::Overridden(offset) => Err((OFFSETS_COUNT, format!("a late commit has undone {offset}"))),
-            Write::Offset(api, partition, offset) => {
-                let (_, highest) = self.offsets.entry((api, partition)).or_insert((offset, offset));
+            Write::Offset(partition, offset) => {
+                let (_, highest) = self.offsets.entry(partition).or_insert((offset, offset));
                 *highest = offset.max(*highest);
                 Ok(())
             }
         }
-    }
-
-    fn may_be_dead_lettered(&self, input: Input) -> bool {
-        self.inputs[&input].deliveries
-            >= match input.poison() {
-                Some(Poison::Invalid) => 1,
-                Some(Poison::OutputTooLarge) => ATTEMPTS_MAX.div_ceil(2),
-                _ => ATTEMPTS_MAX,
-            }
     }
 }
 
@@ -328,13 +227,11 @@ fn writes_in(id: TopicPartition, batch: &Batch, topics: &Topics) -> Vec<Write> {
             return Some(Write::Input(Input::of(view.value), id.partition, offset));
         }
         if id.topic == topics.sink {
-            let kinds = [OutputKind::Subscribe, OutputKind::Process, OutputKind::DeadLetter];
-            return Some(Write::Output(Input::of(view.value), kinds[usize::from(*view.value?.last()?)]));
+            return Some(Write::Output(Input::of(view.value)));
         }
         let entry = Entry::Plain { key: view.key?.to_vec(), value: view.value.map(<[u8]>::to_vec) };
         let Ok(Some(Record::Offset { key, offset })) = Group::decode(entry) else { return None };
-        let api = Api::ALL.into_iter().find(|api| *key.group_id == *api.group())?;
-        Some(Write::Offset(api, key.partition, offset?.offset))
+        (*key.group_id == *GROUP).then_some(Write::Offset(key.partition, offset?.offset))
     });
     writes.collect()
 }

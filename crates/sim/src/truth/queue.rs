@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use semel_messaging::jobs::{Lease, Loader, Position, SourcePartition};
+use semel_messaging::queue::{Lease, Loader, Position, SourcePartition};
 use semel_metadata::queue::QueuePolicy;
 use semel_model::{Offset, PartitionIndex, ProducerId, Timestamp, TopicPartition};
 use semel_object_storage::cut::CutManifest;
@@ -35,7 +35,6 @@ pub(crate) struct Job(PartitionIndex, Offset);
 pub(crate) struct QueueModel {
     pub(crate) policy: QueuePolicy,
     pub(crate) sources: Vec<TopicPartition>,
-    /// Its dead-letter records are the jobs that were redriven.
     pub(crate) counts: MessagingCounts,
     /// Without those of aborted transactions.
     jobs: BTreeMap<Job, JobHistory>,

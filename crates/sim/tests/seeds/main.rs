@@ -93,7 +93,6 @@ fn messaging_breaks_no_promise() {
         assert!(outcome.messaging.outputs > 0, "seed {seed} has shown nothing");
         outcome
     });
-    assert!(outcomes.iter().any(|one| one.messaging.dead_letters > 0), "no record was dead-lettered");
     assert!(outcomes.iter().any(|one| one.messaging.safe_failures > 0), "no Publish was safe to retry");
     assert!(outcomes.iter().any(|one| one.messaging.orphans > 0), "no broker left an orphan");
     assert_eq!(run_messaging(1, None, 1).trace, outcomes[0].trace);
@@ -106,8 +105,7 @@ fn messaging_flaws_are_found() {
     for (flaw, pinned, invariant) in [
         (Flaw::LostResponseCalledSafe, 7, SAFE_TO_RETRY),
         (Flaw::AbortSkipped, 16, SAFE_TO_RETRY),
-        (Flaw::FailedCommitSkipped, 1, "each input has exactly one output or dead-letter record"),
-        (Flaw::KeysUnordered, 1, "records with the same key are processed in order"),
+        (Flaw::FailedCommitSkipped, 1, "each input has exactly one output"),
         (Flaw::StrayCommitIgnored, 43, "8: offsets count exactly when their transaction's records do"),
     ] {
         let found = (pinned..pinned + SEEDS).find(|seed| {

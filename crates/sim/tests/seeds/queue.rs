@@ -32,7 +32,7 @@ fn a_queue_breaks_no_promise() {
         outcome
     });
     let outcomes: Vec<_> = outcomes.collect();
-    assert!(outcomes.iter().any(|one| one.messaging.dead_letters > 0), "no job was redriven");
+    assert!(outcomes.iter().any(|one| one.messaging.redriven > 0), "no job was redriven");
     assert_eq!(run_queue(1, None, 1).trace, outcomes[0].trace);
 }
 

@@ -118,7 +118,8 @@ const EXAMPLES: &[(&str, &[&str])] = &[
         "queue create",
         &[
             "semel queue create billing --topic orders",
-            "semel queue create payments --topic charges,refunds --order-by-key --skip-existing",
+            "semel queue create payments --topic charges,refunds --order-by-key --from latest",
+            "semel queue create billing --topic orders --from-group billing",
         ],
     ),
     (

@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 use crate::{failure::Failure, output::Io, wait::Wait};
 
 /// The level that the cluster is at.
-pub(crate) async fn level(cluster: &Cluster) -> Result<i32, Failure> {
-    let features = cluster.admin().describe_features().await?;
+pub(crate) async fn level(admin: &semel_client::Admin) -> Result<i32, Failure> {
+    let features = admin.describe_features().await?;
     Ok(features.iter().find(|feature| feature.name == METADATA_VERSION).map_or(0, |feature| feature.level))
 }
 
@@ -38,7 +38,7 @@ pub(crate) async fn raise(
     wait: &mut Wait,
     io: &mut Io,
 ) -> Result<i32, Failure> {
-    let from = level(cluster).await?;
+    let from = level(&cluster.admin()).await?;
     if from < LATEST.into() && !dry_run {
         io.confirm(&[format!(
             "raise {METADATA_VERSION} from {from} to {LATEST}, after which no earlier release can join"

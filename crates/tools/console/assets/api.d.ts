@@ -197,7 +197,7 @@ export interface QueueRow {
   status: { ready: number; running: number; delayed: number; waiting: number; dead: number; oldestAgeMs: number | null; full: string | null } | null;
 }
 export interface Queue extends QueueRow {
-  policy: { skipExisting: boolean; leaseMs: number; maxAttempts: number; minBackoffMs: number; maxBackoffMs: number; orderByKey: boolean; deadBlocksKey: boolean; maxRunning: number; maxUnfinished: number; maxUnfinishedBytes: number };
+  policy: { skipExisting: boolean; startTimeMs: number | null; startGroup: string | null; leaseMs: number; maxAttempts: number; minBackoffMs: number; maxBackoffMs: number; orderByKey: boolean; deadBlocksKey: boolean; maxRunning: number; maxUnfinished: number; maxUnfinishedBytes: number };
 }
 export type JobState = "ready" | "running" | "delayed" | "waiting" | "dead";
 /** `time` is when its lease expires, its next attempt is due, or it died. `timestamp` is its record's. */

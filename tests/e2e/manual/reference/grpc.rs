@@ -10,7 +10,7 @@ use prost_types::{
 use super::{Markdown, escaped, link};
 
 const INTRODUCTION: &str = "\
-The API consists of the packages `semel.v1`, `semel.jobs.v1` for `JobService`, `semel.queue.v1` for `QueueService`, `semel.diagnosis.v1` for `DiagnosisService`, `semel.keys.v1` for `KeyService`, `semel.mirror.v1` for `MirrorService`, `semel.reassign.v1` for `AutoReassignService`, `semel.storage.v1` for `StorageService`, `semel.waves.v1` for `WaveService`, and `semel.recovery.v1` for `RecoveryService`.
+The API consists of the packages `semel.v1`, `semel.jobs.v1` for `JobService`, `semel.diagnosis.v1` for `DiagnosisService`, `semel.keys.v1` for `KeyService`, `semel.mirror.v1` for `MirrorService`, `semel.reassign.v1` for `AutoReassignService`, `semel.storage.v1` for `StorageService`, `semel.waves.v1` for `WaveService`, and `semel.recovery.v1` for `RecoveryService`.
 Nodes also describe them by gRPC reflection. The coordinators serve the services whose names begin
 with `Transaction` or `Group`, and brokers serve the others. A failed call's status has an [Error](#error) as its detail.
 [Clients](../getting-started/clients.md#grpc) has examples.";
@@ -38,7 +38,6 @@ fn is_current_and_everything_has_a_comment() -> Result<()> {
             "semel.jobs.v1",
             "semel.keys.v1",
             "semel.mirror.v1",
-            "semel.queue.v1",
             "semel.reassign.v1",
             "semel.recovery.v1",
             "semel.storage.v1",

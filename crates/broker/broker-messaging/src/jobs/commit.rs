@@ -4,12 +4,13 @@ use std::{sync::Arc, time::Duration};
 
 use semel_broker_ops::QueueLog;
 use semel_env::Clock as _;
-use semel_messaging::jobs::Transaction;
+use semel_messaging::queue::{Transaction, driver::TransactionError};
 use semel_metadata::min_isr;
 use semel_proto::v1::{self, Error, ErrorCode};
 use semel_runtime::budget::Permit;
 use tokio::time::Instant;
 
+use super::host::Failed;
 use crate::{
     append::Effects,
     call::Call,
@@ -30,18 +31,11 @@ pub(super) struct Outputs {
     pub(super) writer: Arc<(Call, Permit)>,
 }
 
-/// Why a transaction has failed.
-pub(super) struct TransactionError {
-    pub(super) error: Error,
-    /// Whether it may be committed all the same.
-    pub(super) is_uncertain: bool,
-}
-
 /// Commits the outputs under their writer's ACLs and quotas, together with the end of their jobs.
 pub(super) async fn commit(
     log: &QueueLog,
     Transaction { freed, outputs, .. }: Transaction<Arc<Outputs>>,
-) -> Result<(), TransactionError> {
+) -> Result<(), TransactionError<Failed>> {
     let (call, effects) = (&outputs[0].writer.0, Effects::default());
     let deadline = Instant::now() + TRANSACTION_TIMEOUT;
     let append_timeout = if outputs.len() > 1 { SHARED_APPEND_TIMEOUT } else { TRANSACTION_TIMEOUT / 2 };
@@ -59,5 +53,7 @@ pub(super) async fn commit(
         let rows = FreedRows { log, keys: &freed, now: call.node.clock.now(), append_timeout };
         transact(call, &partitions, Some(Progress::Queue(&rows)), |_| Ok(()), deadline, &effects).await
     };
-    run.await.map(drop).map_err(|error| TransactionError { error, is_uncertain: effects.are_possible() })
+    run.await
+        .map(drop)
+        .map_err(|error| TransactionError { error: Failed(error), is_uncertain: effects.are_possible() })
 }

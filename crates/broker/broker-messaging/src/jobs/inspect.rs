@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use prost::Message as _;
 use semel_broker_ops::QuotaKind;
-use semel_messaging::jobs::{JobEntry, QueueStatus, attached_to};
+use semel_messaging::queue::{JobEntry, QueueStatus, attached_to};
 use semel_model::Offset;
 use semel_proto::{jobs_v1 as jobs, v1::Error};
 

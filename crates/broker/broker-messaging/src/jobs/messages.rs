@@ -4,8 +4,8 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use prost::Message as _;
-use semel_messaging::jobs::{JobEntry, JobId, JobState, Lease, Outcome, QueueStatus, Receipt};
-use semel_metadata::queue::{DELAY_MS, LEASE_MS, QueuePolicy};
+use semel_messaging::queue::{JobEntry, JobId, JobState, Lease, Outcome, QueueStatus, Receipt};
+use semel_metadata::queue::{DELAY_MS, LEASE_MS, QueuePolicy, Start};
 use semel_model::{Offset, TopicId};
 use semel_proto::{
     jobs_v1 as jobs,
@@ -103,15 +103,23 @@ pub(super) fn merged(policy: &QueuePolicy, asked: &jobs::Policy) -> Result<Queue
     let mut topics = if asked.topics.is_empty() { policy.topics.clone() } else { asked.topics.clone() };
     topics.sort_unstable();
     topics.dedup();
-    // What an earlier request has said of existing records does not apply to another topic.
-    let skipped = policy.skip_existing && topics.iter().all(|topic| policy.topics.contains(topic));
+    let adds_topics = topics.iter().any(|topic| !policy.topics.contains(topic));
+    let start = match (asked.skip_existing, asked.start_time_ms, &asked.start_group) {
+        // What an earlier request has said of existing records does not apply to another topic.
+        (None, None, None) if !adds_topics => policy.start.clone(),
+        (None | Some(false), None, None) => Start::Earliest,
+        (Some(true), None, None) => Start::Latest,
+        (None | Some(false), Some(time), None) => Start::Time(semel_model::Timestamp(time)),
+        (None | Some(false), None, Some(group)) => Start::Group(group.clone()),
+        _ => return Err(invalid("give at most one of skip_existing, start_time_ms and start_group")),
+    };
     // Giving one end of the backoff moves the other out of its way.
     let min_backoff_ms = asked
         .min_backoff_ms
         .unwrap_or(policy.min_backoff_ms.min(asked.max_backoff_ms.unwrap_or(i64::MAX)).max(1));
     let merged = QueuePolicy {
         topics,
-        skip_existing: asked.skip_existing.unwrap_or(skipped),
+        start,
         lease_ms: asked.lease_ms.unwrap_or(policy.lease_ms),
         max_attempts: asked.max_attempts.map_or(policy.max_attempts, i64::from),
         min_backoff_ms,
@@ -129,7 +137,9 @@ pub(super) fn merged(policy: &QueuePolicy, asked: &jobs::Policy) -> Result<Queue
 pub(super) fn policy(policy: &QueuePolicy) -> jobs::Policy {
     jobs::Policy {
         topics: policy.topics.clone(),
-        skip_existing: Some(policy.skip_existing),
+        skip_existing: Some(policy.start == Start::Latest),
+        start_time_ms: if let Start::Time(time) = policy.start { Some(time.get()) } else { None },
+        start_group: if let Start::Group(id) = &policy.start { Some(id.clone()) } else { None },
         lease_ms: Some(policy.lease_ms),
         max_attempts: policy.max_attempts.try_into().ok(),
         min_backoff_ms: Some(policy.min_backoff_ms),

@@ -1,9 +1,9 @@
 //! The metrics of the queues that a broker owns.
 
-use semel_messaging::jobs::{Attempts, QueueStatus};
+use semel_messaging::queue::{Attempts, QueueStatus};
 use semel_runtime::metrics::{IntCounterVec, IntGaugeVec, Registry};
 
-/// In the order of [`JobState`](semel_messaging::jobs::JobState).
+/// In the order of [`JobState`](semel_messaging::queue::JobState).
 const STATES: [&str; 5] = ["ready", "running", "delayed", "waiting", "dead"];
 const OUTCOMES: [&str; 4] = ["finished", "failed", "expired", "released"];
 

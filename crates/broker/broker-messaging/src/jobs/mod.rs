@@ -5,16 +5,18 @@
 //! ```
 //!
 //! An owner reads with the node's rights, so every call is checked here for READ on the queue's group and on all its topics. The
-//! rules are in [`semel_messaging::jobs`].
+//! rules are in [`semel_messaging::queue`].
 
 mod commit;
 mod driver;
+mod host;
 mod inspect;
 mod messages;
 mod metrics;
 mod owner;
 mod reader;
 mod recovery;
+mod start;
 mod work;
 
 use std::{sync::Arc, time::Duration};
@@ -294,9 +296,12 @@ impl Jobs {
             }
         }
         if policy != *before {
+            start::check(call, &image, before, &policy).await?;
             let change = match current {
                 Some(_) => QueueChange::Alter,
-                None if recovery::check_new(call, &image, name, policy.skip_existing).await? => {
+                None if recovery::check_new(call, &image, name, policy.start == queue::Start::Latest)
+                    .await? =>
+                {
                     QueueChange::Adopt
                 }
                 None => QueueChange::Create,

@@ -11,7 +11,7 @@ use std::{
 use parking_lot::Mutex;
 use semel_broker_ops::CLIENT_THREADS;
 use semel_env::Clock as _;
-use semel_messaging::jobs::{CallId, Item, Lease, Outcome, Queue, Reply, SourceIndex};
+use semel_messaging::queue::{CallId, Item, Lease, Outcome, Queue, Reply, SourceIndex};
 use semel_metadata::queue::{self, QueuePolicy};
 use semel_model::{Timestamp, TopicId, TopicPartition};
 use semel_proto::v1::{Error, ErrorCode};

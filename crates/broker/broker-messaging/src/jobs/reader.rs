@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use prost::Message as _;
 use semel_broker_ops::{Aborted, CLIENT_THREADS, Visible, VisibleRecords};
-use semel_messaging::jobs::{Fetch, Fetched, Position, SourceRecord};
+use semel_messaging::queue::{Fetch, Fetched, Position, SourceRecord};
 use semel_model::{LeaderEpoch, Offset, OffsetRange, ProducerId, TopicPartition};
 use semel_proto::v1::{
     self, Error, ErrorCode, Isolation,
@@ -136,6 +136,26 @@ impl Reader {
         self.list_offset(partition, list_offsets_request::Position::Latest, isolation).await
     }
 
+    /// The first committed record with this time or a later one.
+    pub(super) async fn offset_at(
+        &self,
+        partition: TopicPartition,
+        time: semel_model::Timestamp,
+    ) -> Result<Option<Offset>, Error> {
+        let list = || async {
+            self.call
+                .list_offset(
+                    self.name_of(partition)?,
+                    partition,
+                    At::TimestampMs(time.get()),
+                    Isolation::ReadCommitted,
+                )
+                .await
+        };
+        let found = retry(Instant::now() + TIMEOUT, list).await?;
+        Ok((found.offset >= 0).then_some(Offset(found.offset)))
+    }
+
     /// The last stable offsets of those partitions whose leaders answer at once.
     pub(super) async fn ends<T: Copy>(&self, partitions: Vec<(T, TopicPartition)>) -> Vec<(T, Offset)> {
         let (image, mut by_leader) = (self.call.node.image(), BTreeMap::<_, Vec<_>>::new());
@@ -238,7 +258,9 @@ impl Reader {
         isolation: Isolation,
     ) -> Result<Position, Error> {
         let list = || async {
-            self.call.list_offset(self.name_of(partition)?, partition, position, isolation).await
+            self.call
+                .list_offset(self.name_of(partition)?, partition, At::Position(position.into()), isolation)
+                .await
         };
         let found = retry(Instant::now() + TIMEOUT, list).await?;
         Ok(Position { offset: Offset(found.offset), leader_epoch: LeaderEpoch(found.leader_epoch) })

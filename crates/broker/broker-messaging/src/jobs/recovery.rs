@@ -7,7 +7,7 @@ use semel_broker_ops::{
     RequestContext,
     health::{BY_PROBE, FORWARDED},
 };
-use semel_messaging::jobs::Loader;
+use semel_messaging::queue::Loader;
 use semel_metadata::{ClusterImage, queue};
 use semel_proto::{
     jobs_v1::{DescribeQueuesRequest, job_service_client::JobServiceClient},

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use prost::Message as _;
 use semel_broker_ops::QuotaKind;
-use semel_messaging::jobs::{CallId, JobId, Lease, Outcome, Settlement};
+use semel_messaging::queue::{CallId, JobId, Lease, Outcome, Settlement};
 use semel_metadata::acl::{Operation, Resource};
 use semel_proto::{
     jobs_v1 as jobs,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use futures::FutureExt as _;
+use futures::{FutureExt as _, future::BoxFuture};
 use prost::Message as _;
 use semel_messaging::ledger::{self, AckError, Ledger};
 use semel_model::{Offset, TopicPartition};
@@ -10,13 +10,7 @@ use semel_proto::v1::{self, Error, ErrorCode, subscribe_request::Kind};
 use tokio::time::Instant;
 
 use super::{
-    End, RESPONSE_BYTES,
-    member::Member,
-    mode::{Commit, CommitError, Mode, Notices},
-    no_subscription,
-    reader::Page,
-    readers::Readers,
-    status,
+    RESPONSE_BYTES, member::Member, no_subscription, reader::Page, readers::Readers,
     subscription::Subscription,
 };
 use crate::{
@@ -29,7 +23,9 @@ use crate::{
 /// Bytes of outputs that may wait for the next commit; beyond them no acknowledgement is read.
 const WAITING_BYTES_MAX: usize = 4 << 20;
 
-pub(crate) struct Cumulative {
+pub(super) type Commit = BoxFuture<'static, Result<(), Error>>;
+
+pub(super) struct Cumulative {
     member: Arc<Member>,
     ledger: Ledger,
     waiting: Outputs,
@@ -48,8 +44,14 @@ struct Outputs {
 
 impl Cumulative {
     /// The records of one response, as far as there is credit.
-    fn deliver(&mut self, readers: &mut Readers) -> Vec<v1::ReceivedRecord> {
+    pub(super) fn deliver(&mut self, readers: &mut Readers) -> Vec<v1::ReceivedRecord> {
+        if !self.ledger.awaits_acknowledgement() {
+            self.waiting_since = Instant::now();
+        }
         let (mut records, mut bytes) = (Vec::new(), 0);
+        if self.ledger.credit() == 0 {
+            return records;
+        }
         readers.take_turns(|page| {
             let partition = page.reader.partition;
             while self.ledger.credit() > 0
@@ -66,31 +68,32 @@ impl Cumulative {
         });
         records
     }
-}
 
-impl Mode for Cumulative {
-    type Request = v1::SubscribeRequest;
-    type Response = v1::SubscribeResponse;
-
-    async fn open(call: Call, first: Self::Request) -> Result<(Self, Arc<Member>), Error> {
+    /// Checks a stream's first request.
+    pub(super) async fn open(call: Call, first: v1::SubscribeRequest) -> Result<(Self, Arc<Member>), Error> {
         let Some(Kind::Subscription(subscription)) = first.kind else { return Err(no_subscription()) };
         let subscription = Subscription::new(&call, subscription).await?;
         let member = Arc::new(Member::new(call, subscription)?);
-        let mode = Self {
+        let acks = Self {
             member: member.clone(),
             ledger: Ledger::new(member.subscription.max_in_flight),
             waiting: Outputs::default(),
             running: ledger::Commit::new(),
             waiting_since: Instant::now(),
         };
-        Ok((mode, member))
+        Ok((acks, member))
     }
 
-    fn has_room(&self) -> bool {
+    /// Whether another request should be read.
+    pub(super) fn has_room(&self) -> bool {
         self.waiting.bytes < WAITING_BYTES_MAX
     }
 
-    fn take_request(&mut self, request: Self::Request, memory: Memory) -> Result<(), Error> {
+    pub(super) fn take_request(
+        &mut self,
+        request: v1::SubscribeRequest,
+        memory: Memory,
+    ) -> Result<(), Error> {
         let Some(Kind::Ack(v1::Ack { positions, outputs })) = request.kind else {
             return Err(invalid("every request after the first must be an acknowledgement"));
         };
@@ -115,33 +118,23 @@ impl Mode for Cumulative {
         Ok(())
     }
 
-    fn fetched(&mut self, page: &Page) {
+    /// Sees each page before its records are delivered.
+    pub(super) fn fetched(&mut self, page: &Page) {
         if page.records.is_empty() {
             self.ledger.pass(page.reader.partition, page.position());
         }
     }
 
-    fn prepare(&mut self, readers: &mut Readers) -> bool {
+    pub(super) fn can_deliver(&self, readers: &Readers) -> bool {
         readers.has_records() && self.ledger.credit() > 0
     }
 
-    fn response(
-        &mut self,
-        readers: Option<&mut Readers>,
-        Notices { committed, assignment }: Notices,
-    ) -> Self::Response {
-        if !self.ledger.awaits_acknowledgement() {
-            self.waiting_since = Instant::now();
-        }
-        let records = readers.filter(|_| self.ledger.credit() > 0).map(|readers| self.deliver(readers));
-        v1::SubscribeResponse { records: records.unwrap_or_default(), committed, assignment }
-    }
-
-    fn awaits_acknowledgement(&self) -> bool {
+    pub(super) fn awaits_acknowledgement(&self) -> bool {
         self.ledger.awaits_acknowledgement()
     }
 
-    fn tick(&mut self, _: &mut Readers) -> Result<(), Error> {
+    /// Errors: the caller has timed out.
+    pub(super) fn tick(&mut self) -> Result<(), Error> {
         let (now, ack_timeout) = (Instant::now(), self.member.subscription.ack_timeout);
         if !self.has_room() {
             // Its acknowledgements are not being read.
@@ -155,13 +148,15 @@ impl Mode for Cumulative {
         Ok(())
     }
 
-    fn can_commit_later(&self) -> bool {
+    /// Whether the next commit may wait briefly, to cover more acknowledgements.
+    pub(super) fn can_commit_later(&self) -> bool {
         self.waiting.records.is_empty() && self.ledger.is_worth_batching()
     }
 
-    fn begin_commit(&mut self) -> Option<Commit> {
+    /// Called only while no commit runs.
+    pub(super) fn begin_commit(&mut self) -> Option<Commit> {
         self.running = self.ledger.begin_commit()?;
-        let offsets = self.running.iter().map(|(of, done)| (*of, done.next_offset, String::new())).collect();
+        let offsets = self.running.iter().map(|(of, done)| (*of, done.next_offset)).collect();
         let (member, Outputs { records, memory, .. }) =
             (self.member.clone(), std::mem::take(&mut self.waiting));
         let commit = async move {
@@ -171,16 +166,14 @@ impl Mode for Cumulative {
         Some(commit.boxed())
     }
 
-    fn committed(&mut self) -> Vec<(TopicPartition, Offset)> {
+    /// Returns the last committed record of each partition.
+    pub(super) fn committed(&mut self) -> Vec<(TopicPartition, Offset)> {
         self.ledger.committed(&self.running);
         self.running.iter().filter_map(|(of, done)| Some((*of, done.last_record?))).collect()
     }
 
-    fn commit_failed(&mut self, failure: CommitError) -> Result<(), End> {
-        Err(End::Failed(status(failure.error)))
-    }
-
-    fn release(&mut self, of: TopicPartition) -> bool {
+    /// Whether a revoked partition can go to another member now.
+    pub(super) fn release(&mut self, of: TopicPartition) -> bool {
         self.ledger.is_settled(of)
     }
 }

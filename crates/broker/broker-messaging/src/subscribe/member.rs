@@ -14,7 +14,7 @@ use semel_model::{Offset, TopicPartition};
 use semel_proto::v1::{self, Error, ErrorCode, group_service_client::GroupServiceClient};
 use tokio::time::Instant;
 
-use super::{mode::CommitError, subscription::Subscription};
+use super::subscription::Subscription;
 use crate::{
     append::Effects,
     call::{Call, retry},
@@ -83,11 +83,8 @@ impl Member {
         retry(deadline, || remove_member(&self.call, &self.subscription.group_id, &self.id)).await
     }
 
-    /// The group's offset and its metadata, once no open transaction can change it.
-    pub(super) async fn committed_offset(
-        &self,
-        of: TopicPartition,
-    ) -> Result<Option<(Offset, String)>, Error> {
+    /// The group's offset, once no open transaction can change it.
+    pub(super) async fn committed_offset(&self, of: TopicPartition) -> Result<Option<Offset>, Error> {
         self.fetch_offset(of, true).await
     }
 
@@ -100,11 +97,7 @@ impl Member {
         Ok(self.subscription.start.lock().start(of))
     }
 
-    async fn fetch_offset(
-        &self,
-        of: TopicPartition,
-        require_stable: bool,
-    ) -> Result<Option<(Offset, String)>, Error> {
+    async fn fetch_offset(&self, of: TopicPartition, require_stable: bool) -> Result<Option<Offset>, Error> {
         let (call, group_id) = (&self.call, &self.subscription.group_id);
         let request = &v1::FetchOffsetsRequest {
             group_id: group_id.clone(),
@@ -124,7 +117,7 @@ impl Member {
                         &committed.metadata,
                         &call.node.image(),
                     );
-                    Ok(Some((Offset(committed.offset), committed.metadata)))
+                    Ok(Some(Offset(committed.offset)))
                 }
                 None => Err(Error::new(
                     ErrorCode::UnknownServerError,
@@ -137,26 +130,16 @@ impl Member {
 
     /// Commits where the group begins in a partition, so that the next stream does not begin somewhere else.
     pub(super) async fn commit_start(&self, of: TopicPartition, offset: Offset) -> Result<(), Error> {
-        self.commit_alone(&self.offsets([(of, offset, String::new())])).await
+        self.commit_alone(&self.offsets([(of, offset)])).await
     }
 
-    /// Commits offsets and their metadata; with outputs, in one transaction.
+    /// Commits offsets; with outputs, in one transaction.
     pub(super) async fn commit(
         &self,
-        offsets: Vec<(TopicPartition, Offset, String)>,
+        offsets: Vec<(TopicPartition, Offset)>,
         outputs: Vec<NewRecord>,
-    ) -> Result<(), CommitError> {
-        let effects = Effects::default();
-        let result = self.send_commit(self.offsets(offsets), outputs, &effects).await;
-        result.map_err(|error| CommitError { error, is_uncertain: effects.are_possible() })
-    }
-
-    async fn send_commit(
-        &self,
-        request: v1::CommitOffsetsRequest,
-        outputs: Vec<NewRecord>,
-        effects: &Effects,
     ) -> Result<(), Error> {
+        let request = self.offsets(offsets);
         let route = self.core.lock().route(!outputs.is_empty());
         match route.map_err(|stray| Error::new(ErrorCode::StaleMemberEpoch, stray.to_string()))? {
             CommitRoute::ForwardOnly => {
@@ -171,7 +154,7 @@ impl Member {
                     Some(Progress::Group(&request)),
                     |_| Ok(()),
                     deadline,
-                    effects,
+                    &Effects::default(),
                 )
                 .await
                 .map(drop)
@@ -189,14 +172,14 @@ impl Member {
 
     fn offsets(
         &self,
-        offsets: impl IntoIterator<Item = (TopicPartition, Offset, String)>,
+        offsets: impl IntoIterator<Item = (TopicPartition, Offset)>,
     ) -> v1::CommitOffsetsRequest {
-        let offsets = offsets.into_iter().map(|(of, offset, metadata)| v1::GroupOffset {
+        let offsets = offsets.into_iter().map(|(of, offset)| v1::GroupOffset {
             topic: self.subscription.topic_of(of),
             partition: of.partition.get(),
             offset: offset.get(),
             leader_epoch: -1,
-            metadata: self.subscription.start.lock().metadata(of.topic, metadata),
+            metadata: self.subscription.start.lock().metadata(of.topic),
             ..Default::default()
         });
         v1::CommitOffsetsRequest {

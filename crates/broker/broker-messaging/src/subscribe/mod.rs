@@ -1,7 +1,7 @@
-//! Subscribe and Process: one loop for each stream, which owns its [`Mode`] and waits for all that can happen to it.
+//! Subscribe: one loop for each stream, which owns its [`Cumulative`] acknowledgements and waits for all that can happen to it.
 //!
 //! ```text
-//!  leaders ──▶ Readers ──▶ Mode ◀──▶ caller
+//!  leaders ──▶ Readers ──▶ Cumulative ◀──▶ caller
 //!                           ▲ │
 //!     heartbeats (Member) ──┘ └─ commits ──▶ coordinators, and the leaders of outputs
 //! ```
@@ -12,8 +12,6 @@
 mod cumulative;
 pub(crate) mod fetcher;
 mod member;
-mod mode;
-mod process;
 mod reader;
 mod readers;
 mod subscription;
@@ -37,10 +35,9 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
-pub(crate) use self::{cumulative::Cumulative, mode::Mode, process::Process};
 use self::{
+    cumulative::{Commit, Cumulative},
     member::{HeartbeatResult, Member, REQUEST_TIMEOUT},
-    mode::{Commit, CommitError, Notices},
     readers::Readers,
 };
 use crate::{
@@ -66,15 +63,11 @@ const HEADER_FLUSH_DELAY: Duration = Duration::from_millis(500);
 const PING_SUSPENSION: Duration = Duration::from_secs(2);
 /// How long a slow caller has to read up to the status of a stream that has ended, before pings resume.
 const STATUS_GRACE: Duration = Duration::from_secs(30);
-/// How long after the end of its requests a call may still turn out to be cancelled.
-const CANCEL_GRACE: Duration = Duration::from_millis(200);
-/// The message with which the transport ends a stream whose login has expired or was revoked.
-const LOGIN_ENDED: &str = "the login is no longer valid";
 
 /// A stream's two directions.
-pub(crate) struct Connection<M: Mode> {
-    pub(crate) requests: BoxStream<'static, Result<(M::Request, Memory), Status>>,
-    pub(crate) responses: mpsc::Sender<Result<M::Response, Status>>,
+pub(crate) struct Connection {
+    pub(crate) requests: BoxStream<'static, Result<(v1::SubscribeRequest, Memory), Status>>,
+    pub(crate) responses: mpsc::Sender<Result<v1::SubscribeResponse, Status>>,
     pub(crate) keepalive: Keepalive,
     pub(crate) deadline: Option<Instant>,
     /// Cancelled when the broker stops.
@@ -82,37 +75,32 @@ pub(crate) struct Connection<M: Mode> {
 }
 
 /// Why a stream ends.
-pub(crate) enum End {
+enum End {
     /// The caller has closed its sending side, or has cancelled the call.
     Closed,
     /// It cannot go on, but what was acknowledged is still committed.
     Interrupted(Status),
-    /// The same, and the caller is the cause: it has crashed, timed out, or sent a bad request.
-    Abandoned(Status),
     /// The member can commit nothing more.
     Failed(Status),
 }
 
-impl End {
-    /// Of a stream whose next request cannot be read.
-    fn of_broken(status: Status) -> Self {
-        if status.message() == LOGIN_ENDED { Self::Interrupted(status) } else { Self::Abandoned(status) }
-    }
-}
-
 /// Serves a stream to its end, and returns its last responses.
-pub(crate) async fn subscribe<M: Mode>(
+pub(crate) async fn subscribe(
     call: Call,
-    mut connection: Connection<M>,
-) -> Vec<Result<M::Response, Status>> {
+    mut connection: Connection,
+) -> Vec<Result<v1::SubscribeResponse, Status>> {
     let (last, result) = match open(call, &mut connection).await {
-        Ok((mode, member)) => Box::pin(Session::new(mode, member, connection).serve()).await,
-        Err(status) => (M::Response::default(), Err(status)),
+        Ok((acks, member)) => Box::pin(Session::new(acks, member, connection).serve()).await,
+        Err(status) => (v1::SubscribeResponse::default(), Err(status)),
     };
-    (last != M::Response::default()).then_some(Ok(last)).into_iter().chain(result.err().map(Err)).collect()
+    (last != v1::SubscribeResponse::default())
+        .then_some(Ok(last))
+        .into_iter()
+        .chain(result.err().map(Err))
+        .collect()
 }
 
-async fn open<M: Mode>(call: Call, connection: &mut Connection<M>) -> Result<(M, Arc<Member>), Status> {
+async fn open(call: Call, connection: &mut Connection) -> Result<(Cumulative, Arc<Member>), Status> {
     // It may be this broker that has held it up, for want of memory.
     let late = |_| {
         let why = format!("the subscription did not arrive within {REQUEST_TIMEOUT:?}");
@@ -123,7 +111,7 @@ async fn open<M: Mode>(call: Call, connection: &mut Connection<M>) -> Result<(M,
             return first;
         }
         // The caller may be waiting for the response's headers, which nginx 1.22 forwards only together with data.
-        let _ = connection.responses.try_send(Ok(M::Response::default()));
+        let _ = connection.responses.try_send(Ok(v1::SubscribeResponse::default()));
         connection.requests.try_next().await
     };
     let first = tokio::select! {
@@ -131,7 +119,7 @@ async fn open<M: Mode>(call: Call, connection: &mut Connection<M>) -> Result<(M,
         () = connection.stopping.cancelled() => return Err(stopping().into()),
     };
     let (first, _memory) = first.ok_or_else(|| status(no_subscription()))?;
-    M::open(call, first).await.map_err(status)
+    Cumulative::open(call, first).await.map_err(status)
 }
 
 fn no_subscription() -> Error {
@@ -148,10 +136,10 @@ fn status(error: Error) -> Status {
 }
 
 /// A stream that has its subscription.
-struct Session<M: Mode> {
+struct Session {
     member: Arc<Member>,
-    connection: Connection<M>,
-    mode: M,
+    connection: Connection,
+    acks: Cumulative,
     partitions: Assignment,
     readers: Readers,
     commit: Option<Commit>,
@@ -168,10 +156,10 @@ struct Session<M: Mode> {
     is_idle: bool,
 }
 
-impl<M: Mode> Session<M> {
-    fn new(mode: M, member: Arc<Member>, connection: Connection<M>) -> Self {
+impl Session {
+    fn new(acks: Cumulative, member: Arc<Member>, connection: Connection) -> Self {
         Self {
-            mode,
+            acks,
             partitions: Assignment::default(),
             readers: Readers::new(member.clone()),
             commit: None,
@@ -188,29 +176,25 @@ impl<M: Mode> Session<M> {
     }
 
     /// Returns the last confirmations and the stream's status, once the member has left.
-    async fn serve(mut self) -> (M::Response, Result<(), Status>) {
+    async fn serve(mut self) -> (v1::SubscribeResponse, Result<(), Status>) {
         let Err(end) = self.run().await;
         self.suspend_pings(STATUS_GRACE);
         // They hold memory that other streams may wait for.
         self.readers = Readers::new(self.member.clone());
         self.connection.requests = Box::pin(futures::stream::empty());
-        if M::COUNTS_FAILURES && self.has_caller_failed(&end).await {
-            self.mode.abandon();
-        }
         let stopped = self.connection.stopping.clone();
         let result = match end {
             End::Closed => unless_stopped(&stopped, self.flush()).await,
-            End::Interrupted(status) | End::Abandoned(status) => {
+            End::Interrupted(status) => {
                 // The confirmations tell what was committed.
                 let _ = unless_stopped(&stopped, self.flush()).await;
                 Err(status)
             }
             End::Failed(status) => Err(status),
         };
-        let notices = Notices { assignment: None, ..self.take_notices() };
-        let last = self.mode.response(None, notices);
-        let Self { member, heartbeat, mode, commit, .. } = self;
-        drop((mode, commit));
+        let last = v1::SubscribeResponse { committed: self.take_committed(), ..Default::default() };
+        let Self { member, heartbeat, acks, commit, .. } = self;
+        drop((acks, commit));
         let leave = async {
             // A join that arrived after the leave would keep its partitions for a whole session.
             if let Some(heartbeat) = heartbeat {
@@ -224,30 +208,6 @@ impl<M: Mode> Session<M> {
         (last, result)
     }
 
-    /// Whether the unanswered deliveries may have caused the stream's end, unlike a deploy, an expired login or a stopping broker.
-    async fn has_caller_failed(&mut self, end: &End) -> bool {
-        match end {
-            _ if self.connection.stopping.is_cancelled() => false,
-            End::Abandoned(_) => true,
-            // A cancelled call ends its requests in the same way, but it also stops taking responses.
-            End::Closed if self.mode.awaits_acknowledgement() => {
-                timeout(CANCEL_GRACE, self.connection.responses.closed()).await.is_ok()
-            }
-            End::Closed | End::Interrupted(_) | End::Failed(_) => false,
-        }
-    }
-
-    /// The end of a stream that takes no more responses. Only its requests tell whether its login has ended.
-    fn end_without_responses(&mut self) -> End {
-        loop {
-            match self.connection.requests.try_next().now_or_never() {
-                Some(Ok(Some(_))) => {}
-                Some(Err(status)) => return End::of_broken(status),
-                Some(Ok(None)) | None => return End::Closed,
-            }
-        }
-    }
-
     async fn run(&mut self) -> Result<std::convert::Infallible, End> {
         let _eviction = evict_orphaned_members(&self.member.call.node, &self.member.subscription.group_id);
         let (responses, stopped) = (self.connection.responses.clone(), self.connection.stopping.clone());
@@ -259,28 +219,27 @@ impl<M: Mode> Session<M> {
         loop {
             let has_news = self.has_news();
             let is_deferred =
-                self.commit.is_none() && Instant::now() < next_commit && self.mode.can_commit_later();
+                self.commit.is_none() && Instant::now() < next_commit && self.acks.can_commit_later();
             if self.commit.is_none()
                 && !is_deferred
-                && let Some(commit) = self.mode.begin_commit()
+                && let Some(commit) = self.acks.begin_commit()
             {
                 (self.commit, next_commit) = (Some(commit), Instant::now() + COMMIT_INTERVAL);
             }
             self.release();
-            let (is_heartbeat_idle, next_retry) = (self.heartbeat.is_none(), self.mode.next_retry());
+            let is_heartbeat_idle = self.heartbeat.is_none();
             tokio::select! {
-                request = self.connection.requests.try_next(), if self.mode.has_room() => {
-                    let (request, memory) = request.map_err(End::of_broken)?.ok_or(End::Closed)?;
-                    self.mode.take_request(request, memory).map_err(|error| End::Abandoned(status(error)))?;
+                request = self.connection.requests.try_next(), if self.acks.has_room() => {
+                    let (request, memory) = request.map_err(End::Interrupted)?.ok_or(End::Closed)?;
+                    self.acks.take_request(request, memory).map_err(|error| End::Interrupted(status(error)))?;
                 }
-                room = responses.reserve(), if has_news => room.map_err(|_| self.end_without_responses())?.send(Ok(self.response())),
+                room = responses.reserve(), if has_news => room.map_err(|_| End::Closed)?.send(Ok(self.response())),
                 page = self.readers.fetch() => {
                     let page = page.map_err(|error| End::Interrupted(status(error)))?;
-                    self.mode.fetched(&page);
+                    self.acks.fetched(&page);
                     self.readers.keep(page);
                 }
-                Some(result) = OptionFuture::from(self.commit.as_mut()) => self.end_commit(result)?,
-                Some(()) = OptionFuture::from(next_retry.map(sleep_until)) => {}
+                Some(result) = OptionFuture::from(self.commit.as_mut()) => self.end_commit(result).map_err(End::Failed)?,
                 () = sleep_until(next_commit), if is_deferred => {}
                 () = sleep_until(self.next_heartbeat), if is_heartbeat_idle => self.begin_heartbeat(),
                 Some(result) = OptionFuture::from(self.heartbeat.as_mut()) => {
@@ -288,58 +247,50 @@ impl<M: Mode> Session<M> {
                     self.follow(result.map_err(|error| End::Failed(status(error)))?);
                 }
                 _ = ticks.tick() => self.tick()?,
-                () = &mut gone => return Err(self.end_without_responses()),
+                () = &mut gone => return Err(End::Closed),
                 () = &mut stopped => return Err(End::Interrupted(stopping().into())),
             }
         }
     }
 
-    fn end_commit(&mut self, result: Result<(), CommitError>) -> Result<(), End> {
+    fn end_commit(&mut self, result: Result<(), Error>) -> Result<(), Status> {
         self.commit = None;
-        result
-            .map(|()| self.unconfirmed.extend(self.mode.committed()))
-            .or_else(|failure| self.mode.commit_failed(failure))
+        result.map(|()| self.unconfirmed.extend(self.acks.committed())).map_err(status)
     }
 
-    /// Commits all that can be committed.
+    /// Commits all that can be committed. After a failure, a later commit would pass over records.
     async fn flush(&mut self) -> Result<(), Status> {
-        let mut outcome = Ok(());
-        while let Some(commit) = self.commit.take().or_else(|| self.mode.begin_commit()) {
+        while let Some(commit) = self.commit.take().or_else(|| self.acks.begin_commit()) {
             let result = commit.await;
-            match self.end_commit(result) {
-                Ok(()) | Err(End::Closed) => {}
-                Err(End::Interrupted(status) | End::Abandoned(status)) => outcome = Err(status),
-                // A later commit would pass over these records.
-                Err(End::Failed(status)) => return Err(status),
-            }
+            self.end_commit(result)?;
         }
-        outcome
+        Ok(())
     }
 
     fn has_news(&mut self) -> bool {
-        self.mode.prepare(&mut self.readers)
+        self.acks.can_deliver(&self.readers)
             || !self.unconfirmed.is_empty()
             || self.assignment.is_some()
             || self.is_idle
     }
 
-    fn take_notices(&mut self) -> Notices {
+    fn take_committed(&mut self) -> Vec<v1::RecordPosition> {
         let committed = std::mem::take(&mut self.unconfirmed).into_iter();
-        let committed = committed.map(|(of, offset)| self.member.subscription.position(of, offset)).collect();
-        Notices { committed, assignment: self.assignment.take() }
+        committed.map(|(of, offset)| self.member.subscription.position(of, offset)).collect()
     }
 
-    fn response(&mut self) -> M::Response {
+    fn response(&mut self) -> v1::SubscribeResponse {
         (self.responded_at, self.is_idle) = (Instant::now(), false);
-        let notices = self.take_notices();
-        let response = self.mode.response(Some(&mut self.readers), notices);
+        let (committed, assignment) = (self.take_committed(), self.assignment.take());
+        let response =
+            v1::SubscribeResponse { records: self.acks.deliver(&mut self.readers), committed, assignment };
         self.suspend_pings(PING_SUSPENSION);
         response
     }
 
     /// A caller that is busy with records may be unable to answer pings, so only its acknowledgement timeout applies.
     fn suspend_pings(&self, duration: Duration) {
-        if self.mode.awaits_acknowledgement() {
+        if self.acks.awaits_acknowledgement() {
             self.connection.keepalive.suspend(duration);
         }
     }
@@ -358,7 +309,6 @@ impl<M: Mode> Session<M> {
         let change = self.partitions.assign(&assignment);
         for partition in &change.revoked {
             self.readers.remove(*partition);
-            self.mode.revoke(*partition);
         }
         change.added.iter().for_each(|partition| self.readers.add(*partition));
         if !std::mem::replace(&mut self.has_joined, true) || change != Default::default() {
@@ -368,7 +318,7 @@ impl<M: Mode> Session<M> {
 
     /// Tells the coordinator at once of partitions that another member can have now.
     fn release(&mut self) {
-        if self.partitions.release(|of| self.mode.release(of)) {
+        if self.partitions.release(|of| self.acks.release(of)) {
             self.next_heartbeat = Instant::now();
         }
     }
@@ -381,7 +331,7 @@ impl<M: Mode> Session<M> {
         if self.connection.deadline.is_some_and(|deadline| now >= deadline) {
             return Err(End::Interrupted(Status::deadline_exceeded("the stream's deadline has passed")));
         }
-        self.mode.tick(&mut self.readers).map_err(|error| End::Abandoned(status(error)))
+        self.acks.tick().map_err(|error| End::Interrupted(status(error)))
     }
 }
 

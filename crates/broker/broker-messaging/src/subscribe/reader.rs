@@ -45,8 +45,6 @@ pub(super) struct Reader {
     pub(super) partition: TopicPartition,
     /// The next to fetch; `None` until the group's offset is known.
     offset: Option<Offset>,
-    /// Of the group's offset, until the first page is used.
-    pub(super) metadata: String,
     is_behind: bool,
     has_fetched: bool,
 }
@@ -101,24 +99,20 @@ impl Page {
     /// Frees the memory; what was not delivered is fetched again.
     pub(super) fn into_reader(self) -> Reader {
         let (offset, is_behind) = (Some(self.position()), self.reader.is_behind || !self.records.is_empty());
-        Reader { offset, is_behind, metadata: String::new(), ..self.reader }
+        Reader { offset, is_behind, ..self.reader }
     }
 }
 
 impl Reader {
     pub(super) const fn new(source: Arc<Source>, partition: TopicPartition) -> Self {
-        Self { source, partition, offset: None, metadata: String::new(), is_behind: true, has_fetched: false }
+        Self { source, partition, offset: None, is_behind: true, has_fetched: false }
     }
 
     /// Waits for committed records.
     pub(super) async fn next_page(mut self) -> Result<Page, Error> {
         let mut offset = match self.offset {
             Some(offset) => offset,
-            None => {
-                let (offset, metadata) = self.in_turn(self.first_offset()).await?;
-                self.metadata = metadata;
-                offset
-            }
+            None => self.in_turn(self.first_offset()).await?,
         };
         loop {
             let (response, reserved) = match self.fetch_reserved(offset).await {
@@ -194,20 +188,19 @@ impl Reader {
         }
     }
 
-    async fn first_offset(&self) -> Result<(Offset, String), Error> {
+    async fn first_offset(&self) -> Result<Offset, Error> {
         let member = &self.source.member;
         if let Some(committed) = member.committed_offset(self.partition).await? {
             return Ok(committed);
         }
-        let offset = match member.start(self.partition).await? {
+        Ok(match member.start(self.partition).await? {
             StartAt::Earliest => self.list_offset(Position::Earliest).await?,
             StartAt::Latest => {
                 let offset = self.list_offset(Position::Latest).await?;
                 member.commit_start(self.partition, offset).await?;
                 offset
             }
-        };
-        Ok((offset, String::new()))
+        })
     }
 
     /// Where to go on from an offset that the partition does not have.
@@ -236,7 +229,14 @@ impl Reader {
     async fn list_offset(&self, position: Position) -> Result<Offset, Error> {
         let Member { call, subscription, .. } = &*self.source.member;
         let topic = subscription.topic_of(self.partition);
-        let list = || call.list_offset(topic.clone(), self.partition, position, v1::Isolation::ReadCommitted);
+        let list = || {
+            call.list_offset(
+                topic.clone(),
+                self.partition,
+                v1::list_offsets_request::query::At::Position(position.into()),
+                v1::Isolation::ReadCommitted,
+            )
+        };
         Ok(Offset(retry(Instant::now() + REQUEST_TIMEOUT, list).await?.offset))
     }
 }

@@ -22,14 +22,13 @@ use super::{
 /// How long a page may wait for its caller while the broker is short of memory.
 const PAGE_AGE_MAX: Duration = Duration::from_secs(1);
 
-/// Each partition that is read fetches, has a page, or is parked.
+/// Each partition that is read fetches, or has a page.
 pub(crate) struct Readers {
     member: Arc<Member>,
     source: Arc<Source>,
     fetches: FuturesUnordered<Abortable<BoxFuture<'static, Result<Page, Error>>>>,
     aborts: BTreeMap<TopicPartition, AbortHandle>,
     pages: VecDeque<Page>,
-    parked: Vec<Reader>,
 }
 
 impl Readers {
@@ -40,7 +39,6 @@ impl Readers {
             fetches: FuturesUnordered::new(),
             aborts: BTreeMap::new(),
             pages: VecDeque::new(),
-            parked: Vec::new(),
         }
     }
 
@@ -53,7 +51,6 @@ impl Readers {
             fetch.abort();
         }
         self.pages.retain(|page| page.reader.partition != partition);
-        self.parked.retain(|reader| reader.partition != partition);
     }
 
     fn resume(&mut self, reader: Reader) {
@@ -91,22 +88,6 @@ impl Readers {
                 break;
             }
         }
-    }
-
-    /// Frees the old pages of blocked partitions, which would use up the stream's read-ahead.
-    pub(super) fn park(&mut self, is_blocked: impl Fn(TopicPartition) -> bool) {
-        for page in std::mem::take(&mut self.pages) {
-            if is_blocked(page.reader.partition) && page.fetched_at.elapsed() >= PAGE_AGE_MAX {
-                self.parked.push(page.into_reader());
-            } else {
-                self.pages.push_back(page);
-            }
-        }
-    }
-
-    pub(super) fn unpark(&mut self, has_room: impl Fn(TopicPartition) -> bool) {
-        let readers: Vec<_> = self.parked.extract_if(.., |reader| has_room(reader.partition)).collect();
-        readers.into_iter().for_each(|reader| self.resume(reader));
     }
 
     /// Gives old pages up if the user is short of memory, so that its slow callers do not starve its others.

@@ -10,18 +10,16 @@ use semel_group::{
 };
 use semel_messaging::{
     member::{LEAVE_EPOCH, Membership},
-    queue::Position,
     start::StartPolicy,
 };
 use semel_model::{LeaderEpoch, Millis, TopicPartition};
 
 use super::rpc::{Network, Polled, Request, Rpc};
-use crate::{cluster::SOURCE, message::Ask, truth::messaging::Api, world::World};
+use crate::{cluster::SOURCE, message::Ask, truth::messaging::GROUP, world::World};
 
 const REBALANCE_TIMEOUT: Millis = Millis(20_000);
 
 pub(super) struct Member {
-    pub(super) api: Api,
     pub(super) id: MemberId,
     pub(super) core: Membership,
     pub(super) start: StartPolicy,
@@ -35,29 +33,27 @@ impl Member {
             rebalance_timeout: Some(REBALANCE_TIMEOUT),
             topics: Some(std::iter::once(SOURCE.into()).collect()),
             owned: Some(owned.into_iter().collect()),
-            ..empty_heartbeat(self.api, self.id.clone(), self.core.epoch())
+            ..empty_heartbeat(self.id.clone(), self.core.epoch())
         };
         self.rpc(semel_group::Request::Consumer(consumer::Request::Heartbeat(heartbeat)), world)
     }
 
     pub(super) fn fetch_offset(&self, of: TopicPartition, world: &World) -> Rpc {
         let topics = Some(vec![(SOURCE.into(), vec![of.partition])]);
-        let fetch =
-            OffsetFetch { group_id: self.api.group().into(), member: None, topics, require_stable: true };
+        let fetch = OffsetFetch { group_id: GROUP.into(), member: None, topics, require_stable: true };
         self.rpc(semel_group::Request::Fetch(fetch), world)
     }
 
-    pub(super) fn offsets(&self, positions: Vec<Position>) -> OffsetCommit {
-        let offsets =
-            positions.into_iter().map(|Position { partition: of, next_offset, metadata }| NewOffset {
-                topic: SOURCE.into(),
-                partition: of.partition,
-                offset: next_offset,
-                leader_epoch: LeaderEpoch::NONE,
-                metadata: self.start.metadata(of.topic, metadata).into(),
-            });
+    pub(super) fn offsets(&self, positions: Vec<(TopicPartition, semel_model::Offset)>) -> OffsetCommit {
+        let offsets = positions.into_iter().map(|(of, next_offset)| NewOffset {
+            topic: SOURCE.into(),
+            partition: of.partition,
+            offset: next_offset,
+            leader_epoch: LeaderEpoch::NONE,
+            metadata: self.start.metadata(of.topic).into(),
+        });
         OffsetCommit {
-            group_id: self.api.group().into(),
+            group_id: GROUP.into(),
             committer: Committer { member_id: self.id.clone(), instance_id: None, epoch: self.core.epoch() },
             forward_only: false,
             knows_epochs: true,
@@ -82,18 +78,18 @@ impl Member {
     }
 
     fn rpc(&self, request: semel_group::Request, world: &World) -> Rpc {
-        Rpc::new(Request::coordinator(self.api.group(), Ask::Group(request)), world)
+        Rpc::new(Request::coordinator(GROUP, Ask::Group(request)), world)
     }
 }
 
-pub(super) fn leave(api: Api, id: MemberId) -> Request {
-    let heartbeat = consumer::Request::Heartbeat(empty_heartbeat(api, id, LEAVE_EPOCH));
-    Request::coordinator(api.group(), Ask::Group(semel_group::Request::Consumer(heartbeat)))
+pub(super) fn leave(id: MemberId) -> Request {
+    let heartbeat = consumer::Request::Heartbeat(empty_heartbeat(id, LEAVE_EPOCH));
+    Request::coordinator(GROUP, Ask::Group(semel_group::Request::Consumer(heartbeat)))
 }
 
-fn empty_heartbeat(api: Api, id: MemberId, epoch: i32) -> Heartbeat {
+fn empty_heartbeat(id: MemberId, epoch: i32) -> Heartbeat {
     Heartbeat {
-        group_id: api.group().into(),
+        group_id: GROUP.into(),
         member_id: Some(id),
         epoch,
         instance_id: None,

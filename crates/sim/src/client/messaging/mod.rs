@@ -3,9 +3,8 @@
 //! It routes by its broker's metadata, and loses all its state when that broker stops. It is a node of its own, so it can also be
 //! paused, cut off or killed alone.
 
-mod handlers;
+mod caller;
 mod member;
-mod mode;
 mod orphans;
 mod publish;
 mod reader;
@@ -22,7 +21,6 @@ use self::{orphans::OrphanSweep, publish::Publisher, rpc::Network, stream::Strea
 use super::TURN;
 use crate::{
     message::Message,
-    truth::messaging::Api,
     world::{NodeId, StreamId, Timer, World},
 };
 
@@ -65,11 +63,8 @@ impl MessagingHost {
         if !is_closing {
             self.publishers.iter_mut().for_each(|publisher| publisher.begin(&mut self.node, world));
         }
-        for (stream, api) in self.streams.iter_mut().zip(Api::ALL) {
-            if stream.is_none() {
-                *stream =
-                    self.node.incarnation(world).map(|incarnation| Stream::new(api, incarnation, world));
-            }
+        for stream in self.streams.iter_mut().filter(|stream| stream.is_none()) {
+            *stream = self.node.incarnation(world).map(|incarnation| Stream::new(incarnation, world));
         }
         self.orphans.watch(&self.node.network, world);
         self.poll(world);

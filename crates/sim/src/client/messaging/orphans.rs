@@ -12,13 +12,12 @@ use super::{
     member::leave,
     rpc::{Network, Request, Response, Rpc},
 };
-use crate::{message::Ask, truth::messaging::Api, world::World};
+use crate::{message::Ask, truth::messaging::GROUP, world::World};
 
 #[derive(Default)]
 pub(super) struct OrphanSweep {
     alive: LiveBrokers,
-    /// Each with its group, if it describes one.
-    requests: Vec<(Option<Api>, Rpc)>,
+    requests: Vec<Rpc>,
 }
 
 impl OrphanSweep {
@@ -27,11 +26,8 @@ impl OrphanSweep {
         if !self.alive.update(network.image(world)) {
             return;
         }
-        for api in Api::ALL {
-            let describe = semel_group::Request::Consumer(consumer::Request::Describe(api.group().into()));
-            self.requests
-                .push((Some(api), Rpc::new(Request::coordinator(api.group(), Ask::Group(describe)), world)));
-        }
+        let describe = semel_group::Request::Consumer(consumer::Request::Describe(GROUP.into()));
+        self.requests.push(Rpc::new(Request::coordinator(GROUP, Ask::Group(describe)), world));
         let shards = world.settings.shards;
         let key_of = |shard| {
             (0..u8::MAX)
@@ -41,19 +37,18 @@ impl OrphanSweep {
         for key in (0..shards).filter_map(key_of) {
             let open = List { states: [State::Ongoing].into(), producer_ids: [].into(), open_for: None };
             let list = Request::coordinator(&key, Ask::Transaction(semel_txn::Request::List(open)));
-            self.requests.push((None, Rpc::new(list, world)));
+            self.requests.push(Rpc::new(list, world));
         }
     }
 
     pub(super) fn poll(&mut self, network: &mut Network, world: &mut World) {
-        for (api, mut rpc) in std::mem::take(&mut self.requests) {
+        for mut rpc in std::mem::take(&mut self.requests) {
             match rpc.poll(network, world) {
-                Poll::Pending => self.requests.push((api, rpc)),
+                Poll::Pending => self.requests.push(rpc),
                 Poll::Ready(Ok(response)) => {
-                    let removals = removals(api, response, network.image(world));
+                    let removals = removals(response, network.image(world));
                     world.truth.messaging.counts.orphans += removals.len() as u64;
-                    self.requests
-                        .extend(removals.into_iter().map(|request| (None, Rpc::new(request, world))));
+                    self.requests.extend(removals.into_iter().map(|request| Rpc::new(request, world)));
                 }
                 // They time out by themselves.
                 Poll::Ready(Err(_)) => {}
@@ -62,13 +57,13 @@ impl OrphanSweep {
     }
 }
 
-fn removals(api: Option<Api>, response: Response, image: &ClusterImage) -> Vec<Request> {
-    match (api, response) {
-        (Some(api), Response::Group(semel_group::Reply::Consumer(consumer::Reply::Described(group)))) => {
+fn removals(response: Response, image: &ClusterImage) -> Vec<Request> {
+    match response {
+        Response::Group(semel_group::Reply::Consumer(consumer::Reply::Described(group))) => {
             let ids = group.members.into_iter().map(|member| member.id);
-            ids.filter(|id| is_orphan(&id.0, image)).map(|id| leave(api, id)).collect()
+            ids.filter(|id| is_orphan(&id.0, image)).map(leave).collect()
         }
-        (_, Response::Transaction(semel_txn::Reply::Listed(open))) => {
+        Response::Transaction(semel_txn::Reply::Listed(open)) => {
             let abort = |id: &str| {
                 let abort = semel_txn::Request::Abort(AbortTransaction { id: id.into() });
                 Request::coordinator(id, Ask::Transaction(abort))

@@ -2,11 +2,10 @@
 
 use std::{
     collections::VecDeque,
-    sync::Arc,
     task::{Poll, ready},
 };
 
-use semel_messaging::{queue::Position, start::StartAt};
+use semel_messaging::start::StartAt;
 use semel_model::{Offset, TopicPartition};
 use semel_record::DecodeLimits;
 
@@ -20,8 +19,6 @@ pub(super) struct Reader {
     pub(super) partition: TopicPartition,
     /// Fetched, and not yet delivered.
     pub(super) records: VecDeque<(Offset, Input)>,
-    /// Of the group's offset.
-    pub(super) metadata: Arc<str>,
     /// The next offset to fetch.
     end: Offset,
     rpc: Option<Rpc>,
@@ -31,14 +28,7 @@ pub(super) struct Reader {
 impl Reader {
     pub(super) fn new(partition: TopicPartition, member: &Member, world: &World) -> Self {
         let rpc = Some(member.fetch_offset(partition, world));
-        Self {
-            partition,
-            records: VecDeque::new(),
-            metadata: "".into(),
-            end: Offset::ZERO,
-            rpc,
-            is_committing_start: false,
-        }
+        Self { partition, records: VecDeque::new(), end: Offset::ZERO, rpc, is_committing_start: false }
     }
 
     pub(super) fn position(&self) -> Offset {
@@ -67,15 +57,18 @@ impl Reader {
                 Response::Group(semel_group::Reply::Fetched(fetched)) => match &fetched.topics[0].1[0].offset
                 {
                     Ok(Some(committed)) => {
-                        (self.end, self.metadata) = (committed.offset, committed.metadata.clone());
-                        member.start.read_metadata(partition.topic, &self.metadata, network.image(world));
+                        self.end = committed.offset;
+                        member.start.read_metadata(
+                            partition.topic,
+                            &committed.metadata,
+                            network.image(world),
+                        );
                     }
                     _ => self.rpc = Some(Rpc::new(Request::ListOffset { partition, is_end }, world)),
                 },
                 Response::Offset(next_offset) => {
                     (self.end, self.is_committing_start) = (next_offset, is_end);
-                    let start =
-                        member.offsets(vec![Position { partition, next_offset, metadata: String::new() }]);
+                    let start = member.offsets(vec![(partition, next_offset)]);
                     self.rpc = is_end.then(|| member.plain_commit(start, world));
                 }
                 Response::Fetched(fetched) if fetched.next_offset > self.end => {

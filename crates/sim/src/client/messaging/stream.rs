@@ -1,4 +1,4 @@
-//! One Subscribe or Process stream, from joining its group to leaving it.
+//! One Subscribe stream, from joining its group to leaving it.
 
 use std::{
     rc::Rc,
@@ -18,18 +18,17 @@ use semel_messaging::{
 
 use super::{
     Node,
-    handlers::Process,
+    caller::Caller,
     member::{Member, leave},
-    mode::{Mode, Subscribe},
     reader::Reader,
     rpc::{Network, Polled, REQUEST_TIMEOUT, Response, Rpc},
     transaction::Transaction,
 };
-use crate::{Flaw, truth::messaging::Api, world::World};
+use crate::{Flaw, world::World};
 
 pub(super) struct Stream {
     member: Member,
-    mode: Box<dyn Mode>,
+    caller: Caller,
     partitions: Assignment,
     readers: Vec<Reader>,
     commit: Option<Commit>,
@@ -46,16 +45,13 @@ enum Commit {
 }
 
 impl Stream {
-    pub(super) fn new(api: Api, incarnation: Incarnation, world: &mut World) -> Self {
+    pub(super) fn new(incarnation: Incarnation, world: &mut World) -> Self {
         let id = MemberId(incarnation.name(world.number()).into());
         let partition_counts = [(world.truth.topics.source, world.settings.partitions)].into();
-        let start = StartPolicy::new(world.truth.messaging.start(api), partition_counts);
+        let start = StartPolicy::new(world.truth.messaging.start(), partition_counts);
         Self {
-            member: Member { api, id, core: Membership::default(), start },
-            mode: match api {
-                Api::Subscribe => Box::new(Subscribe::new(world)),
-                Api::Process => Box::new(Process::new(world)),
-            },
+            member: Member { id, core: Membership::default(), start },
+            caller: Caller::new(world),
             partitions: Assignment::default(),
             readers: Vec::new(),
             commit: None,
@@ -76,7 +72,7 @@ impl Stream {
         if let Some(Commit::Transaction(transaction)) = &mut self.commit {
             transaction.release(node, world);
         }
-        self.leave = Some(Rpc::new(leave(self.member.api, self.member.id.clone()), world));
+        self.leave = Some(Rpc::new(leave(self.member.id.clone()), world));
         Poll::Pending
     }
 
@@ -84,10 +80,10 @@ impl Stream {
         if !self.is_flushing {
             self.poll_heartbeat(&mut node.network, world)?;
             self.is_flushing = self.read(&mut node.network, world).is_err()
-                || self.mode.serve(&mut self.readers, world).is_break();
+                || self.caller.serve(&mut self.readers, world).is_break();
         }
         let is_committed = self.poll_commits(node, world)?.is_ready();
-        if self.partitions.release(|of| self.mode.release(of)) {
+        if self.partitions.release(|of| self.caller.release(of)) {
             self.next_heartbeat = world.now;
         }
         if self.is_flushing && is_committed { Poll::Ready(Ok(())) } else { Poll::Pending }
@@ -112,7 +108,6 @@ impl Stream {
         let change = self.partitions.assign(&assigned.iter().copied().collect());
         self.note(network, world, || format!("{change:?}"));
         self.readers.retain(|reader| !change.revoked.contains(&reader.partition));
-        change.revoked.iter().for_each(|of| self.mode.revoke(world.now, *of));
         self.readers.extend(change.added.iter().map(|of| Reader::new(*of, &self.member, world)));
         Ok(())
     }
@@ -120,7 +115,7 @@ impl Stream {
     fn read(&mut self, network: &mut Network, world: &mut World) -> Result<(), RequestError> {
         for reader in &mut self.readers {
             if reader.poll(&mut self.member, network, world)?.is_ready() {
-                self.mode.fetched(reader);
+                self.caller.fetched(reader);
             }
         }
         Ok(())
@@ -132,31 +127,25 @@ impl Stream {
             if self.commit.is_none() {
                 self.commit = self.begin_commit(&node.network, world)?;
             }
-            let (result, is_aborted) = match &mut self.commit {
+            let result = match &mut self.commit {
                 None => return Poll::Ready(Ok(())),
                 Some(Commit::Plain(rpc)) => {
-                    (ready!(self.member.poll_plain_commit(rpc, &mut node.network, world)), false)
+                    ready!(self.member.poll_plain_commit(rpc, &mut node.network, world))
                 }
-                Some(Commit::Transaction(transaction)) => {
-                    (ready!(transaction.poll(node, world)), !transaction.is_uncertain())
-                }
+                Some(Commit::Transaction(transaction)) => ready!(transaction.poll(node, world)),
             };
             self.commit = None;
             self.note(&node.network, world, || format!("commit: {result:?}"));
             match result {
-                Ok(()) => self.mode.committed(),
-                Err(_) if world.has(Flaw::FailedCommitSkipped) => self.mode.committed(),
-                Err(error)
-                    if is_aborted
-                        && error.output_fault().is_some()
-                        && self.mode.outputs_refused(world.now) => {}
+                Ok(()) => self.caller.committed(),
+                Err(_) if world.has(Flaw::FailedCommitSkipped) => self.caller.committed(),
                 Err(error) => return Poll::Ready(Err(error)),
             }
         }
     }
 
     fn begin_commit(&mut self, network: &Network, world: &mut World) -> Result<Option<Commit>, ErrorCode> {
-        let Some((positions, outputs)) = self.mode.begin_commit(world) else { return Ok(None) };
+        let Some((positions, outputs)) = self.caller.begin_commit() else { return Ok(None) };
         if world.has(Flaw::StrayCommitIgnored) {
             let epoch = std::mem::take(&mut self.member.core).epoch();
             self.member.core.heartbeat_succeeded(epoch);
@@ -181,9 +170,9 @@ impl Stream {
     }
 
     fn note(&self, network: &Network, world: &mut World, what: impl FnOnce() -> String) {
-        let Member { api, id, core, .. } = &self.member;
+        let Member { id, core, .. } = &self.member;
         world.history.note(world.now, Some(network.me), None, || {
-            format!("{api:?} {} in epoch {}: {}", id.0, core.epoch(), what())
+            format!("{} in epoch {}: {}", id.0, core.epoch(), what())
         });
     }
 }

@@ -61,10 +61,6 @@ impl Transaction {
         Self { content: Content { records, offsets, deadline }, effects, attempt: None }
     }
 
-    pub(super) fn is_uncertain(&self) -> bool {
-        self.effects.are_possible()
-    }
-
     pub(super) fn poll(&mut self, node: &mut Node, world: &mut World) -> Polled<()> {
         let result = ready!(self.poll_attempt(node, world));
         self.release(node, world);

@@ -7,7 +7,10 @@ use semel_client::{
     Admin,
     jobs_v1::{Policy, PutQueueRequest, put_queue_request::Mode},
 };
-use semel_metadata::queue::{DELAY_MS, LEASE_MS};
+use semel_metadata::{
+    queue::{DELAY_MS, LEASE_MS},
+    version::TYPED_RECORDS,
+};
 use serde_json::{Value, json};
 
 use super::{NOTE_TIMEOUT, find, status::policy_json};
@@ -15,6 +18,7 @@ use crate::{
     failure::Failure,
     flags,
     output::{Io, count, many, span},
+    position::Position,
 };
 
 #[derive(Args, Debug)]
@@ -23,7 +27,13 @@ pub(super) struct PolicyArgs {
     /// A topic whose records become jobs; `alter` adds it to the queue's topics
     #[arg(long = "topic", short, value_name = "TOPIC,…", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
     pub(super) topics: Vec<String>,
-    /// Skip the records that are already in the topics which this command adds
+    /// Where to begin in the topics which this command adds: earliest, as in a new queue; latest; a time ago such as -1h; or @TIME
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = start, conflicts_with_all = ["from_group", "skip_existing", "no_skip_existing"])]
+    from: Option<Position>,
+    /// Begin at this consumer group's committed offsets. Stop its members first
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["skip_existing", "no_skip_existing"])]
+    from_group: Option<String>,
+    /// The same as --from latest
     #[arg(long)]
     skip_existing: bool,
     /// Turn --skip-existing off
@@ -65,11 +75,27 @@ pub(super) struct PolicyArgs {
 }
 
 impl PolicyArgs {
-    fn policy(&self) -> Policy {
+    async fn policy(&self, admin: &Admin, io: &mut Io) -> Result<Policy, Failure> {
         let switch = |on: bool, off: bool| (on || off).then_some(on);
-        Policy {
+        let from = self.from.map(|from| {
+            from.for_reading(semel_model::Timestamp(jiff::Timestamp::now().as_millisecond()), io)
+        });
+        let start_time_ms = from.and_then(Position::time).map(|time| time.get());
+        // A broker of 0.1.3 would ignore these, and begin at the earliest record.
+        if (start_time_ms.is_some() || self.from_group.is_some())
+            && crate::upgrade::level(admin).await? < TYPED_RECORDS.into()
+        {
+            let what = format!("a start at a time or a group needs metadata.version {TYPED_RECORDS}");
+            return Err(Failure::advised(what, "finish the upgrade: semel cluster upgrade"));
+        }
+        Ok(Policy {
             topics: self.topics.clone(),
-            skip_existing: switch(self.skip_existing, self.no_skip_existing),
+            skip_existing: switch(
+                self.skip_existing || from == Some(Position::End),
+                self.no_skip_existing || from == Some(Position::Beginning),
+            ),
+            start_time_ms,
+            start_group: self.from_group.clone(),
             lease_ms: self.lease,
             max_attempts: self.max_attempts,
             min_backoff_ms: self.min_backoff,
@@ -79,13 +105,22 @@ impl PolicyArgs {
             max_running: self.max_running,
             max_unfinished: self.max_unfinished,
             max_unfinished_bytes: self.max_unfinished_bytes,
-        }
+        })
     }
 }
 
+fn start(text: &str) -> Result<Position, &'static str> {
+    let position =
+        text.parse().ok().filter(|position| !matches!(position, Position::Offset(_) | Position::Last(_)));
+    position.ok_or("expected earliest, latest, a time ago such as -1h, or a time such as @2027-01-31T09:00Z")
+}
+
 pub(super) async fn create(name: &str, args: &PolicyArgs, admin: &Admin, io: &mut Io) -> Result<(), Failure> {
-    let request =
-        PutQueueRequest { queue: name.to_owned(), policy: Some(args.policy()), mode: Mode::Create.into() };
+    let request = PutQueueRequest {
+        queue: name.to_owned(),
+        policy: Some(args.policy(admin, io).await?),
+        mode: Mode::Create.into(),
+    };
     let response = admin.put_queue(request).await?;
     let policy = response.policy.unwrap_or_default();
     let ready = ready_jobs(name, &policy.topics, admin).await;
@@ -103,7 +138,7 @@ pub(super) async fn alter(
     admin: &Admin,
     io: &mut Io,
 ) -> Result<(), Failure> {
-    let mut policy = args.policy();
+    let mut policy = args.policy(admin, io).await?;
     let changes_topics = !policy.topics.is_empty() || !removed.is_empty();
     let before = if changes_topics {
         let before = find(admin, name).await?.policy.unwrap_or_default();

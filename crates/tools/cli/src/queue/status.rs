@@ -74,7 +74,14 @@ fn render(queue: &Queue) -> String {
         ),
         ("order by key", on(policy.order_by_key())),
         ("dead blocks key", on(policy.dead_blocks_key())),
-        ("skip existing", on(policy.skip_existing())),
+        (
+            "start",
+            match (policy.start_time_ms, &policy.start_group) {
+                (Some(time), _) => crate::time::format(semel_model::Timestamp(time)),
+                (_, Some(group)) => format!("group {}", semel_model::input::escaped(group)),
+                _ => if policy.skip_existing() { "latest" } else { "earliest" }.to_owned(),
+            },
+        ),
         (
             "max unfinished",
             format!("{}, {}", many(policy.max_unfinished(), "job"), size(policy.max_unfinished_bytes())),
@@ -132,7 +139,8 @@ fn queue_json(queue: &Queue) -> Value {
 
 pub(super) fn policy_json(policy: &Policy) -> Value {
     json!({
-        "topics": policy.topics, "skip_existing": policy.skip_existing, "lease_ms": policy.lease_ms, "max_attempts": policy.max_attempts,
+        "topics": policy.topics, "skip_existing": policy.skip_existing, "start_time_ms": policy.start_time_ms, "start_group": policy.start_group,
+        "lease_ms": policy.lease_ms, "max_attempts": policy.max_attempts,
         "min_backoff_ms": policy.min_backoff_ms, "max_backoff_ms": policy.max_backoff_ms, "order_by_key": policy.order_by_key,
         "dead_blocks_key": policy.dead_blocks_key, "max_running": policy.max_running, "max_unfinished": policy.max_unfinished,
         "max_unfinished_bytes": policy.max_unfinished_bytes,

@@ -108,7 +108,12 @@ function policyFacts({ topics, broker, policy }) {
   const order = policy.deadBlocksKey ? "By key; a dead job holds up its key" : "By key";
   return facts({
     Topics: topics.flatMap((topic, index) => [index > 0 && ", ", topicLink(topic)]),
-    "Existing records": policy.skipExisting ? "Skipped" : "Became jobs",
+    "Began at":
+      policy.startGroup !== null
+        ? `The offsets of group ${policy.startGroup}`
+        : policy.startTimeMs !== null
+          ? new Date(policy.startTimeMs).toISOString()
+          : `The ${policy.skipExisting ? "latest" : "earliest"} record`,
     Attempts: count(policy.maxAttempts),
     Backoff: `${duration(policy.minBackoffMs)} to ${duration(policy.maxBackoffMs)}`,
     Lease: duration(policy.leaseMs),

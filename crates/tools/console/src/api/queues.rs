@@ -76,6 +76,8 @@ pub(crate) async fn describe(Caller(session): Caller, Params(Named { name }): Pa
     let policy = queue.policy.clone().unwrap_or_default();
     let policy = json!({
         "skipExisting": policy.skip_existing(),
+        "startTimeMs": policy.start_time_ms,
+        "startGroup": policy.start_group,
         "leaseMs": policy.lease_ms(),
         "maxAttempts": policy.max_attempts(),
         "minBackoffMs": policy.min_backoff_ms(),

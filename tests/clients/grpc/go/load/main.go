@@ -2,7 +2,7 @@
 //
 //	semel-load-grpc produce|publish|atomic ADDRESS TOPIC RECORDS               1 KiB records, 100 to a call, 4 calls at a time
 //	semel-load-grpc produce-one|publish-one|atomic-one ADDRESS TOPIC RECORDS   one record to a call, one call after the other
-//	semel-load-grpc fetch|subscribe|process ADDRESS TOPIC RECORDS              from the beginning; timed from the first answer
+//	semel-load-grpc fetch|subscribe ADDRESS TOPIC RECORDS                      from the beginning; timed from the first answer
 //
 // For publish and atomic, TOPIC may be a comma-separated list. Records go to these topics in turn, and -one writes one record to each.
 package main
@@ -21,7 +21,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	queue "semel/examples/semel/queue/v1"
 	pb "semel/examples/semel/v1"
 )
 
@@ -56,9 +55,6 @@ func reader(ctx context.Context, connection *grpc.ClientConn, call, topic string
 		stream := must(pb.NewLogServiceClient(connection).Fetch(ctx, request))
 		return func() int { return len(must(stream.Recv()).GetRecords().GetRecords()) }
 	}
-	if call == "process" {
-		return worker(ctx, connection, topic)
-	}
 	stream := must(pb.NewMessagingServiceClient(connection).Subscribe(ctx))
 	subscription := &pb.Subscription{GroupId: fmt.Sprint("load-", os.Getpid()), Topics: []string{topic}, MaxInFlight: 10_000}
 	must(0, stream.Send(&pb.SubscribeRequest{Kind: &pb.SubscribeRequest_Subscription{Subscription: subscription}}))
@@ -72,24 +68,6 @@ func reader(ctx context.Context, connection *grpc.ClientConn, call, topic string
 	}
 }
 
-// worker is a reader that acknowledges each record.
-func worker(ctx context.Context, connection *grpc.ClientConn, topic string) func() int {
-	stream := must(queue.NewQueueServiceClient(connection).Process(ctx))
-	subscription := &queue.QueueSubscription{GroupId: fmt.Sprint("load-", os.Getpid()), Topics: []string{topic}, MaxInFlight: 10_000}
-	// If this fails, Recv returns the reason.
-	_ = stream.Send(&queue.ProcessRequest{Subscription: subscription})
-	return func() int {
-		var acks []*queue.DeliveryAck
-		for _, delivery := range must(stream.Recv()).Deliveries {
-			acks = append(acks, &queue.DeliveryAck{Id: delivery.Id})
-		}
-		if len(acks) > 0 {
-			must(0, stream.Send(&queue.ProcessRequest{Acks: acks}))
-		}
-		return len(acks)
-	}
-}
-
 func main() {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
@@ -97,7 +75,7 @@ func main() {
 	connection := must(grpc.NewClient(os.Args[2], grpc.WithTransportCredentials(insecure.NewCredentials())))
 	topic, records := os.Args[3], must(strconv.Atoi(os.Args[4]))
 	switch {
-	case call == "fetch" || call == "subscribe" || call == "process":
+	case call == "fetch" || call == "subscribe":
 		read, first := reader(ctx, connection, call, topic), 0
 		for first == 0 {
 			first = read()

@@ -30,6 +30,8 @@ struct PutJson<'a> {
 struct PolicyJson {
     topics: Option<BoundedList<String, TOPICS_MAX>>,
     skip_existing: Option<bool>,
+    start_time_ms: Option<i64>,
+    start_group: Option<String>,
     lease_ms: Option<i64>,
     max_attempts: Option<i32>,
     min_backoff_ms: Option<i64>,
@@ -113,6 +115,8 @@ pub(super) fn put(queue: String, body: &[u8]) -> Result<jobs_v1::PutQueueRequest
     let policy = jobs_v1::Policy {
         topics: json.topics.unwrap_or_default().0,
         skip_existing: json.skip_existing,
+        start_time_ms: json.start_time_ms,
+        start_group: json.start_group,
         lease_ms: json.lease_ms,
         max_attempts: json.max_attempts,
         min_backoff_ms: json.min_backoff_ms,

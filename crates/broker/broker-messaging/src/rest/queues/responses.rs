@@ -176,7 +176,7 @@ fn job_bytes(record: Option<&v1::ReceivedRecord>) -> usize {
 }
 
 fn policy(policy: jobs_v1::Policy) -> Value {
-    json!({
+    let mut json = json!({
         "topics": policy.topics,
         "skip_existing": policy.skip_existing,
         "lease_ms": policy.lease_ms,
@@ -188,7 +188,14 @@ fn policy(policy: jobs_v1::Policy) -> Value {
         "max_running": policy.max_running,
         "max_unfinished": policy.max_unfinished,
         "max_unfinished_bytes": policy.max_unfinished_bytes,
-    })
+    });
+    if let Some(time) = policy.start_time_ms {
+        json["start_time_ms"] = time.into();
+    }
+    if let Some(group) = policy.start_group {
+        json["start_group"] = group.into();
+    }
+    json
 }
 
 fn status(status: jobs_v1::QueueStatus) -> Value {

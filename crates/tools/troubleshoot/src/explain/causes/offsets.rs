@@ -210,11 +210,6 @@ fn stalled_member(
         "a consumer that started at the end of the log, or keeps its offsets elsewhere, looks the same"
             .to_owned()
     }));
-    let is_hosted = member.is_some_and(|member| member.member_id.starts_with("semel-messaging."));
-    let finding = finding.evidence(is_hosted.then(|| {
-        "if it is a Process stream, the record may be delayed by a nack or extended by its handler, or the user's queue_bytes may be full"
-            .to_owned()
-    }));
     let show = case
         .command("consume")
         .argument(&partition.topic)

@@ -55,8 +55,7 @@ const SMALL_ENTRIES: usize = 128;
 const LARGE_ENTRIES: usize = 8192;
 /// These admit their messages by budgets of their own. Publish waits for other calls, so it must hold nothing that they need.
 const PRODUCE: &str = "/semel.v1.LogService/Produce";
-const MESSAGING: [&str; 3] =
-    ["/semel.v1.MessagingService/", "/semel.queue.v1.QueueService/", "/semel.jobs.v1.JobService/"];
+const MESSAGING: [&str; 2] = ["/semel.v1.MessagingService/", "/semel.jobs.v1.JobService/"];
 
 /// Where a call's responses count. A service takes from it before it makes a large one. Nodes' calls have no such extension.
 #[derive(Clone, Debug)]

@@ -30,7 +30,6 @@ impl Audience {
             "/semel.reassign.v1.",
             "/semel.jobs.v1.",
             "/semel.keys.v1.",
-            "/semel.queue.v1.",
             "/semel.mirror.v1.",
             "/semel.waves.v1.",
             "/semel.storage.v1.",

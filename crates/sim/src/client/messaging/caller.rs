@@ -1,36 +1,14 @@
-//! What differs between Subscribe and Process, and a Subscribe caller that acknowledges in order.
+//! A Subscribe caller that acknowledges in order.
 
 use std::{collections::VecDeque, ops::ControlFlow, time::Duration};
 
-use semel_messaging::{
-    ledger::{Commit, Ledger},
-    queue::Position,
-};
+use semel_messaging::ledger::{Commit, Ledger};
 use semel_model::{Offset, PartitionIndex, TopicPartition};
 
 use super::{publish::Records, reader::Reader};
-use crate::{
-    truth::messaging::{Input, OutputKind},
-    world::World,
-};
+use crate::{truth::messaging::Input, world::World};
 
-/// A stream's records, together with its caller.
-pub(super) trait Mode {
-    /// Sees each page before its records are delivered.
-    fn fetched(&mut self, reader: &Reader);
-    /// Delivers records and takes the caller's answers. Breaks if the caller is gone.
-    fn serve(&mut self, readers: &mut [Reader], world: &mut World) -> ControlFlow<()>;
-    fn begin_commit(&mut self, world: &World) -> Option<(Vec<Position>, Records)>;
-    fn committed(&mut self);
-    /// Returns whether the stream goes on.
-    fn outputs_refused(&mut self, _now: Duration) -> bool {
-        false
-    }
-    fn revoke(&mut self, _now: Duration, _: TopicPartition) {}
-    fn release(&mut self, of: TopicPartition) -> bool;
-}
-
-pub(super) struct Subscribe {
+pub(super) struct Caller {
     ledger: Ledger,
     delivered: VecDeque<(TopicPartition, Offset, Input)>,
     busy_until: Duration,
@@ -39,14 +17,14 @@ pub(super) struct Subscribe {
 }
 
 /// Where an input's outputs go.
-pub(super) fn sink_of(input: Input, world: &World) -> TopicPartition {
+fn sink_of(input: Input, world: &World) -> TopicPartition {
     TopicPartition {
         topic: world.truth.topics.sink,
         partition: PartitionIndex(input.key() as i32 % world.settings.partitions),
     }
 }
 
-impl Subscribe {
+impl Caller {
     pub(super) fn new(world: &mut World) -> Self {
         Self {
             ledger: Ledger::new(world.random.pick(&[2, 10, 100])),
@@ -56,16 +34,14 @@ impl Subscribe {
             running: Commit::new(),
         }
     }
-}
 
-impl Mode for Subscribe {
-    fn fetched(&mut self, reader: &Reader) {
+    pub(super) fn fetched(&mut self, reader: &Reader) {
         if reader.records.is_empty() {
             self.ledger.pass(reader.partition, reader.position());
         }
     }
 
-    fn serve(&mut self, readers: &mut [Reader], world: &mut World) -> ControlFlow<()> {
+    pub(super) fn serve(&mut self, readers: &mut [Reader], world: &mut World) -> ControlFlow<()> {
         for reader in readers {
             while self.ledger.credit() > 0
                 && let Some((offset, input)) = reader.records.pop_front()
@@ -85,10 +61,7 @@ impl Mode for Subscribe {
             positions.push((of, offset));
             if !input.is_filtered() {
                 has_outputs = true;
-                self.outputs
-                    .entry(sink_of(input, world))
-                    .or_default()
-                    .push(input.output(OutputKind::Subscribe));
+                self.outputs.entry(sink_of(input, world)).or_default().push(input.value());
             }
         }
         assert_eq!(self.ledger.acknowledge(&positions, has_outputs), Ok(true));
@@ -97,21 +70,17 @@ impl Mode for Subscribe {
         ControlFlow::Continue(())
     }
 
-    fn begin_commit(&mut self, _: &World) -> Option<(Vec<Position>, Records)> {
+    pub(super) fn begin_commit(&mut self) -> Option<(Vec<(TopicPartition, Offset)>, Records)> {
         self.running = self.ledger.begin_commit()?;
-        let positions = self.running.iter().map(|(of, done)| Position {
-            partition: *of,
-            next_offset: done.next_offset,
-            metadata: String::new(),
-        });
+        let positions = self.running.iter().map(|(of, done)| (*of, done.next_offset));
         Some((positions.collect(), std::mem::take(&mut self.outputs)))
     }
 
-    fn committed(&mut self) {
+    pub(super) fn committed(&mut self) {
         self.ledger.committed(&self.running);
     }
 
-    fn release(&mut self, of: TopicPartition) -> bool {
+    pub(super) fn release(&mut self, of: TopicPartition) -> bool {
         self.ledger.is_settled(of)
     }
 }
