@@ -95,7 +95,7 @@ impl Stage {
     /// The first column of what a statement returns.
     fn sql(&self, statement: &str) -> Result<Vec<i64>> {
         self.runtime
-            .block_on(sqlx::query_scalar(statement).fetch_all(&self.pool))
+            .block_on(sqlx::query_scalar(sqlx::AssertSqlSafe(statement)).fetch_all(&self.pool))
             .context(statement.to_owned())
     }
 

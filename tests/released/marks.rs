@@ -21,6 +21,11 @@ fn marks_of_the_fourth_release() -> Result<()> {
 }
 
 #[test]
+fn marks_of_format_version_10() -> Result<()> {
+    open(&released("format-10"))
+}
+
+#[test]
 fn long_archives_of_todays_marks_open_too() -> Result<()> {
     archive::record(|folder| write(folder).and_then(|()| open(folder)))
 }

@@ -109,7 +109,7 @@ impl Tables {
     }
 
     fn numbers(&self, query: &str) -> Result<Vec<i64>> {
-        Ok(self.runtime.block_on(sqlx::query_scalar(query).fetch_all(&self.pool))?)
+        Ok(self.runtime.block_on(sqlx::query_scalar(sqlx::AssertSqlSafe(query)).fetch_all(&self.pool))?)
     }
 
     fn sink_until(&self, site: &Site, rows: i64) -> Result<()> {

@@ -121,6 +121,8 @@ macro_rules! speak {
                 sql: &'a str,
                 values: &'a [Value<'a>],
             ) -> BoxFuture<'a, sqlx::Result<Vec<Self::Row>>> {
+                // Semel's own statements, in which names are quoted and values are bound.
+                let sql = sqlx::AssertSqlSafe(sql);
                 if values.is_empty() {
                     return on.fetch_all(sql);
                 }

@@ -12,7 +12,8 @@ use std::{io, time::Duration};
 
 use semel_client::ConsumerConfigError;
 use semel_model::Backoff;
-use sqlx::{Connection as _, Pool, TransactionManager as _, pool::PoolConnection};
+use sqlx::{Connection as _, Pool, pool::PoolConnection};
+use sqlx_core::transaction::TransactionManager as _;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
@@ -216,7 +217,12 @@ impl<DB: Database> Session<DB> {
                  {settings}"
             )
         });
-        self.pool.bounded(DB::TransactionManager::begin(&mut self.connection, script.map(Into::into))).await
+        self.pool
+            .bounded(DB::TransactionManager::begin(
+                &mut self.connection,
+                script.map(|script| sqlx::SqlSafeStr::into_sql_str(sqlx::AssertSqlSafe(script))),
+            ))
+            .await
     }
 
     /// Closes what a handler has prepared, while the server that has it is still this connection's.

@@ -112,10 +112,7 @@ fn client(text: &str) -> Result<()> {
     tracing_subscriber::fmt().with_max_level(tracing::Level::TRACE).init();
     println!("{:?}", ConnectionString::from(text.to_owned()));
     Runtime::new()?.block_on(async {
-        match ConnectionString::from(text.to_owned())
-            .connect_postgres(DEFAULT_TIMEOUT, |warning| tracing::warn!("{warning}"))
-            .await
-        {
+        match ConnectionString::from(text.to_owned()).connect_postgres(DEFAULT_TIMEOUT).await {
             Ok(pool) => println!("{pool:?} {:?}\n{}", pool.connect_options(), session(&pool).await?),
             Err(error) => println!("{error} {error:?}"),
         }

@@ -101,7 +101,7 @@ where
                 partition.partition,
                 number(value.as_deref())?
             );
-            let done = database.execute(sqlx::raw_sql(&insert)).await;
+            let done = database.execute(sqlx::raw_sql(sqlx::AssertSqlSafe(insert.as_str()))).await;
             if role != "silent" {
                 done?;
             }

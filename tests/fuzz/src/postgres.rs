@@ -32,7 +32,7 @@ use self::{
     hosts::Host,
     login::{LoginOptions, Startup},
     message::Message,
-    parameters::{Parameters, Rules, is_keyword},
+    parameters::{Parameters, is_keyword},
 };
 use crate::{
     Check,
@@ -47,16 +47,11 @@ fn connection_string(data: &[u8]) -> Option<()> {
     let source = text(data)?;
     // Keeps the machine's own service files out of the result.
     let environment = |name: &str| (name == "PGSYSCONFDIR").then(|| "/dev/null".to_owned());
-    let (parsed, legacy) = (syntax::parse(source).ok(), syntax::parse_legacy(source));
-    for (parsed, rules) in [(&parsed, Rules::Libpq), (&parsed, Rules::Compatible), (&legacy, Rules::Earlier)]
-    {
-        if let Some(Ok(resolved)) =
-            parsed.as_ref().map(|parsed| Parameters::resolve(parsed, rules, &environment))
-        {
-            for keyword in resolved.keywords() {
-                assert!(is_keyword(keyword));
-                assert!(resolved.get(keyword).is_some_and(|value| !value.contains('\0')));
-            }
+    let parsed = syntax::parse_unambiguous(source).ok();
+    if let Some(Ok(resolved)) = parsed.as_ref().map(|parsed| Parameters::resolve(parsed, &environment)) {
+        for keyword in resolved.keywords() {
+            assert!(is_keyword(keyword));
+            assert!(resolved.get(keyword).is_some_and(|value| !value.contains('\0')));
         }
     }
     let parsed = parsed?;
@@ -84,13 +79,12 @@ fn uri_parts(data: &[u8]) -> Option<()> {
 fn passwords(data: &[u8]) -> Option<()> {
     let [user, password, file] = texts(data)?;
     let key = ["db", "5432", "shop", user].map(|field| vec![field.to_owned()]);
-    let find = |file: &str, rules| password_file::search(file.as_bytes(), &key, rules);
+    let find = |file: &str| password_file::search(file.as_bytes(), &key);
     let line = format!("db:*:shop:{}:{}", escape(user, ':'), escape(password, ':'));
     if !line.contains(['\r', '\n']) {
-        assert_eq!(find(&format!("{line}\n{file}"), Rules::Libpq), Some(password.into()));
+        assert_eq!(find(&format!("{line}\n{file}")), Some(password.into()));
     }
-    let found = find(file, Rules::Libpq);
-    assert_eq!(found.is_some(), find(file, Rules::Earlier).is_some());
+    let found = find(file);
     found.map(drop)
 }
 
@@ -148,7 +142,7 @@ pub(crate) fn login_exchange(data: &[u8]) -> Option<()> {
 }
 
 fn resolve(source: &str) -> Option<Parameters> {
-    Parameters::resolve(&syntax::parse(source).ok()?, Rules::Libpq, &|_: &str| None).ok()
+    Parameters::resolve(&syntax::parse(source).ok()?, &|_: &str| None).ok()
 }
 
 fn escape(text: &str, delimiter: char) -> String {

@@ -70,14 +70,10 @@ impl Secrets {
     /// are ignored.
     pub fn parse(file: &[u8]) -> Result<Self, InvalidSecrets> {
         let text = semel_model::input::decode(file);
-        let decoded = text.as_ref().map_or(file, String::as_bytes);
-        // Earlier releases did not decode UTF-16. If they accepted this file, sign as they do, so that a rolling upgrade works.
-        let mut secrets = lines(file).or_else(|_| lines(decoded))?;
-        for secret in lines(decoded).unwrap_or_default() {
-            if !secrets.contains(&secret) {
-                secrets.push(secret);
-            }
-        }
+        let mut secrets = lines(text.as_ref().map_or(file, String::as_bytes))?;
+        // Nodes of 0.1.3 sign with the bytes of a UTF-16 file as they are.
+        let raw = lines(file).ok().filter(|raw| *raw != secrets);
+        secrets.extend(raw.into_iter().flatten());
         let undecoded: Vec<_> = secrets.iter().flat_map(|secret| undecoded_utf16(secret)).collect();
         secrets.extend(undecoded.iter().map(Vec::as_slice));
         let mut keys = secrets.into_iter().filter_map(|secret| Hmac::new_from_slice(secret).ok());
@@ -122,7 +118,7 @@ fn lines(file: &[u8]) -> Result<Vec<&[u8]>, InvalidSecrets> {
     if secrets.is_empty() { Err(InvalidSecrets::Empty) } else { Ok(secrets) }
 }
 
-/// The keys that a peer may sign with if its copy of `secret` is in a UTF-16 file.
+/// The keys that a node of 0.1.3 signs with if its copy of `secret` is in a UTF-16 file.
 fn undecoded_utf16(secret: &[u8]) -> Vec<Vec<u8>> {
     let Ok(secret) = str::from_utf8(secret) else { return Vec::new() };
     let mut keys = Vec::new();
@@ -207,10 +203,8 @@ mod tests {
                     "{end:?}"
                 );
                 if end.is_empty() {
-                    assert_eq!(
-                        wide.prove(Purpose::Node, NOW),
-                        sign(&Hmac::new_from_slice(&file).unwrap(), NOW.0 / 1000)
-                    );
+                    let earlier = sign(&Hmac::new_from_slice(&file).unwrap(), NOW.0 / 1000);
+                    assert!([&clean, &wide].iter().all(|own| own.verify(Purpose::Node, &earlier, NOW)));
                 }
             }
         }

@@ -22,10 +22,10 @@ const SHARED: [&str; 10] = [
 ];
 
 /// sqlx's own options for a URI, unless it needs something that only the tunnel offers. Reads files.
-pub(super) fn options(uri: &str, current: &Reading, earlier: &Reading) -> Option<PgConnectOptions> {
-    let (parameters, host) = (&current.parameters, &current.connector.hosts[0]);
+pub(super) fn options(uri: &str, reading: &Reading) -> Option<PgConnectOptions> {
+    let (parameters, host) = (&reading.parameters, &reading.connector.hosts[0]);
     let tls = TlsOptions::read(parameters, host.is_unix()).ok()?;
-    let is_plain = parameters.has_same_values(&earlier.parameters)
+    let is_plain = reading.connector.hosts.len() == 1
         && parameters.keywords().all(|keyword| SHARED.contains(&keyword))
         && tls.root.is_none()
         && tls.client.is_none()
@@ -36,8 +36,8 @@ pub(super) fn options(uri: &str, current: &Reading, earlier: &Reading) -> Option
         options
             .host(&host.name)
             .port(host.port)
-            .username(current.options.get_username())
-            .database(current.options.get_database()?)
+            .username(reading.options.get_username())
+            .database(reading.options.get_database()?)
             .ssl_mode(tls.mode)
             .extra_float_digits(None),
     )

@@ -70,19 +70,6 @@ impl Host {
         self.address.is_none() && self.name.starts_with(['/', '@'])
     }
 
-    /// Whether both have the same port, and `other` has or resolves to this host's address.
-    pub(super) async fn is_same_server(&self, other: &Self) -> bool {
-        let (ours, theirs) = (self.destination(), other.destination());
-        if ours == theirs {
-            return true;
-        }
-        let Ok(address) = ours.0.parse() else { return false };
-        !other.is_unix()
-            && lookup_host(theirs)
-                .await
-                .is_ok_and(|mut found| found.any(|found| found == SocketAddr::new(address, self.port)))
-    }
-
     fn destination(&self) -> (&str, u16) {
         (self.address.as_deref().unwrap_or(&self.name), self.port)
     }

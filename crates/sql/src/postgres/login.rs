@@ -12,7 +12,7 @@ use super::{
     connection::{ConnectError, Connection},
     hosts::Host,
     message::{self, AUTHENTICATION, Message, PASSWORD, unexpected},
-    parameters::{Parameters, Rules},
+    parameters::Parameters,
     password_file,
 };
 
@@ -40,9 +40,6 @@ pub(super) struct Startup {
 pub(super) struct LoginOptions {
     password: Option<String>,
     password_file: Option<PathBuf>,
-    /// Earlier releases also searched `~/.pgpass` if the named file had no match.
-    second_password_file: Option<PathBuf>,
-    rules: Rules,
     allowed_methods: Vec<&'static str>,
     binds_channel: bool,
 }
@@ -71,10 +68,6 @@ impl LoginOptions {
                 .get("passfile")
                 .map(Into::into)
                 .or_else(|| parameters.in_home(".pgpass")),
-            second_password_file: parameters
-                .in_home(".pgpass")
-                .filter(|_| parameters.rules == Rules::Earlier),
-            rules: parameters.rules,
             allowed_methods: METHODS
                 .into_iter()
                 .filter(|method| named.contains(method) != excluded.is_some())
@@ -154,10 +147,8 @@ impl LoginOptions {
             vec![startup.get("database")],
             vec![startup.get("user")],
         ];
-        let (second, rules) = (self.second_password_file.clone(), self.rules);
         let found = spawn_blocking(move || {
-            password_file::find(&path, &key, rules)
-                .or_else(|error| password_file::find(&second.ok_or(error)?, &key, rules))
+            password_file::find(&path, &key)
                 .map_err(|error| format!("{MISSING_PASSWORD}; password file {}: {error}", path.display()))
         });
         found.await.map_err(ConnectError::fatal)?.map_err(ConnectError::MissingPassword)

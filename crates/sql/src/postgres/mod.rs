@@ -9,7 +9,6 @@ mod connector;
 mod direct;
 mod failure;
 mod hosts;
-mod legacy;
 mod login;
 mod message;
 mod parameters;
@@ -34,7 +33,7 @@ use tokio::task::spawn_blocking;
 pub use self::failure::ConnectFailureKind;
 use self::{
     connector::{CANNOT_CONNECT, Connector},
-    parameters::{Parameters, Rules},
+    parameters::Parameters,
     startup::StartupOverrides,
     syntax::ParsedString,
     tunnel::Tunnel,
@@ -64,7 +63,7 @@ use crate::{Error, session};
 /// # }
 /// ```
 pub async fn connect_postgres(url: &str, timeout: Duration) -> Result<PgPool, Error> {
-    ConnectionString::from(url.to_owned()).open(timeout, true, |warning| tracing::warn!("{warning}")).await
+    ConnectionString::from(url.to_owned()).open(timeout, true).await
 }
 
 /// The value of a `--database` flag. Its `Debug` output is empty, because it may contain a password.
@@ -86,37 +85,21 @@ impl ConnectionString {
             .is_none_or(|(scheme, _)| matches!(&*scheme.to_ascii_lowercase(), "postgres" | "postgresql"))
     }
 
-    /// As [`connect_postgres`], but always uses the tunnel, and passes the warnings about the string to `warn`.
-    pub async fn connect_postgres(&self, timeout: Duration, warn: impl FnMut(&str)) -> Result<PgPool, Error> {
-        self.open(timeout, false, warn).await
+    /// As [`connect_postgres`], but always uses the tunnel.
+    pub async fn connect_postgres(&self, timeout: Duration) -> Result<PgPool, Error> {
+        self.open(timeout, false).await
     }
 
-    async fn open(
-        &self,
-        timeout: Duration,
-        prefers_direct: bool,
-        mut warn: impl FnMut(&str),
-    ) -> Result<PgPool, Error> {
+    async fn open(&self, timeout: Duration, prefers_direct: bool) -> Result<PgPool, Error> {
         session::check_timeout(timeout)?;
-        let (parsed, earlier) = (syntax::parse(&self.0), syntax::parse_legacy(&self.0));
-        let uri = prefers_direct.then(|| self.0.clone());
+        let parsed = syntax::parse_unambiguous(&self.0)?;
+        let uri = (prefers_direct && parsed.is_web_url).then(|| self.0.clone());
         let read = spawn_blocking(move || {
-            let earlier = earlier.map(|parsed| Reading::new(&parsed, Rules::Earlier, timeout));
-            let rules = if earlier.is_some() { Rules::Compatible } else { Rules::Libpq };
-            // Earlier releases could not connect with a list of hosts.
-            let earlier = earlier.and_then(Result::ok).filter(|reading| reading.connector.hosts.len() == 1);
-            let current = parsed.and_then(|parsed| Reading::new(&parsed, rules, timeout));
-            let direct = uri.and_then(|uri| direct::options(&uri, current.as_ref().ok()?, earlier.as_ref()?));
-            (current, earlier, direct)
+            let reading = Reading::new(&parsed, timeout)?;
+            Ok::<_, sqlx::Error>((uri.and_then(|uri| direct::options(&uri, &reading)), reading))
         });
-        let (current, earlier, direct) = read.await.map_err(|error| sqlx::Error::Io(error.into()))?;
-        if let Some(reading) = current.as_ref().ok().or(earlier.as_ref()) {
-            reading.parameters.warnings.lock().iter().for_each(|warning| warn(warning));
-        }
-        let pool = match earlier {
-            Some(earlier) => Box::pin(legacy::open(current, earlier, warn)).await?,
-            None => current?.open().await?,
-        };
+        let (direct, reading) = read.await.map_err(|error| sqlx::Error::Io(error.into()))??;
+        let pool = reading.open().await?;
         Ok(match direct {
             Some(options) => Box::pin(direct::prefer(options, pool)).await,
             None => pool,
@@ -136,7 +119,7 @@ impl fmt::Debug for ConnectionString {
     }
 }
 
-/// One interpretation of a connection string and the environment.
+/// A connection string together with the environment.
 struct Reading {
     parameters: Parameters,
     connector: Connector,
@@ -145,8 +128,8 @@ struct Reading {
 
 impl Reading {
     /// Reads files.
-    fn new(parsed: &ParsedString, rules: Rules, timeout: Duration) -> sqlx::Result<Self> {
-        let parameters = Parameters::resolve(parsed, rules, &variable)?;
+    fn new(parsed: &ParsedString, timeout: Duration) -> sqlx::Result<Self> {
+        let parameters = Parameters::resolve(parsed, &variable)?;
         let connector = Connector::new(&parameters, timeout)?;
         let options = startup::sqlx_options(&parameters, &connector.hosts[0])?;
         Ok(Self { parameters, connector, options })

@@ -6,43 +6,16 @@ use std::{
     str::FromStr,
 };
 
-use parking_lot::Mutex;
-
-use self::Support::{Full, Only, OnlyOrLegacy};
+use self::Support::{Full, Only};
 use super::{invalid, service_file, syntax::ParsedString};
 
 /// Looks up an environment variable.
 pub(super) type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Rules {
-    /// For a string that earlier releases could not parse.
-    Libpq,
-    /// libpq's rules, except that `options` accumulate, and mistakes that earlier releases ignored only cause warnings.
-    Compatible,
-    /// As `Compatible`, but with the host and password that earlier releases chose, and without a service or variables such as `PGTZ`.
-    Earlier,
-}
-
-/// Earlier releases accepted any value for these.
-const ONCE_IGNORED: [&str; 9] = [
-    "keepalives",
-    "keepalives_idle",
-    "keepalives_interval",
-    "keepalives_count",
-    "tcp_user_timeout",
-    "target_session_attrs",
-    "load_balance_hosts",
-    "PGCONNECT_TIMEOUT",
-    "ssl_max_protocol_version",
-];
-
 enum Support {
     Full,
     /// Other values are errors.
     Only(&'static [&'static str]),
-    /// Other values are errors, except where earlier releases accepted them. There they cause a warning.
-    OnlyOrLegacy(&'static [&'static str]),
 }
 
 /// Each keyword, with its environment variable if it has one.
@@ -65,7 +38,7 @@ const KEYWORDS: &[(&str, &str, Support)] = &[
     ("keepalives_idle", "", Full),
     ("keepalives_interval", "", Full),
     ("keepalives_count", "", Full),
-    ("tcp_user_timeout", "", if cfg!(target_os = "linux") { Full } else { OnlyOrLegacy(&["0"]) }),
+    ("tcp_user_timeout", "", if cfg!(target_os = "linux") { Full } else { Only(&["0"]) }),
     ("require_auth", "PGREQUIREAUTH", Full),
     ("channel_binding", "PGCHANNELBINDING", Full),
     ("sslmode", "PGSSLMODE", Full),
@@ -81,24 +54,24 @@ const KEYWORDS: &[(&str, &str, Support)] = &[
     ("sslpassword", "", Only(&[])),
     ("requirepeer", "PGREQUIREPEER", Only(&[])),
     ("gssencmode", "PGGSSENCMODE", Only(&["disable", "prefer"])),
-    ("client_encoding", "PGCLIENTENCODING", OnlyOrLegacy(&["UTF8", "UTF-8", "UNICODE", "auto"])),
-    ("replication", "", OnlyOrLegacy(&["0", "false", "off", "no"])),
-    ("sslnegotiation", "PGSSLNEGOTIATION", OnlyOrLegacy(&["postgres"])),
-    ("sslcompression", "PGSSLCOMPRESSION", OnlyOrLegacy(&["0"])),
-    ("sslkeylogfile", "", OnlyOrLegacy(&[])),
-    ("min_protocol_version", "PGMINPROTOCOLVERSION", OnlyOrLegacy(&["3.0"])),
-    ("max_protocol_version", "PGMAXPROTOCOLVERSION", OnlyOrLegacy(&["3.0", "3.2", "latest"])),
-    ("krbsrvname", "PGKRBSRVNAME", OnlyOrLegacy(&["postgres"])),
-    ("gsslib", "PGGSSLIB", OnlyOrLegacy(&[])),
-    ("gssdelegation", "PGGSSDELEGATION", OnlyOrLegacy(&["0"])),
-    ("scram_client_key", "", OnlyOrLegacy(&[])),
-    ("scram_server_key", "", OnlyOrLegacy(&[])),
-    ("oauth_issuer", "", OnlyOrLegacy(&[])),
-    ("oauth_client_id", "", OnlyOrLegacy(&[])),
-    ("oauth_client_secret", "", OnlyOrLegacy(&[])),
-    ("oauth_scope", "", OnlyOrLegacy(&[])),
+    ("client_encoding", "PGCLIENTENCODING", Only(&["UTF8", "UTF-8", "UNICODE", "auto"])),
+    ("replication", "", Only(&["0", "false", "off", "no"])),
+    ("sslnegotiation", "PGSSLNEGOTIATION", Only(&["postgres"])),
+    ("sslcompression", "PGSSLCOMPRESSION", Only(&["0"])),
+    ("sslkeylogfile", "", Only(&[])),
+    ("min_protocol_version", "PGMINPROTOCOLVERSION", Only(&["3.0"])),
+    ("max_protocol_version", "PGMAXPROTOCOLVERSION", Only(&["3.0", "3.2", "latest"])),
+    ("krbsrvname", "PGKRBSRVNAME", Only(&["postgres"])),
+    ("gsslib", "PGGSSLIB", Only(&[])),
+    ("gssdelegation", "PGGSSDELEGATION", Only(&["0"])),
+    ("scram_client_key", "", Only(&[])),
+    ("scram_server_key", "", Only(&[])),
+    ("oauth_issuer", "", Only(&[])),
+    ("oauth_client_id", "", Only(&[])),
+    ("oauth_client_secret", "", Only(&[])),
+    ("oauth_scope", "", Only(&[])),
     // From JDBC. `ssl=true` is translated to `sslmode`.
-    ("ssl", "", OnlyOrLegacy(&[])),
+    ("ssl", "", Only(&[])),
     // From sqlx.
     ("statement-cache-capacity", "", Full),
 ];
@@ -118,8 +91,6 @@ pub(super) struct Parameters {
     /// The environment variables that supplied values, by keyword.
     variables: BTreeMap<&'static str, &'static str>,
     home: Option<PathBuf>,
-    pub(super) rules: Rules,
-    pub(super) warnings: Mutex<Vec<String>>,
 }
 
 impl Parameters {
@@ -128,44 +99,30 @@ impl Parameters {
     }
 
     /// Reads the service file, if there is one.
-    pub(super) fn resolve(
-        parsed: &ParsedString,
-        rules: Rules,
-        environment: Environment<'_>,
-    ) -> sqlx::Result<Self> {
-        let is_legacy = rules != Rules::Libpq;
+    pub(super) fn resolve(parsed: &ParsedString, environment: Environment<'_>) -> sqlx::Result<Self> {
         let positional = parsed.positional.iter().filter(|(_, value)| !value.is_empty());
         let mut this = Self {
             values: positional.map(|(name, value)| ((*name).to_owned(), value.clone())).collect(),
             variables: BTreeMap::new(),
             home: environment("HOME").map(PathBuf::from),
-            rules,
-            warnings: Mutex::default(),
         };
-        let more_options = this.add_named(&parsed.named, is_legacy)?;
-        if is_legacy {
+        let more_options = this.add_named(&parsed.named)?;
+        if parsed.is_web_url {
             this.merge_options(&parsed.named, environment);
         }
-        if rules == Rules::Earlier {
-            this.keep_earlier_host(parsed);
-        }
         this.check_separators()?;
-        this.add_service(is_legacy, environment)?;
+        this.add_service(environment)?;
         this.add_environment(environment);
-        if !is_legacy {
+        if !parsed.is_web_url {
             this.values.entry("options".into()).or_default().push_str(&more_options);
         }
-        this.check_support(is_legacy)?;
+        this.check_support()?;
         Ok(this)
     }
 
     /// An empty value overrides the later sources, and selects the default.
     pub(super) fn get(&self, keyword: &str) -> Option<&str> {
         self.values.get(keyword).map(String::as_str).filter(|value| !value.is_empty())
-    }
-
-    pub(super) fn has_same_values(&self, other: &Self) -> bool {
-        self.keywords().chain(other.keywords()).all(|keyword| self.get(keyword) == other.get(keyword))
     }
 
     pub(super) fn list(&self, keyword: &str) -> Vec<&str> {
@@ -176,27 +133,15 @@ impl Parameters {
         self.get(keyword)
             .map(|value| value.trim().parse().map_err(|_| self.must_be(keyword, "a whole number")))
             .transpose()
-            .or_else(|error| self.tolerate(keyword, error))
     }
 
     pub(super) fn choice<T: Copy>(&self, keyword: &str, choices: &[(&str, T)]) -> sqlx::Result<Option<T>> {
         let Some(value) = self.get(keyword) else { return Ok(None) };
         let chosen = choices.iter().find(|(name, _)| name.eq_ignore_ascii_case(value));
-        chosen
-            .map(|(_, choice)| Some(*choice))
-            .ok_or_else(|| {
-                let names: Vec<_> = choices.iter().map(|(name, _)| *name).collect();
-                self.must_be(keyword, &format!("one of {}", names.join(", ")))
-            })
-            .or_else(|error| self.tolerate(keyword, error))
-    }
-
-    /// Turns an invalid value into a warning if earlier releases accepted it.
-    fn tolerate<T>(&self, keyword: &str, error: sqlx::Error) -> sqlx::Result<Option<T>> {
-        let sqlx::Error::Configuration(problem) = error else { return Err(error) };
-        let was_ignored =
-            ONCE_IGNORED.iter().any(|name| *name == keyword || self.variables.get(keyword) == Some(name));
-        self.refuse_unless(self.rules != Rules::Libpq && was_ignored, problem.to_string()).map(|()| None)
+        chosen.map(|(_, choice)| Some(*choice)).ok_or_else(|| {
+            let names: Vec<_> = choices.iter().map(|(name, _)| *name).collect();
+            self.must_be(keyword, &format!("one of {}", names.join(", ")))
+        })
     }
 
     /// Joins `PGOPTIONS` and all options in the URI. The server uses the last value of each setting.
@@ -212,16 +157,6 @@ impl Parameters {
         }
     }
 
-    /// Earlier releases used the URI's last socket directory, or else its last `host` or `hostaddr`, regardless of `PGHOSTADDR`.
-    fn keep_earlier_host(&mut self, parsed: &ParsedString) {
-        let hosts =
-            parsed.pairs().filter(|(name, value)| matches!(*name, "host" | "hostaddr") && !value.is_empty());
-        if let Some(("host", host)) = hosts.max_by_key(|(_, value)| value.starts_with('/')) {
-            self.values.insert("host".into(), host.into());
-            self.values.insert("hostaddr".into(), String::new());
-        }
-    }
-
     /// The error leaves out the value, which in a malformed string may be part of a password.
     pub(super) fn must_be(&self, keyword: &str, expected: &str) -> sqlx::Error {
         invalid(format!("{} must be {expected}", self.variables.get(keyword).unwrap_or(&keyword)))
@@ -232,13 +167,13 @@ impl Parameters {
     }
 
     /// Returns what sqlx's `options[NAME]=VALUE` parameters add to `options`.
-    fn add_named(&mut self, named: &[(String, String)], is_legacy: bool) -> sqlx::Result<String> {
+    fn add_named(&mut self, named: &[(String, String)]) -> sqlx::Result<String> {
         let (mut options, mut follows_password) = (String::new(), false);
         for (position, (name, value)) in (1..).zip(named) {
             let verifies =
                 self.get("sslmode").is_some_and(|mode| mode.to_ascii_lowercase().starts_with("verify"));
             let (name, value) = match (name.as_str(), value.as_str()) {
-                // libpq lets these weaken an earlier `sslmode`. Earlier releases did not.
+                // libpq lets these weaken an earlier `sslmode`.
                 ("requiressl", "0" | "") => continue,
                 ("ssl", "true") | ("requiressl", "1") if verifies => continue,
                 ("ssl", "true") | ("requiressl", "1") => ("sslmode", "require"),
@@ -263,9 +198,7 @@ impl Parameters {
                 } else {
                     format!("parameter {position} has an unknown name")
                 };
-                // A misspelt `sslrootcert` would turn a check off.
-                let is_about_tls = lower.starts_with("ssl") || lower.starts_with("tls");
-                self.refuse_unless(is_legacy && !is_about_tls && !name.contains('@'), problem)?;
+                return Err(invalid(problem));
             }
             follows_password |= lower.contains("password") || lower.contains("secret");
         }
@@ -287,23 +220,12 @@ impl Parameters {
         Ok(())
     }
 
-    fn add_service(&mut self, is_legacy: bool, environment: Environment<'_>) -> sqlx::Result<()> {
+    fn add_service(&mut self, environment: Environment<'_>) -> sqlx::Result<()> {
         let service = self.values.get("service").cloned().or_else(|| environment("PGSERVICE"));
         let Some(service) = service.filter(|service| !service.is_empty()) else { return Ok(()) };
-        // Earlier releases skipped the service if `sslmode` was set, and failed otherwise.
-        let has_mode = self.get("sslmode").is_some() || environment("PGSSLMODE").is_some();
-        let is_complete = has_mode && self.get("host").is_some();
-        let found = service_file::find(&service, self.in_home(".pg_service.conf"), environment);
-        if self.rules == Rules::Earlier {
-            let is_skipped = is_complete || (has_mode && matches!(found, Ok(Some(_))));
-            return self.refuse_unless(is_skipped, format!("the service {service:?} cannot be used"));
-        }
-        let Some(pairs) = found? else {
-            return self.refuse_unless(
-                is_legacy && is_complete,
-                format!("no service file defines the service {service:?}"),
-            );
-        };
+        let found = service_file::find(&service, self.in_home(".pg_service.conf"), environment)?;
+        let pairs =
+            found.ok_or_else(|| invalid(format!("no service file defines the service {service:?}")))?;
         for (name, value) in pairs {
             self.values.entry(name).or_insert(value);
         }
@@ -327,31 +249,23 @@ impl Parameters {
         }
     }
 
-    fn check_support(&self, is_legacy: bool) -> sqlx::Result<()> {
+    fn check_support(&self) -> sqlx::Result<()> {
         for (keyword, _, support) in KEYWORDS {
             let Some(value) = self.get(keyword) else { continue };
             // It would end the value in the startup message, and begin another parameter.
             if value.contains('\0') {
                 return Err(invalid(format!("{keyword} must not contain a zero byte")));
             }
-            let (Only(supported) | OnlyOrLegacy(supported)) = support else { continue };
+            let Only(supported) = support else { continue };
             if !supported.iter().any(|supported| supported.eq_ignore_ascii_case(value)) {
                 let source = self.variables.get(keyword).unwrap_or(keyword);
                 let problem = match supported {
                     [] => format!("{source} is not supported"),
                     _ => format!("{source} is supported only as {}", supported.join(" or ")),
                 };
-                self.refuse_unless(is_legacy && matches!(support, OnlyOrLegacy(_)), problem)?;
+                return Err(invalid(problem));
             }
         }
-        Ok(())
-    }
-
-    fn refuse_unless(&self, was_accepted: bool, problem: String) -> sqlx::Result<()> {
-        if !was_accepted {
-            return Err(invalid(problem));
-        }
-        self.warnings.lock().push(format!("{problem}; it has no effect on the database connection"));
         Ok(())
     }
 }

@@ -2,10 +2,8 @@
 
 use std::{fs, io, os::unix::fs::PermissionsExt as _, path::Path};
 
-use super::parameters::Rules;
-
 /// The password of the first line that matches. `key` has the acceptable values of each of the first four fields.
-pub(super) fn find(path: &Path, key: &[Vec<String>; 4], rules: Rules) -> io::Result<Vec<u8>> {
+pub(super) fn find(path: &Path, key: &[Vec<String>; 4]) -> io::Result<Vec<u8>> {
     let metadata = fs::metadata(path)?;
     if !metadata.is_file() {
         return Err(io::Error::other("it is not a regular file"));
@@ -13,21 +11,17 @@ pub(super) fn find(path: &Path, key: &[Vec<String>; 4], rules: Rules) -> io::Res
     if metadata.permissions().mode() & 0o077 != 0 {
         return Err(io::Error::other("other users have access to it; set its permissions to 0600"));
     }
-    search(&fs::read(path)?, key, rules)
+    search(&fs::read(path)?, key)
         .ok_or_else(|| io::Error::other("no line matches the host, port, database and user"))
 }
 
 /// The password of the first matching line in the text of a password file.
-pub(super) fn search(text: &[u8], key: &[Vec<String>; 4], rules: Rules) -> Option<Vec<u8>> {
+pub(super) fn search(text: &[u8], key: &[Vec<String>; 4]) -> Option<Vec<u8>> {
     text.split(|&byte| byte == b'\n').filter(|line| !line.starts_with(b"#")).find_map(|line| {
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         let mut rest = key
             .iter()
             .try_fold(line, |rest, values| values.iter().find_map(|value| strip_field(rest, value)))?;
-        // Earlier releases took the rest of the line literally.
-        if rules == Rules::Earlier {
-            return Some(rest.to_vec());
-        }
         Some(
             std::iter::from_fn(|| if rest.starts_with(b":") { None } else { next_byte(&mut rest) }).collect(),
         )

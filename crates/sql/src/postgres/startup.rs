@@ -7,7 +7,7 @@ use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use super::{
     hosts::Host,
     invalid,
-    parameters::{Environment, Parameters, Rules},
+    parameters::{Environment, Parameters},
 };
 
 /// The session settings that libpq takes from the environment.
@@ -51,7 +51,6 @@ impl StartupOverrides {
         let options = parameters.get("options").unwrap_or_default().to_owned();
         let settings = SETTINGS.into_iter().filter_map(|(name, variable)| {
             let value = environment(variable)
-                .filter(|_| parameters.rules != Rules::Earlier)
                 .filter(|value| !value.is_empty() && !value.eq_ignore_ascii_case("default"));
             // The server would prefer sqlx's own value to the one in `options`. An empty value removes it.
             let is_in_options =

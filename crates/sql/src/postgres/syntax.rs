@@ -15,6 +15,8 @@ pub(super) struct ParsedString {
     /// Those that are identified by their position. They count only if they are not empty.
     pub(super) positional: Vec<(&'static str, String)>,
     pub(super) named: Vec<(String, String)>,
+    /// Whether it is a URI that is a web URL too, as sqlx takes them.
+    pub(super) is_web_url: bool,
 }
 
 impl ParsedString {
@@ -32,7 +34,7 @@ pub(super) fn parse(text: &str) -> sqlx::Result<ParsedString> {
         None if text.contains([':', '/']) => {
             Err(invalid("expected a URI, keyword=value pairs or a database name"))
         }
-        None => Ok(ParsedString { positional: vec![("dbname", text.to_owned())], named: Vec::new() }),
+        None => Ok(ParsedString { positional: vec![("dbname", text.to_owned())], ..Default::default() }),
     }
 }
 
@@ -42,8 +44,21 @@ pub(super) fn split_scheme(text: &str) -> Option<(&str, &str)> {
     text.trim_start().split_once(':').filter(|(scheme, _)| is_scheme(scheme))
 }
 
-/// Parses `text` as earlier releases did, as a web URL in which `+` is a space and `#` starts a fragment. `None` if they could not use it.
-pub(super) fn parse_legacy(text: &str) -> Option<ParsedString> {
+/// Errors: also for a URI that means something else as a web URL. The wrong one of the two could select other tables.
+pub(super) fn parse_unambiguous(text: &str) -> sqlx::Result<ParsedString> {
+    let text = if split_scheme(text).is_some() { text.trim() } else { text };
+    let parsed = parse(text)?;
+    match parse_web_url(text) {
+        Some(url) if url != parsed => Err(invalid(
+            "the URI is ambiguous: psql and sqlx read it differently. Use the keyword=value form, or write a space as %20, + as %2B, \
+             # as %23 and a / in a name as %2F",
+        )),
+        url => Ok(ParsedString { is_web_url: url.is_some(), ..parsed }),
+    }
+}
+
+/// In a web URL, `+` is a space and `#` starts a fragment. `None` if that gives nothing usable.
+pub(super) fn parse_web_url(text: &str) -> Option<ParsedString> {
     let mut url = Url::parse(text).ok()?;
     // A `#` in the credentials starts no comment if the host or another parameter follows it.
     let is_in_credentials = parse(text).is_ok_and(|parsed| {
@@ -62,7 +77,7 @@ pub(super) fn parse_legacy(text: &str) -> Option<ParsedString> {
     parse(url.as_str()).ok()
 }
 
-/// Unlike libpq, accepts an unescaped `@` or `%` in a password and `=` in a value, as earlier releases did.
+/// Unlike libpq, accepts an unescaped `@` or `%` in a password and `=` in a value.
 fn parse_uri(text: &str) -> sqlx::Result<ParsedString> {
     let (credentials, hosts, rest) = text.strip_prefix("//").map_or(("", "", text), split_authority);
     let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
@@ -82,7 +97,7 @@ fn parse_uri(text: &str) -> sqlx::Result<ParsedString> {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         Ok((decode(name)?, decode(value)?))
     });
-    Ok(ParsedString { positional, named: named.collect::<sqlx::Result<_>>()? })
+    Ok(ParsedString { positional, named: named.collect::<sqlx::Result<_>>()?, is_web_url: false })
 }
 
 /// Returns the credentials, the hosts, and the rest of the URI.

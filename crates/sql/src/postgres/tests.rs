@@ -3,8 +3,7 @@
 use super::{parameters::Environment, tls::TlsOptions, *};
 
 fn resolve(text: &str, environment: Environment<'_>) -> sqlx::Result<Parameters> {
-    let rules = if syntax::parse_legacy(text).is_some() { Rules::Compatible } else { Rules::Libpq };
-    Parameters::resolve(&syntax::parse(text)?, rules, environment)
+    Parameters::resolve(&syntax::parse_unambiguous(text)?, environment)
 }
 
 fn read_tls(query: &str, environment: Environment<'_>) -> sqlx::Result<TlsOptions> {
@@ -35,9 +34,9 @@ fn connect_timeout_applies_to_each_host_and_only_lowers_the_timeout() {
 }
 
 #[test]
-fn the_legacy_syntax_never_drops_a_host_or_a_parameter() {
+fn a_hash_in_a_password_is_not_ambiguous() {
     for text in ["postgres://app:1#2@host/shop", "postgres://host/shop?password=a#b&sslmode=require"] {
-        assert!(syntax::parse_legacy(text).is_none(), "{text}");
+        assert!(syntax::parse_unambiguous(text).is_ok(), "{text}");
     }
 }
 
@@ -114,7 +113,7 @@ async fn the_kind_of_a_failure_survives_the_tunnel() {
             socket
         };
         let text = format!("host=127.0.0.1 port={port} user=app password='' passfile=none sslmode={sslmode}");
-        let reading = Reading::new(&syntax::parse(&text).unwrap(), Rules::Libpq, Duration::from_secs(30));
+        let reading = Reading::new(&syntax::parse(&text).unwrap(), Duration::from_secs(30));
         let (opened, _socket) = tokio::join!(reading.unwrap().open(), server);
         assert_eq!(ConnectFailureKind::of(&opened.unwrap_err()), Some(kind), "{text}");
     }

@@ -74,13 +74,10 @@ impl Database {
         self.database_timeout.map_or(global.timeout(), Duration::from_secs)
     }
 
-    async fn open(&self, global: &Global, io: &mut Io) -> Result<Pool, Failure> {
+    async fn open(&self, global: &Global) -> Result<Pool, Failure> {
         let timeout = self.timeout(global);
         let opened = if self.url.is_postgres() {
-            self.url
-                .connect_postgres(timeout, |warning| io.tell_line(&format!("warning: {warning}")))
-                .await
-                .map(Pool::Postgres)
+            self.url.connect_postgres(timeout).await.map(Pool::Postgres)
         } else {
             any::install_default_drivers();
             let options = any::AnyPoolOptions::new().acquire_timeout(timeout);
@@ -130,7 +127,7 @@ impl From<semel_sql::Error> for Failure {
 
 pub(crate) async fn relay(command: OutboxCommand, global: &Global, io: &mut Io) -> Result<(), Failure> {
     let OutboxCommand::Relay { name, database, exit } = command;
-    let (cluster, pool) = (global.connect().await?, database.open(global, io).await?);
+    let (cluster, pool) = (global.connect().await?, database.open(global).await?);
     let (config, timeout) = (OutboxConfig::new(&name), database.timeout(global));
     match pool {
         Pool::Postgres(pool) => {
@@ -187,7 +184,7 @@ async fn run_relay<DB: semel_sql::Database>(
 
 pub(crate) async fn verify(command: SinkCommand, global: &Global, io: &mut Io) -> Result<(), Failure> {
     let SinkCommand::Verify { name, database, rows } = command;
-    let (cluster, pool) = (global.connect().await?, database.open(global, io).await?);
+    let (cluster, pool) = (global.connect().await?, database.open(global).await?);
     let (evidence, timeout) = (rows.map_or(Evidence::Journal, Evidence::Rows), database.timeout(global));
     let found = match &pool {
         Pool::Postgres(pool) => verify_with_timeout(&cluster, pool, &name, &evidence, timeout).await?,

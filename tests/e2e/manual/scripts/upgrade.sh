@@ -12,4 +12,4 @@ capture semel cluster upgrade --dry-run
 run docs/how-to/upgrade/raise-the-metadata-version.sh
 printed metadata.version
 run docs/how-to/upgrade/check-the-result.sh
-grep -qE 'metadata.version +31' "$OUTPUT"
+grep -qE 'metadata.version +32' "$OUTPUT"

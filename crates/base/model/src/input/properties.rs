@@ -32,15 +32,9 @@ const BLANK: [char; 3] = [' ', '\t', '\x0c'];
 
 /// The entries in the order of the file, by the syntax of `java.util.Properties.load`.
 ///
-/// The encoding is that of [`decode`], or else ISO 8859-1, which is Java's.
+/// The encoding is that of [`decode`].
 pub fn properties(bytes: &[u8]) -> Result<Vec<Property>, PropertiesError> {
-    let text = match decode(bytes) {
-        Err(EncodingError::NotUtf8 { .. }) => {
-            let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-            decode(bytes.iter().copied().map(char::from).collect::<String>().as_bytes())?
-        }
-        other => other?,
-    };
+    let text = decode(bytes)?;
     let mut lines = text.split(['\n', '\r']).map(|line| line.trim_start_matches(BLANK)).zip(1..);
     let mut entries = Vec::new();
     while let Some((mut part, line)) = lines.next() {

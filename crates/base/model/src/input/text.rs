@@ -4,40 +4,21 @@ use std::borrow::Cow;
 
 /// Bytes that are not text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum EncodingError {
-    /// Not UTF-8, and no byte order mark says what else.
-    #[error("line {line} is not UTF-8: save the file as UTF-8")]
-    NotUtf8 {
-        /// Counted from 1.
-        line: usize,
-    },
-    /// UTF-16 by its byte order mark, but cut short or damaged.
-    #[error("it has a UTF-16 byte order mark but is not valid UTF-16: save the file as UTF-8")]
-    NotUtf16,
-    /// Text has none.
-    #[error("it has NUL bytes and may be UTF-16 without a byte order mark: save the file as UTF-8")]
-    Nul,
+#[error("line {line} is not {encoding} text: save the file as UTF-8")]
+pub struct EncodingError {
+    /// Counted from 1.
+    pub line: usize,
+    /// UTF-8, unless a byte order mark says otherwise.
+    pub encoding: &'static str,
 }
 
 /// A whole file as an editor shows it: UTF-8 or, by its byte order mark, UTF-16; without that mark, and with LF for CRLF.
 pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
-    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, odd) = rest.as_chunks::<2>();
-        let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
-        text.ok().filter(|_| odd.is_empty()).map(Cow::Owned).ok_or(EncodingError::NotUtf16)
-    };
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => Cow::Borrowed(str::from_utf8(rest).map_err(|error| {
-            EncodingError::NotUtf8 { line: rest[..error.valid_up_to()].split(|byte| *byte == b'\n').count() }
-        })?),
-    };
-    if text.contains('\0') {
-        return Err(EncodingError::Nul);
+    let (text, encoding, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    match text.find(|c| c == '\0' || is_malformed && c == char::REPLACEMENT_CHARACTER) {
+        Some(at) => Err(EncodingError { line: text[..at].split('\n').count(), encoding: encoding.name() }),
+        None => Ok(text.replace("\r\n", "\n")),
     }
-    Ok(text.replace("\r\n", "\n"))
 }
 
 /// The entries of `a,b`, `a, b,` or `[a, b]`.
@@ -91,9 +72,9 @@ mod tests {
         for bytes in [clean.as_bytes(), saved.as_bytes(), &little, &big] {
             assert_eq!(decode(bytes).as_deref(), Ok(clean));
         }
-        assert_eq!(decode(&little[..little.len() - 1]), Err(EncodingError::NotUtf16));
-        assert_eq!(decode(b"a\0=\0"), Err(EncodingError::Nul));
-        assert_eq!(decode(b"a\ngr\xf6\xdfe"), Err(EncodingError::NotUtf8 { line: 2 }));
+        assert_eq!(decode(&little[..little.len() - 1]), Err(EncodingError { line: 2, encoding: "UTF-16LE" }));
+        assert_eq!(decode(b"a\0=\0"), Err(EncodingError { line: 1, encoding: "UTF-8" }));
+        assert_eq!(decode(b"a\ngr\xf6\xdfe"), Err(EncodingError { line: 2, encoding: "UTF-8" }));
     }
 
     #[test]

@@ -13,36 +13,19 @@ use super::{ConfigError, Problem};
 /// Far more than any configuration has; a device or a log segment that is named by mistake is not read whole.
 const BYTES_MAX: u64 = 16 << 20;
 
-/// The tables of the roles' TOML files.
-const TABLES: [&str; 7] = ["kafka", "grpc", "http", "tls", "telemetry", "settings", "voters"];
-
 pub(super) enum Contents {
     Toml(Dict),
     Properties(Vec<Property>),
 }
 
-/// The format is that of the extension, or else of the content.
+/// TOML, unless its name ends in `.properties`.
 pub(super) fn read(path: &Path) -> Result<Contents, ConfigError> {
     let bytes = bytes(path)?;
-    let has = |extension: &str| path.extension().is_some_and(|its| its.eq_ignore_ascii_case(extension));
-    let toml = text(path, &bytes).and_then(|text| toml(path, &text));
-    let properties = semel_model::input::properties(&bytes);
-    let is_kafkas = properties.as_deref().is_ok_and(has_kafkas_names);
-    // The extension once had no meaning, so TOML under the other one still counts.
-    if has("toml") || !is_kafkas && (toml.is_ok() || !has("properties")) {
-        return toml.map(Contents::Toml);
+    if !path.extension().is_some_and(|its| its.eq_ignore_ascii_case("properties")) {
+        return toml(path, &text(path, &bytes)?).map(Contents::Toml);
     }
+    let properties = semel_model::input::properties(&bytes);
     properties.map(Contents::Properties).map_err(|error| invalid(path, error.to_string()))
-}
-
-fn has_kafkas_names(entries: &[Property]) -> bool {
-    let names = || entries.iter().map(|entry| entry.name.as_str());
-    let is_tomls =
-        |name: &str| name.starts_with(['[', ']', '"', '\'']) || name.contains('-') && !name.contains('.');
-    let is_kafkas = |name: &str| {
-        name == "listeners" || name.split_once('.').is_some_and(|(first, _)| !TABLES.contains(&first))
-    };
-    names().any(is_kafkas) && !names().any(is_tomls)
 }
 
 pub(super) fn bytes(path: &Path) -> Result<Vec<u8>, ConfigError> {
@@ -64,7 +47,7 @@ fn toml(path: &Path, text: &str) -> Result<Dict, ConfigError> {
             let cause = error.message().replace('\n', ", ");
             invalid(
                 path,
-                format!("line {line} is not TOML: {cause} (text, such as \"30d\", needs straight quotes)"),
+                format!("line {line} is not TOML: {cause} (text, such as \"30d\", needs straight quotes; the name of a Kafka properties file must end in .properties)"),
             )
         })
     })

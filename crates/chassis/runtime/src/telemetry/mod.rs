@@ -39,7 +39,6 @@ use std::io::IsTerminal as _;
 
 pub use loggers::{LoggerError, Loggers, loggers};
 use opentelemetry::trace::TracerProvider as _;
-use opentelemetry_otlp::ExporterBuildError;
 use opentelemetry_sdk::trace::SdkTracerProvider;
 pub use relabel::{PushError, relabel};
 pub use relay::{MetricRelay, PUSH_BYTES_MAX, metric_relay};
@@ -136,7 +135,7 @@ pub enum TelemetryError {
         endpoint: String,
         /// What is wrong.
         #[source]
-        cause: opentelemetry_otlp::ExporterBuildError,
+        cause: std::io::Error,
     },
     /// An exporter needs the async runtime to be there.
     #[error("traces can only be exported from within a runtime")]
@@ -193,12 +192,8 @@ pub fn init(config: &TelemetryConfig, program: &Program) -> Result<Guard, Teleme
     for warning in warning.iter().chain(&warnings) {
         tracing::warn!("{warning}");
     }
-    let thread = endpoint.map(|endpoint| {
-        pipeline.spawn().map_err(|cause| TelemetryError::Exporter {
-            endpoint,
-            cause: ExporterBuildError::InternalFailure(cause.to_string()),
-        })
-    });
+    let thread = endpoint
+        .map(|endpoint| pipeline.spawn().map_err(|cause| TelemetryError::Exporter { endpoint, cause }));
     Ok(Guard { provider, thread: thread.transpose()? })
 }
 

@@ -212,7 +212,7 @@ fn take<H: Host>(host: &H, now: Timestamp, event: Event<H::Error>) -> Result<(),
             host.with(|queue| queue.written(&offsets));
         }
         Event::TransactionEnded(id, Ok(())) => {
-            drop(host.with(|queue| queue.transaction_ended(now, id, Ok(()))))
+            _ = host.with(|queue| queue.transaction_ended(now, id, Ok(())))
         }
         Event::TransactionEnded(_, Err(TransactionError { error, is_uncertain: true }))
         | Event::Unload(error) => {

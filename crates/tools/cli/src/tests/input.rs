@@ -63,9 +63,8 @@ async fn text_gives_the_same_records_however_it_was_saved() {
 #[tokio::test]
 async fn binary_and_raw_input_passes_byte_for_byte() {
     for (flags, input) in [
-        ("", &b"\xff\xfe\x01\x02\n\x03\r\n"[..]),
-        ("", b"\xff\xfe\x81\x62\x93\n"),
-        ("", b"\xef\xbb\xbf\x80\r\nb\r\n"),
+        ("", &b"\xff\xfd\x01\x02\n\x03\r\n"[..]),
+        ("--raw", b"\xff\xfe\x81\x62\x93\n"),
         ("", b"\x08\x01\x12\r\n\x08\x02\r\n"),
         ("--raw", b"\xef\xbb\xbfa\r\n\nb\r\n"),
         ("--raw -k :", b"\xff\xfea\0\n\0\n\n"),
@@ -89,7 +88,7 @@ async fn what_is_ambiguous_in_lines_is_named() {
         ("", "a\n\n", "null=a null=", "note: 1 blank line produced with an empty value; --skip-blank"),
         ("--skip-blank", "a\r\n\r\nb", "null=a null=b", ""),
         ("", "a\nb\r\n", "null=a null=b\r", "note: 1 line kept a CR"),
-        ("", "a\0b\0c\0", "null=a\0b\0c\0", "warning: standard input looks like UTF-16"),
+        ("", "a\0b\0c\0", "null=a\0b\0c\0", ""),
     ] {
         let (records, notes) = produced(flags, input.as_bytes()).await;
         assert_eq!(pairs(&records).join(" "), expected);
@@ -216,13 +215,20 @@ async fn a_reset_says_what_it_understood() {
 }
 
 #[tokio::test]
-async fn utf16_without_ascii_is_converted_or_reported() {
+async fn utf16_without_ascii_is_converted() {
     for line in ["你".repeat(2050), "😀".repeat(9000)] {
         let (records, notes) = produced("", &utf16(&format!("{line}\r\nb\r\n"), u16::to_le_bytes)).await;
         assert!(pairs(&records) == [format!("null={line}"), "null=b".to_owned()] && notes.is_empty());
     }
-    let (_, notes) = produced("", &utf16("你好", u16::to_be_bytes)).await;
-    assert!(notes.contains("UTF-16 byte order mark"), "{notes}");
+    assert_eq!(pairs(&produced("", &utf16("你好", u16::to_be_bytes)).await.0), ["null=你好"]);
+}
+
+#[tokio::test]
+async fn input_that_breaks_the_promise_of_its_mark_is_refused() {
+    for input in [&b"\xff\xfea\0\n"[..], b"\xef\xbb\xbf\x80\r\nb\r\n"] {
+        let mut reader = crate::lines::RecordReader::new(Box::new(input), b"\n", false).unwrap();
+        assert!(reader.next().unwrap_err().to_string().contains("add --raw"));
+    }
 }
 
 #[tokio::test]

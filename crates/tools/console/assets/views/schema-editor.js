@@ -127,13 +127,13 @@ export function editSchema(subject, latest) {
 }
 
 /**
- * Windows tools save UTF-16, or UTF-8 with a byte order mark. A schema begins with an ASCII character, which gives away UTF-16 without one.
+ * UTF-8, or UTF-16 by its byte order mark, as Windows tools save it.
  * @param {File} file
  */
 async function readText(file) {
   if (file.size > FILE_BYTES_MAX) throw new Error(`the file ${file.name} is too large: a schema may have 1 MiB`);
   const bytes = new Uint8Array(await file.arrayBuffer());
-  const encoding = bytes[0] === 0xff || bytes[1] === 0 ? "utf-16le" : bytes[0] === 0xfe || bytes[0] === 0 ? "utf-16be" : "utf-8";
+  const encoding = bytes[0] === 0xff ? "utf-16le" : bytes[0] === 0xfe ? "utf-16be" : "utf-8";
   try {
     const text = new TextDecoder(encoding, { fatal: true }).decode(bytes);
     if (!text.includes("\0")) return text;

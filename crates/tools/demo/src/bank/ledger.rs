@@ -45,9 +45,7 @@ pub(super) fn sqlite_in(folder: &Path) -> ConnectionString {
 
 pub(super) async fn open(url: &ConnectionString) -> anyhow::Result<LedgerPool> {
     let opened = if url.is_postgres() {
-        url.connect_postgres(DEFAULT_TIMEOUT, |warning| eprintln!("warning: {warning}"))
-            .await
-            .map(LedgerPool::Postgres)
+        url.connect_postgres(DEFAULT_TIMEOUT).await.map(LedgerPool::Postgres)
     } else {
         install_default_drivers();
         AnyPool::connect(url.expose()).await.map(LedgerPool::Other).map_err(Into::into)
@@ -117,7 +115,7 @@ pub(super) async fn carelessly(
 async fn book<C: Connection>(postings: &[Record], work: &mut C) -> anyhow::Result<()>
 where
     for<'c> &'c mut C: Executor<'c, Database = C::Database>,
-    for<'q> <C::Database as Database>::Arguments<'q>: IntoArguments<'q, C::Database>,
+    <C::Database as Database>::Arguments: IntoArguments<C::Database>,
     for<'q> i64: Encode<'q, C::Database> + Type<C::Database>,
 {
     let mut changes = Balances::new();
