@@ -42,8 +42,10 @@ fn keys_findings_and_requests_are_still_documented() -> Result<()> {
 
 #[test]
 fn the_manual_has_the_commit_of_each_release_and_format_version() -> Result<()> {
-    let formats =
-        ["c12d60a", "b4adfa2", "be7d1cc", "d0af9f4", "cec2328", "6375b04", "cf51790", "cf1c9db", "d71bfb9e"];
+    let formats = [
+        "c12d60a", "b4adfa2", "be7d1cc", "d0af9f4", "cec2328", "6375b04", "cf51790", "cf1c9db", "d71bfb9e",
+        "0c697e53",
+    ];
     for (page, commits) in
         [("docs/how-to/upgrade.md", &RELEASES[..]), ("docs/reference/formats.md", &formats)]
     {

@@ -119,7 +119,7 @@ impl<DB: Database> TimedPool<DB> {
     }
 
     pub(crate) async fn acquire(&self) -> sqlx::Result<Session<DB>> {
-        let connection = self.bounded(self.pool.acquire()).await?;
+        let connection = self.bounded(Box::pin(self.pool.acquire())).await?;
         Ok(Session {
             pool: Self { pool: self.pool.clone(), timeout: self.timeout },
             dialect: DB::dialect(&connection),

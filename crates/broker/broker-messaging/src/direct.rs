@@ -105,7 +105,7 @@ impl DirectCall {
         conditions: Conditions<'_>,
         deadline: Instant,
     ) -> Result<Vec<v1::PublishResult>, PublishError> {
-        let refused = |error| PublishError { error, is_repeatable: true };
+        let refused = |error| PublishError { error: Box::new(error), is_repeatable: true };
         let _in_flight = self.gate.enter().map_err(|failure| refused(failure.to_grpc()))?;
         Box::pin(publish_if(&self.call, v1::PublishRequest { records, atomic: true }, conditions, deadline))
             .await

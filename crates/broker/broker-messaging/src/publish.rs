@@ -35,7 +35,7 @@ pub struct Conditions<'a> {
 #[derive(Debug)]
 pub struct PublishError {
     /// The last error.
-    pub error: Error,
+    pub error: Box<Error>,
     /// Whether the same request would store nothing twice.
     pub is_repeatable: bool,
 }
@@ -49,6 +49,7 @@ pub(crate) async fn publish(
     let deadline = callers_deadline.map_or(now + TIMEOUT, |deadline| deadline.min(now + TIMEOUT_MAX));
     let stored = publish_if(call, request, Conditions::default(), deadline).await;
     stored.map(|results| v1::PublishResponse { results }).map_err(|PublishError { error, is_repeatable }| {
+        let error = *error;
         let is_late = callers_deadline.is_some_and(|deadline| Instant::now() >= deadline);
         Failed { error, is_repeatable, is_late }.into()
     })
@@ -72,7 +73,10 @@ pub(crate) async fn publish_if(
     let is_idempotent = request.records.iter().all(|record| !record.idempotency_key.is_empty());
     let effects = Effects::default();
     let stored = store(call, request, conditions, deadline, &effects).await;
-    stored.map_err(|error| PublishError { error, is_repeatable: is_idempotent || !effects.are_possible() })
+    stored.map_err(|error| PublishError {
+        error: Box::new(error),
+        is_repeatable: is_idempotent || !effects.are_possible(),
+    })
 }
 
 async fn store(

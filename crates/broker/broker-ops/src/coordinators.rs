@@ -207,7 +207,7 @@ impl Coordinators {
                 Ok(addresses) => {
                     let carried = self.carry(rules, -1, version, request, context)?;
                     let calls = addresses.iter().map(|address| self.ask(address, &carried));
-                    futures::future::try_join_all(calls).await.map_err(|trouble| refusal(trouble.error))
+                    futures::future::try_join_all(calls).await.map_err(|trouble| refusal(*trouble.error))
                 }
                 Err(failure) => Err(failure),
             };
@@ -379,7 +379,7 @@ impl Coordinators {
                     {
                         self.connections.lock().lost_track(connection.number);
                     }
-                    let Some(ended) = ended else { return Err(refusal(error)) };
+                    let Some(ended) = ended else { return Err(refusal(*error)) };
                     tracing::debug!(?shard, address = &*owner.address, ?ended, %error, "not answered");
                     route
                         .failed(&owner, asked, started.elapsed(), ended)
@@ -414,7 +414,10 @@ impl Coordinators {
             // The sender lives in self.
             let _ = applied.changed().await;
         };
-        Trouble { ended: Some(Ended::Unknown), error: v1::Error::new(v1::ErrorCode::NetworkException, why) }
+        Trouble {
+            ended: Some(Ended::Unknown),
+            error: v1::Error::new(v1::ErrorCode::NetworkException, why).into(),
+        }
     }
 
     async fn ask(&self, address: &Arc<str>, carried: &Carried) -> Result<Bytes, Trouble> {

@@ -81,7 +81,7 @@ impl Database {
         } else {
             any::install_default_drivers();
             let options = any::AnyPoolOptions::new().acquire_timeout(timeout);
-            options.connect(self.url.expose()).await.map(Pool::Other).map_err(Into::into)
+            Box::pin(options.connect(self.url.expose())).await.map(Pool::Other).map_err(Into::into)
         };
         // Without the URL, which may have a password in it.
         opened.map_err(|error| {

@@ -22,7 +22,6 @@ use crate::{
 /// Does what `command` says with the process's own standard streams.
 ///
 /// Returns 0, or 1 after the reason was printed to standard error.
-#[must_use]
 pub fn run(command: Command, global: Global, invocation: Invocation) -> LocalBoxFuture<'static, ExitCode> {
     // Boxed, so that the subcommands are compiled here and not again in the crate that awaits them.
     Box::pin(async move { ExitCode::from(run_on(command, global, &invocation, Io::real()).await) })
@@ -48,7 +47,6 @@ pub fn endpoints(
 }
 
 /// For a binary's own commands: a connection by the flags and the profile. The error is text for the user.
-#[must_use]
 pub fn connect(mut global: Global) -> LocalBoxFuture<'static, Result<Cluster, String>> {
     Box::pin(async move {
         let connected = async {

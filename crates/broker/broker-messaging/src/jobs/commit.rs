@@ -55,5 +55,5 @@ pub(super) async fn commit(
     };
     run.await
         .map(drop)
-        .map_err(|error| TransactionError { error: Failed(error), is_uncertain: effects.are_possible() })
+        .map_err(|error| TransactionError { error: error.into(), is_uncertain: effects.are_possible() })
 }

@@ -78,7 +78,7 @@ async fn load_and_serve(owner: &Arc<Owner>, memory: &Share) -> Result<Error, Err
     let explain = |why| match why {
         Unloaded::Moved => moved(),
         Unloaded::PolicyChanged => Error { message: "its policy has changed".into(), ..loading() },
-        Unloaded::Failed(Failed(error)) => error,
+        Unloaded::Failed(Failed(error)) => *error,
     };
     let log =
         QueueLog::open(&owner.node().ops.records, owner.partition).map_err(|failure| failure.to_grpc())?;
@@ -121,7 +121,7 @@ impl Tasks<'_> {
             let checked = recovery::check_not_superseded(&owner.reader.call, &owner.name);
             self.running.push(
                 checked
-                    .map(|result| result.map_or_else(|error| Event::Unload(Failed(error)), |()| Event::Woken))
+                    .map(|result| result.map_or_else(|error| Event::Unload(error.into()), |()| Event::Woken))
                     .boxed(),
             );
         }

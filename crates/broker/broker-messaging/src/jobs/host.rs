@@ -40,11 +40,11 @@ pub(super) struct Leadership {
 }
 
 /// A failed request.
-pub(super) struct Failed(pub(super) Error);
+pub(super) struct Failed(pub(super) Box<Error>);
 
 impl From<Error> for Failed {
     fn from(error: Error) -> Self {
-        Self(error)
+        Self(Box::new(error))
     }
 }
 
@@ -179,7 +179,7 @@ impl Host for Leadership {
                 let why = format!("{}-{}: {}", topic.unwrap_or_default(), partition.partition, error.message);
                 serving.unreadable.insert(source, why);
             }
-            Trouble::Settlement(item, Failed(error)) => serving.explain(item, error),
+            Trouble::Settlement(item, Failed(error)) => serving.explain(item, *error),
         });
     }
 }

@@ -106,7 +106,7 @@ pub(super) async fn resolve(
         };
         Ok::<_, Error>(())
     };
-    try_join_all(sources.into_iter().map(|source| resolve(source)).collect::<Vec<_>>()).await.map(drop)
+    try_join_all(sources.into_iter().map(resolve).collect::<Vec<_>>()).await.map(drop)
 }
 
 /// Errors: the group has no offset in one of the topics. Reading all of that one would repeat its work if the id is mistyped.

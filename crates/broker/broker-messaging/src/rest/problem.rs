@@ -113,6 +113,7 @@ impl From<Error> for Problem {
 
 impl From<PublishError> for Problem {
     fn from(PublishError { error, is_repeatable }: PublishError) -> Self {
+        let error = *error;
         if is_repeatable {
             return error.into();
         }
@@ -206,7 +207,8 @@ mod tests {
         ] {
             let told = |is_repeatable| {
                 let error = Error { reason: reason.to_owned(), ..Error::new(code, "why") };
-                let response = Problem::from(PublishError { error, is_repeatable }).into_response();
+                let response =
+                    Problem::from(PublishError { error: Box::new(error), is_repeatable }).into_response();
                 (response.status().as_u16(), response.headers().contains_key(header::RETRY_AFTER))
             };
             assert_eq!([told(true), told(false)], [(status, true), (500, false)]);

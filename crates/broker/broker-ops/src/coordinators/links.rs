@@ -57,7 +57,7 @@ impl Way {
 pub(super) struct Trouble {
     /// What it means for the next attempt; `None`: the coordinator refused the request itself.
     pub(super) ended: Option<Ended>,
-    pub(super) error: v1::Error,
+    pub(super) error: Box<v1::Error>,
 }
 
 impl Trouble {
@@ -71,10 +71,10 @@ impl From<CallError> for Trouble {
         match error {
             CallError::NotSent => Self {
                 ended: Some(Ended::NotSent),
-                error: v1::Error::new(v1::ErrorCode::NetworkException, error.to_string()),
+                error: v1::Error::new(v1::ErrorCode::NetworkException, error.to_string()).into(),
             },
-            CallError::Broken(error) => Self { ended: Some(Ended::Unknown), error },
-            CallError::Refused(error) => Self { ended: ended(&error), error },
+            CallError::Broken(error) => Self { ended: Some(Ended::Unknown), error: error.into() },
+            CallError::Refused(error) => Self { ended: ended(&error), error: error.into() },
         }
     }
 }
@@ -90,7 +90,7 @@ impl From<Status> for Trouble {
         } else {
             ended(&error)
         };
-        Self { ended, error }
+        Self { ended, error: error.into() }
     }
 }
 

@@ -8,7 +8,6 @@ use std::{
     time::Duration,
 };
 
-use futures::Stream;
 use semel_model::Backoff;
 use semel_runtime::{budget::Connections, shutdown::Watcher};
 use semel_tls::{Socket, Speaks, Tls};
@@ -154,14 +153,6 @@ impl Acceptor {
             }
             tokio::time::sleep(accept_backoff(failures)).await;
         }
-    }
-
-    /// The connections as an endless stream, for tonic.
-    pub fn into_stream(self) -> impl Stream<Item = io::Result<Connection>> + Send {
-        futures::stream::unfold(self, |mut acceptor| async {
-            let connection = acceptor.next().await;
-            Some((Ok(connection), acceptor))
-        })
     }
 }
 

@@ -42,7 +42,7 @@ pub enum ProcessError<E> {
         waited: Duration,
         /// Why the last attempt failed.
         #[source]
-        cause: TransactionError,
+        cause: Box<TransactionError>,
     },
     /// A record can't be handled, and can't be a dead letter either: the topic refuses it. Allow it what the cause names, usually a
     /// larger `max.message.bytes`, and run the process again.
@@ -58,7 +58,7 @@ pub enum ProcessError<E> {
         topic: String,
         /// Why it refuses.
         #[source]
-        cause: TransactionError,
+        cause: Box<TransactionError>,
     },
     /// Reading does not go on by itself.
     #[error(transparent)]

@@ -449,7 +449,7 @@ impl Process {
             (Verdict::GiveUp { attempts }, failure) => Ok(Some((failure, attempts))),
             (Verdict::End { attempts, waited }, Failure::Transaction(cause)) if blame == Blame::Others => {
                 let (partition, offset, waited) = (partition.clone(), *first, waited.duration());
-                Err(ProcessError::Stalled { partition, offset, attempts, waited, cause })
+                Err(ProcessError::Stalled { partition, offset, attempts, waited, cause: Box::new(cause) })
             }
             (Verdict::End { .. }, failure) => Err(failure.into_error()),
         }
@@ -493,7 +493,7 @@ impl Process {
         }
         let Failure::Transaction(cause) = failure else { return Ok(false) };
         let (partition, offset) = (handled.partition.clone(), handled.first);
-        Err(ProcessError::DeadLetter { partition, offset, topic: letters.topic, cause })
+        Err(ProcessError::DeadLetter { partition, offset, topic: letters.topic, cause: Box::new(cause) })
     }
 
     async fn send_letter(

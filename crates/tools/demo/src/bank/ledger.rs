@@ -48,7 +48,7 @@ pub(super) async fn open(url: &ConnectionString) -> anyhow::Result<LedgerPool> {
         url.connect_postgres(DEFAULT_TIMEOUT).await.map(LedgerPool::Postgres)
     } else {
         install_default_drivers();
-        AnyPool::connect(url.expose()).await.map(LedgerPool::Other).map_err(Into::into)
+        Box::pin(AnyPool::connect(url.expose())).await.map(LedgerPool::Other).map_err(Into::into)
     };
     opened.context("cannot open the ledger's database")
 }
