@@ -34,7 +34,7 @@ enum Command {
     /// Serve the web console for a cluster
     Console(semel_console::Arguments),
     /// Demonstrate exactly-once processing while processes are killed
-    #[command(subcommand)]
+    #[command(subcommand, arg = semel_cli::shadowed_node_secret_file())]
     Demo(semel_demo::Demonstration),
     /// Import the log directories of a stopped Apache Kafka cluster, or rebuild metadata from Semel's logs after losing all
     /// controllers

@@ -74,7 +74,14 @@ pub(crate) const CHECKS: &[Check] = &[
 
 /// TOML or properties.
 fn role_file(data: &[u8]) -> Option<()> {
-    with_file(data, |path| load_role(Some(path), &[]))
+    with_file(data, |path| {
+        let properties = path.with_extension("properties");
+        let as_toml = load_role(Some(path), &[]);
+        std::fs::rename(path, &properties).expect("the file can be renamed");
+        let loaded = as_toml.or(load_role(Some(&properties), &[]));
+        _ = std::fs::remove_file(properties);
+        loaded
+    })
 }
 
 /// Lines of `NAME=VALUE`, without `SEMEL_`.

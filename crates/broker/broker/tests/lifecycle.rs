@@ -49,7 +49,7 @@ async fn a_silent_metadata_stream_is_left_and_a_stop_closes_the_grpc_door() {
         Surroundings { registry: Registry::new(), health: health.clone(), grpc, stop: stop.clone() };
     let start = Broker::start(config(temporary.path(), &controller), surroundings, &door);
     let broker = tokio::time::timeout(LIMIT, start).await.unwrap().unwrap();
-    assert!(fake.watches() >= 2);
+    assert!(fake.watches() >= 3);
     let mut states = health.subscribe();
     tokio::time::timeout(LIMIT, states.wait_for(semel_runtime::health::Snapshot::is_ready))
         .await
@@ -105,7 +105,8 @@ async fn without_one_of_its_directories_a_broker_serves_what_is_not_in_it() {
     let bad = temporary.path().join("bad");
     std::fs::write(&bad, "a file where a directory should be").unwrap();
     let good = temporary.path().join("good");
-    let (_fake, controller) = Fake::start().await;
+    let (fake, controller) = Fake::start().await;
+    fake.create_topic_first();
     let (health, door) = (Health::new(), FrontDoor::new());
     let (grpc, stop_server) = serve_door(&door, &health).await;
     let surroundings =

@@ -9,6 +9,7 @@ mod groups;
 mod log;
 mod logins;
 mod transactions;
+mod unused;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -145,6 +146,7 @@ impl FakeCluster {
             let guarded = |service| logins::Guarded(service, shared.clone());
             let log = LogServiceServer::new(node.clone()).max_decoding_message_size(64 << 20);
             let server = Server::builder()
+                .add_routes(unused::routes())
                 .add_service(InterceptedService::new(log, guarded("log")))
                 .add_service(AdminServiceServer::with_interceptor(node.clone(), guarded("admin")))
                 .add_service(GroupServiceServer::with_interceptor(node.clone(), guarded("group")))

@@ -381,7 +381,8 @@ mod tests {
     const BOUND: &str = "0.0.0.0:4711";
 
     fn load(text: &str, flags: &[&str]) -> anyhow::Result<Settings> {
-        let mut file = tempfile::NamedTempFile::new()?;
+        let suffix = if text.contains("process.roles=") { ".properties" } else { ".toml" };
+        let mut file = tempfile::NamedTempFile::with_suffix(suffix)?;
         file.write_all(text.as_bytes())?;
         let path = file.path().to_str().context("a UTF-8 path")?;
         let arguments = ["semel-controller", "--config", path];

@@ -329,15 +329,15 @@ mod tests {
         let old = write_v1(dir.path());
         assert!(matches!(open(dir.path()), Err(StoreError::Locked(_))));
         drop(old);
-        // What a crash may leave behind.
-        fs::write(dir.path().join("snap.0000000000000FFF"), b"").unwrap();
-        fs::write(dir.path().join("snap.0000000000001FFF.generating"), b"half").unwrap();
         drop(open(dir.path()).unwrap());
         assert_eq!(
             sled::open(dir.path()).unwrap().get(b"Mhard").unwrap().unwrap(),
             b"h",
             "nothing was written"
         );
+        // What a crash may leave behind.
+        fs::write(dir.path().join("snap.0000000000000FFF"), b"").unwrap();
+        fs::write(dir.path().join("snap.0000000000001FFF.generating"), b"half").unwrap();
         for _ in 0..2 {
             let mut store = open(dir.path()).unwrap();
             store.write(Batch::default()).unwrap();

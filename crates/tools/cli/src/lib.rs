@@ -91,6 +91,7 @@ pub use command::Command;
 pub use consent::Yes;
 pub use flags::seconds;
 pub use global::{DEFAULT_SERVER, Global, Output};
+pub use login::shadowed_node_secret_file;
 pub use parse::{Invocation, parse, refine};
 pub use run::{ask, connect, endpoints, run};
 pub use time::parse_time;

@@ -136,6 +136,12 @@ impl Flag {
     }
 }
 
+/// For a command outside this crate that has a `--node-secret-file` of its own.
+#[must_use]
+pub fn shadowed_node_secret_file() -> Arg {
+    NODE_SECRET_FILE.shadowed()
+}
+
 impl Args for LoginSources {
     fn augment_args(command: clap::Command) -> clap::Command {
         let mechanism = MECHANISM.arg().value_parser(MECHANISMS).ignore_case(true);

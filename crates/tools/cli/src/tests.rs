@@ -89,7 +89,13 @@ async fn semel_as(
     (global.profile_file, global.login_sources.variables, global.login_sources.password) = Default::default();
     setup(&mut io, &mut global);
     let code = run_on(command, global, &invocation, io).await;
-    Ran { code, out: out.text(), err: err.text() }
+    // The fake has no health check.
+    let err = err
+        .text()
+        .split_inclusive('\n')
+        .filter(|line| !line.starts_with("warning: health is not checked"))
+        .collect();
+    Ran { code, out: out.text(), err }
 }
 
 async fn semel(fake: &FakeCluster, args: &str, stdin: &str) -> Ran {
@@ -319,6 +325,7 @@ async fn json_is_exact() {
                   }
                 ],
                 "total_bytes": 10737418240,
+                "truncated": [],
                 "usable_bytes": 4294967296
               }
             ]

@@ -119,7 +119,7 @@ mod tests {
         ] {
             assert_eq!(read(text), [expected], "{text:?}");
         }
-        assert_eq!(read(b"# gr\xf6\xdfe\r\na=\xf6"), ["2 <a> <ö>"]);
+        assert!(properties(b"a=\xf6").unwrap_err().to_string().contains("not UTF-8"));
         assert_eq!(properties(b"\nlog.dirs=C:\\users"), Err(PropertiesError::Escape { line: 2 }));
     }
 }

@@ -47,6 +47,7 @@ pub(crate) struct Fake(Arc<State>);
 struct State {
     watches: AtomicUsize,
     never_unfence: AtomicBool,
+    has_older_topic: AtomicBool,
     /// Where a coordinator holds the only shard of each internal topic.
     coordinator: OnceLock<String>,
     heartbeat: Notify,
@@ -57,7 +58,8 @@ impl Fake {
     pub(crate) async fn start() -> (Self, String) {
         let fake = Self::default();
         let service = pb::controller_service_server::ControllerServiceServer::new(fake.clone());
-        let address = serve(|server| server.add_service(service)).await;
+        let history = pb::history_service_server::HistoryServiceServer::new(fake.clone());
+        let address = serve(|server| server.add_service(service).add_service(history)).await;
         (fake, address)
     }
 
@@ -70,6 +72,11 @@ impl Fake {
         self.0.coordinator.set(address.to_owned()).unwrap();
     }
 
+    /// Otherwise the topic comes after the registration: a broker with a new directory doubts its log of an older one.
+    pub(crate) fn create_topic_first(&self) {
+        self.0.has_older_topic.store(true, Ordering::SeqCst);
+    }
+
     pub(crate) fn never_unfence(&self) {
         self.0.never_unfence.store(true, Ordering::SeqCst);
     }
@@ -78,8 +85,9 @@ impl Fake {
         self.0.heartbeat.notified().await;
     }
 
+    /// The first watch is the check of `metadata.version`.
     fn unfences(&self) -> bool {
-        !self.0.never_unfence.load(Ordering::SeqCst) && self.watches() >= 2
+        !self.0.never_unfence.load(Ordering::SeqCst) && self.watches() >= 3
     }
 }
 
@@ -134,17 +142,18 @@ fn coordinated(address: &str) -> Vec<Record> {
     records
 }
 
-fn image(last: u64, coordinator: Option<&String>) -> ClusterImage {
+fn image(last: u64, topic_index: u64, coordinator: Option<&String>) -> ClusterImage {
     let broker = BrokerId(BROKER);
     let epoch = BrokerEpoch(i64::try_from(EPOCH).unwrap());
     let [created, partition] = topic(TOPIC, TOPIC_ID);
     let internal = coordinator.map(|address| coordinated(address)).unwrap_or_default();
     let records = [
         (1, Record::ClusterCreated { cluster_id: "test".into() }),
-        (2, created),
-        (3, partition),
+        (1, Record::FeatureLevel { name: "metadata.version".into(), level: semel_metadata::version::LATEST }),
         (EPOCH, Record::RegisterBroker(testing::registration(broker, "localhost", 1, "localhost:1"))),
         (LAST, Record::BrokerFence { broker, epoch, fenced: false, shutting_down: false }),
+        (topic_index, created),
+        (topic_index, partition),
     ];
     let records = records
         .into_iter()
@@ -155,6 +164,29 @@ fn image(last: u64, coordinator: Option<&String>) -> ClusterImage {
 }
 
 type Messages<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+
+#[tonic::async_trait]
+impl pb::history_service_server::HistoryService for Fake {
+    async fn check_history(&self, _: Request<pb::CheckHistoryRequest>) -> Reply<pb::CheckHistoryResponse> {
+        Ok(Response::new(pb::CheckHistoryResponse {
+            lineage: pb::check_history_response::Lineage::Continued.into(),
+        }))
+    }
+
+    async fn report_inventory(
+        &self,
+        _: Request<pb::ReportInventoryRequest>,
+    ) -> Reply<pb::ReportInventoryResponse> {
+        unused()
+    }
+
+    async fn report_checkpoints(
+        &self,
+        _: Request<pb::ReportCheckpointsRequest>,
+    ) -> Reply<pb::ReportCheckpointsResponse> {
+        Ok(Response::new(Default::default()))
+    }
+}
 
 #[tonic::async_trait]
 impl ControllerService for Fake {
@@ -211,7 +243,8 @@ impl ControllerService for Fake {
     async fn watch_metadata(&self, _: Request<pb::WatchMetadataRequest>) -> Reply<Self::WatchMetadataStream> {
         self.0.watches.fetch_add(1, Ordering::SeqCst);
         let last = if self.unfences() { LAST } else { EPOCH };
-        let message = image_message(&image(last, self.0.coordinator.get()));
+        let topic_index = if self.0.has_older_topic.load(Ordering::SeqCst) { EPOCH - 1 } else { LAST };
+        let message = image_message(&image(last, topic_index, self.0.coordinator.get()));
         Ok(Response::new(Box::pin(tokio_stream::once(Ok(message)).chain(tokio_stream::pending()))))
     }
 

@@ -138,14 +138,14 @@ fn variables_win_and_foreign_ones_are_only_named() {
 }
 
 #[test]
-fn the_encoding_and_the_name_of_a_file_change_nothing() {
+fn the_encoding_of_a_file_changes_nothing() {
     for (name, clean) in [("f.toml", "node-id = 1\n[settings]\na.b = 1\n"), ("f.properties", KAFKAS)] {
         let saved = format!("\u{feff}{}", clean.replace('\n', "\r\n"));
         let utf16: Vec<u8> = saved.encode_utf16().flat_map(u16::to_le_bytes).collect();
         let expected = check(name, clean, &[]);
         has(&expected, &["node-id = "]);
         for bytes in [saved.as_bytes(), &utf16] {
-            for other in [name, "f.conf", "f.properties"] {
+            for other in [name, &name.replace("toml", "conf")] {
                 assert_eq!(check(other, bytes, &[]).replace(other, name), expected);
             }
         }

@@ -143,6 +143,23 @@ impl Bench {
         self.ask(Request::Heartbeat(heartbeat))
     }
 
+    /// A heartbeat, and the broker's reports on its partitions without a leader: all its logs are alike, and it has waited for the others.
+    pub(crate) fn rejoin(&mut self, id: i32, completeness: semel_model::Completeness) {
+        self.heartbeat(id, |_| {}).unwrap();
+        let leaderless = self.image().replicas_of(BrokerId(id)).filter(|(_, state)| state.leader.is_none());
+        for partition in Vec::from_iter(leaderless.map(|(partition, _)| partition)) {
+            let (high_watermark, epochs_start) = (semel_model::Offset::ZERO, semel_model::Offset::ZERO);
+            let log = ReplicaLog {
+                completeness,
+                is_damaged: false,
+                high_watermark,
+                epochs_start,
+                epochs: [].into(),
+            };
+            self.report(partition, id, log, true);
+        }
+    }
+
     pub(crate) fn start(&mut self, id: i32) {
         self.ask(Request::RegisterBroker(Self::registration(id, u8::try_from(id).unwrap()))).unwrap();
         self.heartbeat(id, |_| {}).unwrap();

@@ -76,17 +76,17 @@ fn features_change_together_or_not_at_all() {
     check(
         &told.join("\n"),
         &expect![[r#"
-            eligible.leader.replicas.version=1 group.version=1 metadata.version=31 semel.auto.reassign=1 semel.open.listener.check=1 share.version=2 streams.version=1 transaction.version=2
+            eligible.leader.replicas.version=1 group.version=1 metadata.version=32 semel.auto.reassign=1 semel.open.listener.check=1 share.version=2 streams.version=1 transaction.version=2
             group.version: InvalidUpdateVersion: feature group.version is at level 1: a downgrade to 0 must be requested explicitly
             transaction.version: FeatureUpdateFailed: another feature of the request was refused: none was changed
             x: InvalidUpdateVersion: there is no feature x
-            metadata.version: InvalidUpdateVersion: feature metadata.version has levels 25 to 31, not 0
+            metadata.version: InvalidUpdateVersion: feature metadata.version has levels 31 to 32, not 0
             transaction.version: InvalidUpdateVersion: feature transaction.version has levels 0 to 2, not 3
             group.version: InvalidRequest: feature group.version is in the request twice
             group.version: InvalidRequest: feature group.version is in the request twice
             eligible.leader.replicas.version: ok
             transaction.version: ok
-            group.version=1 metadata.version=31 semel.auto.reassign=1 semel.open.listener.check=1 share.version=2 streams.version=1 transaction.version=1"#]],
+            group.version=1 metadata.version=32 semel.auto.reassign=1 semel.open.listener.check=1 share.version=2 streams.version=1 transaction.version=1"#]],
     );
 }
 

@@ -37,6 +37,16 @@ fn restart(bench: &mut Bench, id: i32, end: End) {
     bench.heartbeat(id, |_| {}).unwrap();
 }
 
+fn restart_and_report(bench: &mut Bench, id: i32, end: End, durability: &str) {
+    restart(bench, id, end);
+    let completeness = match (end, durability) {
+        (End::InOrder, _) => semel_model::Completeness::Complete,
+        (End::Crash, "fsync") => semel_model::Completeness::Unverified,
+        (End::Crash | End::DiskReplaced, _) => semel_model::Completeness::Unsynced,
+    };
+    bench.rejoin(id, completeness);
+}
+
 fn elect(bench: &mut Bench, names: &[&str], unclean: bool) -> String {
     let partitions = names.iter().map(|name| bench.first(name)).collect();
     bench.partitions(Request::ElectLeaders(ElectLeaders { partitions, unclean }))
@@ -94,7 +104,7 @@ fn an_unclean_election_is_only_for_what_nobody_leads() {
     let mut told = vec![elect(&mut bench, &["t"], true)];
     bench.fence(1);
     told.push(elect(&mut bench, &["t"], true));
-    bench.heartbeat(2, |_| {}).unwrap();
+    bench.rejoin(2, semel_model::Completeness::Complete);
     told.push(bench.whole_state("t"));
     told.push(elect(&mut bench, &["t"], true));
     told.push(bench.whole_state("t"));
@@ -144,9 +154,9 @@ fn who_left_a_too_small_isr_may_lead() {
     step(&mut bench, "-2");
     bench.fence(1);
     step(&mut bench, "-1");
-    bench.heartbeat(3, |_| {}).unwrap();
+    bench.rejoin(3, semel_model::Completeness::Complete);
     step(&mut bench, "+3");
-    bench.heartbeat(2, |_| {}).unwrap();
+    bench.rejoin(2, semel_model::Completeness::Complete);
     step(&mut bench, "+2");
     assert_eq!(bench.isr("t", &[2, 3]), "ok");
     step(&mut bench, "isr 2 3");
@@ -221,14 +231,14 @@ fn what_a_crash_may_have_lost_counts_by_durability() {
             bench.fence(2);
             bench.fence(1);
             // 1 was the last in sync, 2 is eligible.
-            restart(&mut bench, 2, end);
+            restart_and_report(&mut bench, 2, end, durability);
             let eligible = bench.whole_state("t");
             let mut bench = with_minimum(3);
             bench.set("t", "semel.durability", durability);
             bench.fence(3);
             bench.fence(2);
             bench.fence(1);
-            restart(&mut bench, 1, end);
+            restart_and_report(&mut bench, 1, end, durability);
             told.push(format!(
                 "{durability} {end:?}: 2 back: {eligible}; 1 back: {}",
                 bench.whole_state("t")
@@ -254,11 +264,13 @@ fn the_last_in_sync_is_kept_whatever_it_lost() {
     bench.set("t", "semel.durability", "os");
     bench.fence(2);
     restart(&mut bench, 1, End::Crash);
+    assert_eq!(bench.whole_state("t"), "- 1 [1] of [1, 2]");
+    bench.rejoin(1, semel_model::Completeness::Unsynced);
     assert_eq!(bench.whole_state("t"), "1 2 [1] of [1, 2]");
 }
 
 #[test]
-fn an_empty_disk_leads_only_what_nobody_else_has() {
+fn an_empty_disk_leads_nothing_before_it_has_reported() {
     let mut bench = with_minimum(3);
     bench.set("t", "min.insync.replicas", "1");
     bench.topic_on("alone", &[1]);
@@ -268,24 +280,27 @@ fn an_empty_disk_leads_only_what_nobody_else_has() {
     bench.heartbeat(2, |_| {}).unwrap();
     // 2 has all but the last records, and would cut its log to nothing.
     let states = |bench: &Bench| format!("{}; {}", bench.whole_state("t"), bench.state("alone"));
-    assert_eq!(states(&bench), "- 1 [1] of [1, 2, 3]; 1 2 [1]");
+    assert_eq!(states(&bench), "- 1 [1] of [1, 2, 3]; - 1 [1]");
     // Another start finds no more.
     restart(&mut bench, 1, End::InOrder);
-    assert_eq!(states(&bench), "- 1 [1] of [1, 2, 3]; 1 4 [1]");
-    // The broker has found the log all the same, in another directory.
+    assert_eq!(states(&bench), "- 1 [1] of [1, 2, 3]; - 1 [1]");
+    // The broker has found the logs all the same, in another directory.
+    let returned = vec![bench.first("t"), bench.first("alone")];
     let request = GiveUpReplicas {
         broker: BrokerId(1),
         epoch: bench.epoch(1),
         partitions: Vec::new(),
-        returned: vec![bench.first("t")],
+        returned,
         stalled: Vec::new(),
     };
     let mut found = Bench { now: bench.now, control: bench.control.clone(), index: bench.index };
     found.ask(Request::GiveUpReplicas(request)).unwrap();
-    assert_eq!(states(&found), "1 2 [1] of [1, 2, 3]; 1 4 [1]");
+    found.rejoin(1, semel_model::Completeness::Complete);
+    assert_eq!(states(&found), "1 2 [1] of [1, 2, 3]; 1 2 [1]");
     // It has not, and somebody decides.
+    bench.rejoin(2, semel_model::Completeness::Complete);
     assert_eq!(elect(&mut bench, &["t"], true), "ok");
-    assert_eq!(states(&bench), "2 2 [2] of [1, 2, 3]; 1 4 [1]");
+    assert_eq!(states(&bench), "2 2 [2] of [1, 2, 3]; - 1 [1]");
 }
 
 #[test]

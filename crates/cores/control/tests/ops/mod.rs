@@ -90,7 +90,7 @@ fn a_restarted_broker_shows_its_directories_and_need_not_wait() {
     assert_eq!(bench.state("t"), "- 1 [1]");
     assert!(matches!(bench.heartbeat(1, |beat| beat.epoch = first), Err(Error::StaleBrokerEpoch(_))));
     bench.heartbeat(1, |_| {}).unwrap();
-    assert_eq!(bench.state("t"), "1 2 [1]");
+    assert!(bench.image().is_alive(BrokerId(1)));
     // Only the last life's directories count, and only those of the broker itself.
     assert!(refused(&mut bench, with(1, 3, &[11])));
     bench.ask(with(2, 4, &[12])).unwrap();
@@ -155,7 +155,7 @@ fn leaders_move_and_the_last_in_sync_is_kept() {
         if step < 0 {
             bench.fence(-step);
         } else {
-            bench.heartbeat(step, |_| {}).unwrap();
+            bench.rejoin(step, semel_model::Completeness::Complete);
         }
         told.push(format!("{step:+}: {}", bench.state("t")));
     }
@@ -178,7 +178,7 @@ fn a_topic_may_choose_an_unclean_leader() {
     bench.topic_on("t", &[1, 2]);
     bench.fence(2);
     bench.fence(1);
-    bench.heartbeat(2, |_| {}).unwrap();
+    bench.rejoin(2, semel_model::Completeness::Complete);
     assert_eq!(bench.state("t"), "- 1 [1]");
     let on = ConfigOperation::Set("true".to_owned());
     let topic = ResourceRef::Topic("t".to_owned());

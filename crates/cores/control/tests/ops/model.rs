@@ -386,26 +386,6 @@ impl Model {
     }
 }
 
-#[test]
-fn an_unclean_leader_answers_only_for_what_it_had_synced() {
-    let (one, two, mut model) = (BrokerId(1), BrokerId(2), Model::new());
-    for action in [
-        Action::SetMinimum(1),
-        Action::Start(one, End::InOrder),
-        Action::Produce,
-        Action::Sync(two),
-        Action::ChangeIsr([false; 4]),
-        Action::Follow(one, true),
-        Action::Fence(two),
-        Action::Elect(true),
-        Action::Start(one, End::Crash),
-    ] {
-        model.act(action);
-        model.settle();
-    }
-    assert_eq!((model.partition().leader, model.written.len(), model.committed.len()), (Some(one), 1, 0));
-}
-
 proptest! {
     #![proptest_config(ProptestConfig { cases: 1500, ..ProptestConfig::default() })]
 

@@ -33,6 +33,7 @@ fn a_topic_comes_back_under_a_new_leadership_until_its_time_is_over() {
     bench.now = Timestamp(999);
     bench.ask(Request::EmptyTrash(EmptyTrash)).unwrap();
     restore(&mut bench, id).unwrap();
+    bench.rejoin(2, semel_model::Completeness::Complete);
     assert_eq!((bench.first("t").topic, bench.state("t").as_str()), (id, "2 2 [2]"));
     assert_eq!(bench.image().topic_configs("t").get("retention.ms").map(|value| &**value), Some("5"));
     assert!(matches!(restore(&mut bench, id), Err(Error::UnknownTopicId(_))));
@@ -62,6 +63,7 @@ fn a_replica_that_lost_its_disk_meanwhile_does_not_lead() {
     start(&mut bench, 1, 13);
     restore(&mut bench, both).unwrap();
     restore(&mut bench, alone).unwrap();
+    bench.rejoin(2, semel_model::Completeness::Complete);
     assert_eq!([bench.state("both"), bench.state("alone")], ["2 2 [2]", "- 1 [1]"]);
 }
 

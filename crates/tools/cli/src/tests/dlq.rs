@@ -2,8 +2,8 @@
 
 use semel_client::{
     DEAD_LETTER_ATTEMPTS, DEAD_LETTER_CAUSE, DEAD_LETTER_ERROR, DEAD_LETTER_GROUP, DEAD_LETTER_OFFSET,
+    DEAD_LETTER_PARTITION, DEAD_LETTER_TIMESTAMP, DEAD_LETTER_TOPIC, DEAD_LETTER_UNCERTAIN,
 };
-use semel_client::{DEAD_LETTER_PARTITION, DEAD_LETTER_TIMESTAMP, DEAD_LETTER_TOPIC, DEAD_LETTER_UNCERTAIN};
 
 use super::*;
 
@@ -132,11 +132,9 @@ async fn each_letter_is_put_back_once_whatever_is_chosen() {
             TOPIC   GROUP    LETTERS  PUT BACK  LAST                      EXAMPLE  CAUSE
             orders  billing        2         0  2023-11-14T22:15:00.000Z  0/1      invalid digit at column #
             orders  mail           2         0  2023-11-14T22:15:00.000Z  1/1      no address
-            ! note: the cluster does not report which groups read a topic; each of them receives the records
             ! would replay: 4 records to orders; nothing was changed (--dry-run)
             ! skipped: 1 record that may have been delivered (add --uncertain to replay them)
             $ semel dlq replay dead --cause column --at-once 1
-            ! note: the cluster does not report which groups read a topic; each of them receives the records
             ! replayed: 2 records to orders
             $ semel dlq list dead
             TOPIC   GROUP    LETTERS  PUT BACK  LAST                      EXAMPLE  CAUSE
@@ -147,10 +145,8 @@ async fn each_letter_is_put_back_once_whatever_is_chosen() {
             $ semel dlq replay dead --letter 1/1 --to other
             ! note: found no group or queue that reads topic other
             ! note: old records get the current time as their timestamp, so that topic other retains them
-            ! note: the cluster does not report which groups read a topic; each of them receives the records
             ! replayed: 1 record to other
             $ semel dlq replay dead
-            ! note: the cluster does not report which groups read a topic; each of them receives the records
             ! replayed: 1 record to orders
             ! skipped: 1 record that may have been delivered (add --uncertain to replay them)
             $ semel dlq replay dead

@@ -102,6 +102,8 @@ fn partitions(path: &std::path::Path) -> Partitions {
         unusable: Vec::new(),
     };
     let partitions = Partitions::new(&membership, parts).unwrap();
+    // So the topic is newer than the start, and no earlier log of it is missed.
+    partitions.is_up_to_date.store(true, Ordering::Relaxed);
     partitions.follow(&ClusterImage::new(), &image());
     partitions
 }
