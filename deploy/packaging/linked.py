@@ -74,7 +74,7 @@ def linked(program: str) -> Graph:
         source = (folder / f"{program}.rs").read_text()
         source += "".join((folder / module).read_text() for module in re.findall(r'#\[path = "(.+)"\]', source))
         named = {crate for crate in graph[Crate("semel", VERSION)] if re.search(rf"\b{crate.name.replace('-', '_')}::", source)}
-        graph[root] = graph[root] | named - {root}
+        graph[root] = graph.get(root, set()) | named - {root}
     found: Graph = {}
     waiting = [root]
     while waiting:

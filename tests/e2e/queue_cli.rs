@@ -139,7 +139,8 @@ fn a_queue_is_created_changed_and_deleted() -> Result<()> {
          --max-running 7 --order-by-key --dead-blocks-key --max-unfinished 1_000 --max-unfinished-bytes 2MiB",
     )?;
     let mut policy = json!({
-        "topics": ["invoices", "orders"], "skip_existing": true, "max_attempts": 10, "min_backoff_ms": 250, "max_backoff_ms": 60_000,
+        "topics": ["invoices", "orders"], "skip_existing": true, "start_time_ms": null, "start_group": null,
+    "max_attempts": 10, "min_backoff_ms": 250, "max_backoff_ms": 60_000,
         "lease_ms": 7_200_000, "max_running": 7, "order_by_key": true, "dead_blocks_key": true, "max_unfinished": 1000,
         "max_unfinished_bytes": 2 << 20,
     });

@@ -40,16 +40,17 @@ fn a_controller_that_hears_an_older_node_exits_and_keeps_its_store() -> Result<(
     let mut site = Site::planned(Shape::Cluster, Programs::default(), &[])?;
     archive::unpack(&released("c12d60a/cluster-stopped.tar.gz"), &site)?;
     let (cluster, runtime) = (site.cluster().context("a cluster")?, Runtime::new()?);
-    let store = || {
-        ["db", "conf"].map(|file| fs::read(cluster.path(&cluster.name(Node::Controller(0))).join(file)).ok())
-    };
-    let (before, mut controller) = (store(), spawn(cluster, Node::Controller(0), &Programs::default())?);
+    let (node, address) = (Node::Controller(0), cluster.controller_address(0));
+    let dir = cluster.path(&cluster.name(node));
+    let store = || ["db", "conf"].map(|file| fs::read(dir.join(file)).ok());
+    let before = store();
+    cluster.start_controller(0)?;
+    let controller = cluster.process(node)?;
     let request =
         RegisterBrokerRequest { broker_id: 1, incarnation_id: vec![1; 16].into(), ..Default::default() };
     wait::until("its exit", LIMIT, || {
         drop(runtime.block_on(async {
-            let mut client =
-                ControllerServiceClient::connect(format!("http://{}", cluster.controller_address(0))).await?;
+            let mut client = ControllerServiceClient::connect(format!("http://{address}")).await?;
             anyhow::Ok(client.register_broker(request.clone()).await?)
         }));
         Ok((!controller.alive()?).then_some(()))
@@ -70,9 +71,13 @@ fn long_rolling_upgrade_from_the_last_release() -> Result<()> {
         let mut cluster = Cluster::planned(old.clone(), [3, 4, 2], &SETTINGS)?;
         roll(&mut cluster, &passes, |cluster| SideWork::start(cluster).map(Some))?;
         cluster.stop_broker(2)?;
-        let mut earlier = spawn(&cluster, Node::Broker(2), &old)?;
-        earlier.wait("its refusal", LIMIT)?;
-        ensure!(earlier.tail().contains(&format!("metadata.version {NEWEST_LEVEL}")), "{}", earlier.tail());
+        refused(
+            &mut cluster,
+            Node::Broker(2),
+            &old,
+            &format!("the cluster is at metadata.version {NEWEST_LEVEL}"),
+        )?;
+        cluster.use_programs(Programs::default());
         cluster.start_broker(2)?;
         cluster.stop()?;
     }
@@ -89,12 +94,8 @@ fn long_older_releases_refuse_a_rolling_upgrade_and_open_after_a_full_stop() -> 
         let writers = set::Load::start(&cluster.addresses(), "plain", 3);
         for node in [Node::Controller(0), Node::Broker(0), Node::Coordinator(0), Node::Coordinator(2)] {
             cluster.stop_node(node)?;
-            let mut new = spawn(&cluster, node, &Programs::default())?;
-            ensure!(
-                !new.wait("its exit", LIMIT)?.success() && new.tail().contains(ADVICE),
-                "{commit}: {}",
-                new.tail()
-            );
+            refused(&mut cluster, node, &Programs::default(), ADVICE).context(*commit)?;
+            cluster.use_programs(Programs::released(commit));
             cluster.start_node(node)?;
             cluster.await_in_sync("plain", 3)?;
             writers.await_more(50, LIMIT)?;
@@ -117,20 +118,15 @@ type Order = fn(&mut [Node]);
 const SETTINGS: [(&str, &str); 2] =
     [("offsets.topic.num.partitions", "3"), ("transaction.state.log.num.partitions", "3")];
 
-/// A node that is not expected to become ready.
-fn spawn(cluster: &Cluster, node: Node, programs: &Programs) -> Result<Process> {
-    let (name, program) = (
-        cluster.name(node),
-        match node {
-            Node::Controller(_) => "semel-controller",
-            Node::Broker(_) => "semel-broker",
-            Node::Coordinator(0 | 1) => "semel-transaction-coordinator",
-            Node::Coordinator(_) => "semel-group-coordinator",
-        },
-    );
-    let mut command = programs.command(program)?;
-    command.arg("--config").arg(cluster.path(&format!("{name}.toml")));
-    Process::spawn(program, command, &cluster.path(&format!("refused-{name}.log")))
+/// Starts a node that is not expected to stay, and waits for these words in its log.
+fn refused(cluster: &mut Cluster, node: Node, programs: &Programs, words: &str) -> Result<()> {
+    cluster.use_programs(programs.clone());
+    drop(cluster.start_node(node));
+    let log = cluster.path(&format!("{}.log", cluster.name(node)));
+    wait::until(words, LIMIT, || {
+        let is_running = cluster.process(node).map_or(Ok(false), Process::alive)?;
+        Ok((!is_running && fs::read_to_string(&log)?.contains(words)).then_some(()))
+    })
 }
 
 fn raise(cluster: &Cluster) -> Result<()> {

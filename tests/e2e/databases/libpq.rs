@@ -91,11 +91,7 @@ fn postgresql_connection_strings_on_the_command_line() -> Result<()> {
     for (text, code, expected) in [
         (pairs.clone(), 0, "1 record sent"),
         (format!("{pairs} schema=public password={SECRET}"), 1, "there is no parameter schema"),
-        (
-            format!("{}?schema=public&password={SECRET}", stage.url),
-            0,
-            "warning: there is no parameter schema",
-        ),
+        (format!("{}?schema=public&password={SECRET}", stage.url), 1, "there is no parameter schema"),
     ] {
         let output = stage.semel(&["outbox", "relay", "outbox", "--exit", "--database", &text])?;
         let printed = output.stdout + &output.stderr;

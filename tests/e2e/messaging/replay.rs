@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use semel_proto::v1::{Header, PublishRecord};
 use semel_tests::node::Dev;
-use semel_tests::tools;
+use semel_tests::{tools, wait};
 use serde_json::json;
 
 use super::FEW_SHARDS;
@@ -41,7 +41,7 @@ impl Stage {
                 false,
             )?;
         }
-        stubs.commit("g", "in", 2)?;
+        wait::until("a coordinator", LIMIT, || Ok(stubs.commit("g", "in", 2).ok()))?;
         Ok(Self { node, stubs })
     }
 

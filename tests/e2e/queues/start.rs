@@ -3,15 +3,21 @@
 use anyhow::{Result, ensure};
 use semel_proto::jobs_v1::Policy;
 use semel_proto::v1::PublishRecord;
-use semel_tests::tools;
+use semel_tests::{tools, wait};
 
 use super::{LIMIT, Queue, publish, reading, start, value};
 use crate::messaging::stubs::{Stubs, record, subscription};
 
+fn commit(stubs: &Stubs, group: &str, topic: &str, offset: i64) -> Result<()> {
+    wait::until("a coordinator", LIMIT, || Ok(stubs.commit(group, topic, offset).ok()))
+}
+
 fn values(queue: &Queue, count: usize) -> Result<String> {
     let jobs = queue.take(count)?;
     ensure!(queue.receive(10, 0)?.is_empty(), "more than {count} jobs");
-    queue.finish(&jobs)?;
+    if count > 0 {
+        queue.finish(&jobs)?;
+    }
     let mut values = Vec::from_iter(jobs.iter().map(value));
     values.sort();
     Ok(values.join(" "))
@@ -23,13 +29,13 @@ fn a_queue_takes_over_from_a_group_once() -> Result<()> {
     stubs.create("two", (2, 1), &[])?;
     let to = |partition, value| PublishRecord { partition: Some(partition), ..record("two", value) };
     stubs.publish(vec![to(0, "a"), to(0, "b"), to(0, "c"), to(1, "x")], false)?;
-    stubs.commit("old team", "two", 2)?;
+    commit(&stubs, "old team", "two", 2)?;
     let from_group = || Policy { start_group: Some("old team".into()), ..reading("two") };
     let queue = Queue::create(&stubs, "q", from_group())?;
     assert_eq!(values(&queue, 2)?, "c x");
 
     // Neither the group's later offsets, nor the same request, nor a new owner moves it.
-    stubs.commit("old team", "two", 0)?;
+    commit(&stubs, "old team", "two", 0)?;
     queue.put(from_group())?;
     queue.put(Policy { max_attempts: Some(3), ..Default::default() })?;
     node.kill()?;
@@ -43,7 +49,7 @@ fn a_queue_takes_over_from_a_group_once() -> Result<()> {
     queue.put(Policy { topics: vec!["two".into(), "in".into()], ..Default::default() })?;
     assert_eq!(values(&queue, 2)?, "0 1");
 
-    stubs.commit("ahead", "in", 99)?;
+    commit(&stubs, "ahead", "in", 99)?;
     let queue =
         Queue::create(&stubs, "ahead", Policy { start_group: Some("ahead".into()), ..reading("in") })?;
     publish(&stubs, "in", 2..3)?;
@@ -70,8 +76,8 @@ fn a_queue_starts_at_a_time() -> Result<()> {
 fn a_start_that_would_repeat_or_skip_work_by_mistake_is_refused() -> Result<()> {
     let (node, stubs) = start(&[])?;
     publish(&stubs, "in", 0..3)?;
-    stubs.commit("elsewhere", "out", 0)?;
-    stubs.commit("busy", "in", 1)?;
+    commit(&stubs, "elsewhere", "out", 0)?;
+    commit(&stubs, "busy", "in", 1)?;
     let mut member = stubs.subscribe(subscription("busy", "in"))?;
     member.until_records(1)?;
     let semel = |words: &str| tools::run(node.command(words.split(' '))?, None, LIMIT);

@@ -49,12 +49,17 @@ pub(super) fn parse_unambiguous(text: &str) -> sqlx::Result<ParsedString> {
     let text = if split_scheme(text).is_some() { text.trim() } else { text };
     let parsed = parse(text)?;
     match parse_web_url(text) {
-        Some(url) if url != parsed => Err(invalid(
+        Some(url) if !selecting(&url).eq(selecting(&parsed)) => Err(invalid(
             "the URI is ambiguous: psql and sqlx read it differently. Use the keyword=value form, or write a space as %20, + as %2B, \
              # as %23 and a / in a name as %2F",
         )),
         url => Ok(ParsedString { is_web_url: url.is_some(), ..parsed }),
     }
+}
+
+/// A wrong password or application name selects nothing else.
+fn selecting(parsed: &ParsedString) -> impl Iterator<Item = (&str, &str)> {
+    parsed.pairs().filter(|(name, _)| !matches!(*name, "password" | "application_name"))
 }
 
 /// In a web URL, `+` is a space and `#` starts a fragment. `None` if that gives nothing usable.

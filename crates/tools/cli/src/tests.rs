@@ -15,6 +15,7 @@ use semel_client::{
 use crate::{global::Global, output::Io, run::run_on};
 
 mod dlq;
+mod habits;
 mod input;
 mod manners;
 mod operate;

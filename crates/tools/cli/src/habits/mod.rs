@@ -3,8 +3,6 @@
 //! Translation starts only after Semel's own syntax has failed to parse, so it never changes the meaning of a valid command.
 
 mod rules;
-#[cfg(test)]
-mod tests;
 mod values;
 
 use std::ffi::OsString;
