@@ -47,7 +47,10 @@ def metadata() -> Any:
 
 @functools.cache
 def manifests() -> dict[Crate, Any]:
-    return {Crate(package["name"], package["version"]): package for package in metadata()["packages"]}
+    found = {Crate(package["name"], package["version"]): package for package in metadata()["packages"]}
+    semel = found[Crate("semel", VERSION)]
+    # Not every program has a package of its name.
+    return {Crate(target["name"], VERSION): semel for target in semel["targets"]} | found
 
 
 @functools.cache
@@ -98,7 +101,7 @@ def bill_of_materials(program: str) -> str:
         made["version"] = crate.version
         if crate.licence:
             made["licenses"] = [{"expression": crate.licence}]
-        if checksum := checksums()[crate]:
+        if checksum := checksums().get(crate):
             made["hashes"] = [{"alg": "SHA-256", "content": checksum}]
         return made
 

@@ -717,6 +717,14 @@ impl Cluster {
     /// # Errors
     /// They stay different.
     pub fn await_same_bytes(&self, topic: &str, partition: usize) -> Result<()> {
+        self.await_same_bytes_on(self.brokers.len(), topic, partition)
+    }
+
+    /// The same for the first `count` brokers.
+    ///
+    /// # Errors
+    /// They still differ after a minute.
+    pub fn await_same_bytes_on(&self, count: usize, topic: &str, partition: usize) -> Result<()> {
         let log = |index: usize| -> Result<Vec<u8>> {
             let dir = self.path(&format!("b{}", index + 1)).join(format!("{topic}-{partition}"));
             let files = disk::files(&dir, "log")?;
@@ -724,7 +732,7 @@ impl Cluster {
         };
         wait::until(format!("the same bytes of {topic}-{partition}"), LIMIT, || {
             // A new replica has no directory yet, and a repair removes segments.
-            let Ok(logs) = (0..self.brokers.len()).map(log).collect::<Result<Vec<_>>>() else {
+            let Ok(logs) = (0..count).map(log).collect::<Result<Vec<_>>>() else {
                 return Ok(None);
             };
             Ok(logs.windows(2).all(|pair| pair[0] == pair[1]).then_some(()))

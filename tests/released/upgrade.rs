@@ -189,5 +189,5 @@ fn roll(
         written.check(&cluster.addresses())?,
         transacted.check(&cluster.addresses())?
     );
-    (0..3).try_for_each(|partition| cluster.await_same_bytes("plain", partition))
+    (0..3).try_for_each(|partition| cluster.await_same_bytes_on(3, "plain", partition))
 }

@@ -79,6 +79,8 @@ fn a_replay_repeats_or_overwrites_work_only_if_it_is_forced() -> Result<()> {
     let mut stage = Stage::start()?;
     let mut other = stage.stubs.subscribe(subscription("other", "in"))?;
     other.until_records(2)?;
+    other.ack(&other.records[1], Vec::new());
+    other.until(|other| !other.committed.is_empty())?;
     stage.semel("queue create jobs --topic in")?;
     stage.stubs.create("retry", (1, 1), &[])?;
     stage.stubs.create("table", (1, 1), &[("cleanup.policy", "compact")])?;

@@ -164,6 +164,13 @@ impl Stubs {
             offsets,
             ..Default::default()
         };
+        // The first lookup creates the groups' topic.
+        let lookup =
+            v1::FindCoordinatorRequest { r#type: v1::CoordinatorType::Group.into(), key: group.into() };
+        RUNTIME.block_on(
+            v1::cluster_service_client::ClusterServiceClient::new(self.channel.clone())
+                .find_coordinator(lookup),
+        )?;
         let committed =
             RUNTIME.block_on(GroupServiceClient::new(self.channel.clone()).commit_offsets(request))?;
         ensure!(committed.get_ref().failed.is_empty(), "{committed:?}");

@@ -95,7 +95,7 @@ fn a_start_that_would_repeat_or_skip_work_by_mistake_is_refused() -> Result<()> 
         ensure!(output.code != Some(0) && output.stderr.contains(said), "{words}: {output:?}");
     }
     member.close()?;
-    let created = semel("queue create q --topic in --from-group busy")?.ok()?;
-    ensure!(created.contains("2 jobs ready"), "{created}");
+    let created = semel("queue create q --topic in --from-group busy")?;
+    ensure!(created.stderr.contains("2 jobs ready"), "{created:?}");
     Ok(())
 }

@@ -61,8 +61,10 @@ impl SideWork {
     pub(super) fn finish(mut self, cluster: &Cluster) -> Result<()> {
         self.step(cluster)?;
         self.work_until(cluster, self.ordered)?;
-        let mut invoices: Vec<usize> =
-            semel(cluster, "consume invoices -e")?.lines().map(str::parse).collect::<Result<_, _>>()?;
+        let mut invoices: Vec<usize> = semel(cluster, r"consume invoices -e --isolation committed -f %s\n")?
+            .lines()
+            .map(str::parse)
+            .collect::<Result<_, _>>()?;
         invoices.sort_unstable();
         ensure!(invoices == Vec::from_iter(0..self.ordered), "{invoices:?}");
         println!("{} mirrored jobs, each with one result", self.ordered);
@@ -103,7 +105,8 @@ impl SideWork {
             };
             // The results tell what a failed call has done.
             drop(self.runtime.block_on(attempt));
-            self.finished = semel(cluster, "consume invoices -e")?.lines().count();
+            self.finished =
+                semel(cluster, r"consume invoices -e --isolation committed -f %s\n")?.lines().count();
             Ok((self.finished >= count).then_some(()))
         })
     }

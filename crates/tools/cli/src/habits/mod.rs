@@ -2,7 +2,7 @@
 //!
 //! Translation starts only after Semel's own syntax has failed to parse, so it never changes the meaning of a valid command.
 
-mod rules;
+pub(crate) mod rules;
 mod values;
 
 use std::ffi::OsString;

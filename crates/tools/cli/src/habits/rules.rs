@@ -4,7 +4,7 @@ use Rule::{Hint, Rename, Replace, Value};
 
 /// What to do with another tool's flag.
 #[derive(Clone, Copy)]
-pub(super) enum Rule {
+pub(crate) enum Rule {
     /// Another name for this flag, with the same value and meaning.
     Rename(&'static str),
     /// A flag without a value, replaced by these words. There are none if it asks for Semel's default.
@@ -16,7 +16,7 @@ pub(super) enum Rule {
 }
 
 /// Commands and their replacements, applied in order. `|` separates alternatives. A flag may be anywhere after the command.
-pub(super) const COMMANDS: &[(&str, &str)] = &[
+pub(crate) const COMMANDS: &[(&str, &str)] = &[
     ("rpk|kcat|kafkacat", ""),
     ("version", "--version"),
     ("topics|kafka-topics", "topic"),
@@ -121,7 +121,7 @@ const ENCODE: &str = "write --encode=all, --encode=key or --encode=value, with t
 const RESET: &str = "use `semel group reset-offsets GROUP --topic TOPIC --to POSITION` for each topic, where POSITION is earliest, latest, an offset, -1h or @TIME; `semel group describe GROUP` shows the current offsets";
 
 /// The commands that a rule applies to (by prefix), the flags, and the rule. The first match wins, and Semel's own flags win over all.
-pub(super) const FLAGS: &[(&str, &str, Rule)] = &[
+pub(crate) const FLAGS: &[(&str, &str, Rule)] = &[
     ("topic list", "--topic", Hint("use `semel topic describe TOPIC`")),
     ("topic|produce|consume|bench", "--topic|-t", Value("{}")),
     ("topic create|topic alter", "--config|--topic-config|-c|-s", Rename("--set")),

@@ -76,7 +76,7 @@ fn destructive_and_ambiguous_commands_show_the_right_form() {
 
 #[test]
 fn every_replacement_is_a_command() {
-    for (_, replacement) in crate::habits::COMMANDS {
+    for (_, replacement) in crate::habits::rules::COMMANDS {
         assert_eq!(
             parse(format!("{replacement} --help").trim()).unwrap_err().exit_code(),
             0,
@@ -87,9 +87,12 @@ fn every_replacement_is_a_command() {
 
 /// A command of another tool, followed by its flags and by odd values.
 fn foreign_line() -> impl Strategy<Value = String> {
-    let commands: Vec<_> =
-        crate::habits::COMMANDS.iter().flat_map(|(names, own)| names.split('|').chain([*own])).collect();
-    let flags: Vec<_> = crate::habits::FLAGS.iter().flat_map(|(_, names, _)| names.split('|')).collect();
+    let commands: Vec<_> = crate::habits::rules::COMMANDS
+        .iter()
+        .flat_map(|(names, own)| names.split('|').chain([*own]))
+        .collect();
+    let flags: Vec<_> =
+        crate::habits::rules::FLAGS.iter().flat_map(|(_, names, _)| names.split('|')).collect();
     let value = "[-=,:@%{}'aeé019]{0,5}";
     let word = prop_oneof![
         select(flags.clone()).prop_map(str::to_owned),
