@@ -5,7 +5,6 @@ import struct
 import uuid
 from contextlib import closing
 from dataclasses import replace
-from itertools import chain
 
 import grpc
 

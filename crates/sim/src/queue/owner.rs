@@ -43,8 +43,8 @@ struct Tasks<'a> {
     inbox: Rc<Inbox>,
     running: Vec<Running<'a>>,
     tick_at: Duration,
-    /// The latest write. Under a flaw it goes on after the loop was told that it is committed.
-    is_writing: Rc<Cell<bool>>,
+    /// The writes that have begun, and those that have ended. Under a flaw they go on, in order, after the loop was told of their commit.
+    writes: Rc<Cell<(u64, u64)>>,
 }
 
 impl Host<'_> {
@@ -61,8 +61,8 @@ impl Host<'_> {
             };
             note(format!("loaded the queue: {:?}", queue.status(log.now())));
             log.queue.replace(Some(queue));
-            let (inbox, running, tick_at, is_writing) = Default::default();
-            let tasks = Tasks { log, inbox, running, tick_at, is_writing };
+            let (inbox, running, tick_at, writes) = Default::default();
+            let tasks = Tasks { log, inbox, running, tick_at, writes };
             self.sim.inboxes.borrow_mut().insert(self.node, Rc::downgrade(&tasks.inbox));
             note(format!("unloaded the queue: {:?}", serve(log, tasks).await));
         }
@@ -71,24 +71,28 @@ impl Host<'_> {
 
 impl<'a> Scheduler<QueueLog<'a>> for Tasks<'a> {
     fn start(&mut self, task: Task<Output>) {
-        let (log, sim, is_writing) = (self.log, self.log.host.sim, self.is_writing.clone());
+        let (log, sim, writes) = (self.log, self.log.host.sim, self.writes.clone());
         let is_flawed = sim.has(QueueFlaw::RepliedBeforeCommit) || sim.has(QueueFlaw::SlotWrittenTwice);
         let write = match task {
             Task::Write(write) if is_flawed => write,
             task => return self.running.push(Box::pin(perform(log, task))),
         };
         // The offsets of attachments are not known yet.
-        let is_early = write.attachments.is_empty() && !is_writing.get();
+        let (is_early, (begun, ended)) = (write.attachments.is_empty(), writes.get());
+        writes.set((begun + 1, ended));
         if is_early {
             self.running.push(Box::pin(async { Event::Written(Ok(Vec::new())) }));
             log.holds_replies.set(sim.has(QueueFlaw::SlotWrittenTwice));
-            is_writing.set(true);
         }
         self.running.push(Box::pin(async move {
-            sim.cluster.until(|_| (is_early || !is_writing.get()).then_some(())).await;
+            sim.cluster.until(|_| (writes.get().1 == begun).then_some(())).await;
+            // As when its first attempt fails.
+            if sim.goes_wrong(200) {
+                log.sleep(BACKOFF.first).await;
+            }
             let event = perform(log, Task::Write(write)).await;
-            is_writing.set(false);
-            log.holds_replies.set(false);
+            writes.update(|(all, _)| (all, begun + 1));
+            log.holds_replies.update(|holds| holds && writes.get().0 > begun + 1);
             if is_early && matches!(event, Event::Written(Ok(_))) { Event::Woken } else { event }
         }));
     }

@@ -81,7 +81,8 @@ impl driver::Host for QueueLog<'_> {
     }
 
     async fn sleep(&self, duration: Duration) {
-        self.host.sim.cluster.sleep(duration).await;
+        // A timer may be late, which lets other requests overtake a repeated one.
+        self.host.sim.pause(duration, duration + BACKOFF.max).await;
     }
 
     fn is_current(&self) -> bool {

@@ -103,10 +103,10 @@ fn messaging_flaws_are_found() {
     const SEEDS: u64 = 50;
     const SAFE_TO_RETRY: &str = "a Publish that is safe to retry has stored nothing";
     for (flaw, pinned, invariant) in [
-        (Flaw::LostResponseCalledSafe, 7, SAFE_TO_RETRY),
+        (Flaw::LostResponseCalledSafe, 11, SAFE_TO_RETRY),
         (Flaw::AbortSkipped, 16, SAFE_TO_RETRY),
-        (Flaw::FailedCommitSkipped, 1, "each input has exactly one output"),
-        (Flaw::StrayCommitIgnored, 43, "8: offsets count exactly when their transaction's records do"),
+        (Flaw::FailedCommitSkipped, 6, "each input has exactly one output"),
+        (Flaw::StrayCommitIgnored, 78, "8: offsets count exactly when their transaction's records do"),
     ] {
         let found = (pinned..pinned + SEEDS).find(|seed| {
             run_messaging(*seed, Some(flaw), 0).violation.is_some_and(|broken| broken.invariant == invariant)

@@ -39,22 +39,22 @@ fn a_queue_breaks_no_promise() {
 #[test]
 fn an_owner_must_append_in_its_own_leader_epoch() {
     find(QueueFlaw::NewLeaderFollowed, 18, ONE_RESULT);
-    find(QueueFlaw::EpochUnchecked, 2, ONE_RESULT);
+    find(QueueFlaw::EpochUnchecked, 85, ONE_RESULT);
 }
 
 #[test]
 fn an_owner_must_know_the_outcome_of_every_transaction() {
     find(QueueFlaw::ServedBeforeLoaded, 4, ONE_RESULT);
-    find(QueueFlaw::UnknownTakenForAborted, 4, ONE_RESULT);
+    find(QueueFlaw::UnknownTakenForAborted, 5, ONE_RESULT);
 }
 
 #[test]
 fn transactions_and_replies_must_wait_for_a_write() {
-    find(QueueFlaw::SlotWrittenTwice, 26, ONE_RESULT);
+    find(QueueFlaw::SlotWrittenTwice, 124, ONE_RESULT);
     find(QueueFlaw::RepliedBeforeCommit, 8, NOT_AGAIN);
 }
 
 #[test]
 fn a_cut_must_note_the_end_of_the_state_first() {
-    find(QueueFlaw::StateNotedWithSources, 60, CURSOR);
+    find(QueueFlaw::StateNotedWithSources, 70, CURSOR);
 }

@@ -2,7 +2,7 @@
 version: v2
 inputs:
   - directory: ../../../../proto
-    paths: [../../../../proto/semel/v1, ../../../../proto/semel/queue, ../../../../proto/semel/jobs]
+    paths: [../../../../proto/semel/v1, ../../../../proto/semel/jobs]
 plugins:
   - local: protoc-gen-ts_proto
     out: .
