@@ -88,7 +88,7 @@ fn semel_warns_of_records_that_one_disk_would_take_with_it() -> Result<()> {
     assert!(told("topic create a -r 3")?.contains("on one disk only"));
     assert_eq!(told("topic create b -r 3 --set min.insync.replicas=1")?, "");
     assert_eq!(told("topic create _schemas -r 1")?, "");
-    let health = || Ok(told("cluster health").ok());
+    let health = || Ok(told("cluster health --min-free-disk 0").ok());
     let warning = wait::until("a healthy cluster", LIMIT, health)?;
     let (_, remedy) = warning.trim().split_once("run: semel ").unwrap_or_default();
     assert!(warning.contains("_schemas has one replica"), "{warning}");

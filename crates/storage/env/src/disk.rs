@@ -39,7 +39,7 @@ pub struct DirEntry {
 /// Room on the file system that holds a path, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
-    /// All of it.
+    /// What is used and what is free. As in the percentage of `df`, blocks that are reserved for others are left out.
     pub total: u64,
     /// What this process may still write.
     pub free: u64,

@@ -269,8 +269,9 @@ impl Disk for RealDisk {
 
     fn space(&self, path: &Path) -> io::Result<Space> {
         let found = rustix::fs::statvfs(path)?;
+        let used = found.f_blocks.saturating_sub(found.f_bfree);
         Ok(Space {
-            total: found.f_blocks.saturating_mul(found.f_frsize),
+            total: used.saturating_add(found.f_bavail).saturating_mul(found.f_frsize),
             free: found.f_bavail.saturating_mul(found.f_frsize),
         })
     }
@@ -324,7 +325,19 @@ mod tests {
         assert_eq!(RealDisk.read(&path, 3).unwrap_err().kind(), io::ErrorKind::InvalidData);
         let names = RealDisk.read_dir(folder.path()).unwrap();
         assert_eq!(names, [DirEntry { name: "checkpoint".into(), is_dir: false }]);
-        assert!(RealDisk.space(folder.path()).unwrap().total > 0);
+    }
+
+    #[test]
+    fn the_free_share_of_a_disk_is_that_of_df() {
+        let folder = tempfile::tempdir().unwrap();
+        let df = std::process::Command::new("df").arg("--output=pcent").arg(folder.path()).output().unwrap();
+        let used: String = String::from_utf8(df.stdout).unwrap().matches(char::is_numeric).collect();
+        let Space { total, free } = RealDisk.space(folder.path()).unwrap();
+        // `df` rounds, and other tests write meanwhile.
+        assert!(
+            (100 - free * 100 / total).abs_diff(used.parse().unwrap()) <= 2,
+            "{free} of {total}, {used} %"
+        );
     }
 
     #[test]
