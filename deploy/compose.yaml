@@ -32,9 +32,9 @@ x-broker-environment: &broker-environment
   SEMEL_SETTINGS__SEMEL_SCHEMA_REGISTRY_URL: &registry http://registry:8081
 
 services:
-  controller-1: {<<: *controller, environment: {SEMEL_NODE_ID: 1, SEMEL_DEFAULT_REPLICATION_FACTOR: 3}, volumes: ["controller-1:/var/lib/semel"]}
-  controller-2: {<<: *controller, environment: {SEMEL_NODE_ID: 2, SEMEL_DEFAULT_REPLICATION_FACTOR: 3}, volumes: ["controller-2:/var/lib/semel"]}
-  controller-3: {<<: *controller, environment: {SEMEL_NODE_ID: 3, SEMEL_DEFAULT_REPLICATION_FACTOR: 3}, volumes: ["controller-3:/var/lib/semel"]}
+  controller-1: {<<: *controller, environment: {SEMEL_NODE_ID: 1}, volumes: ["controller-1:/var/lib/semel"]}
+  controller-2: {<<: *controller, environment: {SEMEL_NODE_ID: 2}, volumes: ["controller-2:/var/lib/semel"]}
+  controller-3: {<<: *controller, environment: {SEMEL_NODE_ID: 3}, volumes: ["controller-3:/var/lib/semel"]}
 
   broker-1:
     <<: *broker

@@ -22,6 +22,7 @@ image:
   pullSecrets: []
 
 # The default replication factor and min.insync.replicas for topics. Default: 3 and 2, limited to the number of brokers.
+# Without replicationFactor, topics get more replicas as brokers are added.
 replicationFactor: null
 minInSyncReplicas: null
 # Default: 1. This value and replicationFactor override num.partitions and default.replication.factor in any `settings`.

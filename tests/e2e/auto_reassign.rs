@@ -92,7 +92,14 @@ fn a_move_stops_no_writes_and_outlives_its_target() -> Result<()> {
     let source = cluster.leader_of("t", 0)?;
     let [target, spare] = [1, 2].map(|step| (source + step) % 3);
     cluster.kill_broker(target)?;
-    cluster.json(&["topic", "reassign", "t", "--partition=0", &format!("--replicas={}", target + 1)])?;
+    cluster.json(&[
+        "topic",
+        "reassign",
+        "--yes",
+        "t",
+        "--partition=0",
+        &format!("--replicas={}", target + 1),
+    ])?;
     wait::until("the move", LIMIT, || {
         let said = cluster.semel_beside(source, 30, &["topic", "reassignments"])?;
         Ok(said.stdout.contains("adding_replicas").then_some(()))
@@ -166,7 +173,9 @@ fn each_setting_holds_moves_back() -> Result<()> {
 
 /// A replica that somebody puts on the drained broker 2 leaves it again.
 fn await_moved_off(cluster: &Cluster) -> Result<()> {
-    cluster.semel(30, &["topic", "reassign", "t", "--partition", "0", "--replicas", "1,2,3"])?.ok()?;
+    cluster
+        .semel(30, &["topic", "reassign", "--yes", "t", "--partition", "0", "--replicas", "1,2,3"])?
+        .ok()?;
     wait::until("t-0 off broker 2", LIMIT, || {
         Ok((!cluster.partitions("t")?[0]["replicas"].as_array().unwrap().contains(&json!(2))).then_some(()))
     })

@@ -153,8 +153,8 @@ fn a_point_in_time_has_its_records_and_keys_and_the_newest_users_and_schemas() -
 
     send("late")?;
     compact("v3")?;
-    semel(at, "topic delete t", "")?;
-    semel(at, "user delete dismissed", "")?;
+    semel(at, "topic delete --yes t", "")?;
+    semel(at, "user delete --yes dismissed", "")?;
     semel(at, "user set hired", "password-2")?;
     assert_eq!(register("int")?, 1);
     store.next_cut()?;
@@ -339,7 +339,7 @@ fn no_cut_expires_after_an_import_until_every_broker_has_reported() -> Result<()
     let mut cluster = Cluster::of(1, 2, &settings)?;
     cluster.create_topic("t", 1, 2)?;
     cluster.stop_broker(0)?;
-    cluster.semel(30, &["config", "set", "semel.backup.retention.ms=30d"])?.ok()?;
+    cluster.semel(30, &["config", "set", "--yes", "semel.backup.retention.ms=30d"])?.ok()?;
     let first = store.next_cut()?;
     store.next_cut()?;
     cluster.stop_broker(1)?;
@@ -458,6 +458,6 @@ fn lost_objects_are_uploaded_again_and_retention_ends_a_backup_that_is_off() -> 
     wait::until("a new copy", LIMIT, || Ok(find(dir, "a precious record")))?;
     store.next_cut()?;
     store.json("verify")?;
-    semel(at, "config set semel.backup.interval.ms=0 semel.backup.retention.ms=1", "")?;
+    semel(at, "config set --yes semel.backup.interval.ms=0 semel.backup.retention.ms=1", "")?;
     wait::until("the end of the backup", LIMIT, || Ok(find(dir, "a precious record").is_none().then_some(())))
 }

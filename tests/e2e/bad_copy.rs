@@ -135,7 +135,8 @@ fn a_follower_gives_up_committed_records_only_for_an_operator_and_keeps_them() -
         .semel(30, &["log", "read", &cluster.path("b2").join("t-0").to_string_lossy(), "--json"])?
         .ok()?;
     ensure!(kept.lines().count() == 6, "{kept}");
-    let lowered = cluster.semel(30, &["topic", "reassign", "t", "--partition", "0", "--replicas", "1"])?;
+    let lowered =
+        cluster.semel(30, &["topic", "reassign", "--yes", "t", "--partition", "0", "--replicas", "1"])?;
     ensure!(lowered.stderr.contains("has some committed records"), "{}{}", lowered.stdout, lowered.stderr);
 
     let server = cluster.grpc_of(0);
@@ -153,7 +154,7 @@ fn a_follower_gives_up_committed_records_only_for_an_operator_and_keeps_them() -
 fn a_replica_that_is_removed_while_it_is_down_keeps_what_an_election_gave_up() -> Result<()> {
     let mut cluster = with_silent_loss(("semel.unclean.recovery.timeout.ms", "0"))?;
     produce(&cluster, 0, "x")?;
-    cluster.semel(30, &["topic", "reassign", "t", "--partition", "0", "--replicas", "1"])?.ok()?;
+    cluster.semel(30, &["topic", "reassign", "--yes", "t", "--partition", "0", "--replicas", "1"])?.ok()?;
     wait::until("the move", LIMIT, || {
         Ok((cluster.partitions("t")?[0]["replicas"][1].is_null()).then_some(()))
     })?;
@@ -172,7 +173,7 @@ fn a_replica_that_is_removed_while_it_is_down_keeps_what_an_election_gave_up() -
 fn a_replica_that_was_removed_keeps_its_log_while_the_partition_has_no_leader() -> Result<()> {
     let (mut cluster, _) = written(&[])?;
     cluster.kill_broker(1)?;
-    cluster.semel(30, &["topic", "reassign", "t", "--partition", "0", "--replicas", "1"])?.ok()?;
+    cluster.semel(30, &["topic", "reassign", "--yes", "t", "--partition", "0", "--replicas", "1"])?.ok()?;
     wait::until("the move", LIMIT, || {
         Ok((cluster.partitions("t")?[0]["replicas"][1].is_null()).then_some(()))
     })?;
@@ -209,7 +210,7 @@ fn the_only_replica_waits_for_its_disk_or_for_an_operator() -> Result<()> {
     cluster.start_broker(0)?;
     await_cause(&cluster, "election_needed")?;
     wait::until("the election", LIMIT, || {
-        Ok(cluster.semel(30, &["topic", "elect-leaders", "t", "--unclean"])?.ok().ok())
+        Ok(cluster.semel(30, &["topic", "elect-leaders", "--yes", "t", "--unclean"])?.ok().ok())
     })?;
     assert_eq!(produce(&cluster, 0, "c")?, 0);
     Ok(())
@@ -244,7 +245,7 @@ fn the_only_replica_reports_a_last_write_that_is_gone_also_after_a_time_in_the_t
     File::options().write(true).open(segment(&cluster))?.set_len(first)?;
     cluster.start_broker(0)?;
     await_cause(&cluster, "election_needed")?;
-    cluster.semel(30, &["topic", "delete", "t"])?.ok()?;
+    cluster.semel(30, &["topic", "delete", "--yes", "t"])?.ok()?;
     // It fails, as the partition gets no leader.
     cluster.semel(3, &["topic", "restore", "t"])?;
     await_cause(&cluster, "election_needed")
@@ -271,7 +272,7 @@ fn a_log_that_is_lost_in_the_trash_is_reported() -> Result<()> {
     for is_removed in [false, true] {
         let (mut cluster, first) = only_replica(&[])?;
         produce(&cluster, 0, "b")?;
-        cluster.semel(30, &["topic", "delete", "t"])?.ok()?;
+        cluster.semel(30, &["topic", "delete", "--yes", "t"])?.ok()?;
         let trashed = wait::until("the trash", LIMIT, || {
             let mut paths = fs::read_dir(cluster.path("b1"))?.flatten().map(|entry| entry.path());
             Ok(paths.find(|path| path.to_string_lossy().ends_with("-trashed")))
@@ -299,13 +300,16 @@ fn a_damaged_replica_neither_leads_nor_is_all_that_stays() -> Result<()> {
         let elected = cluster.semel(30, &["topic", "elect-leaders", "t"])?;
         Ok(format!("{}{}", elected.stdout, elected.stderr).contains("is damaged").then_some(()))
     })?;
-    let lowered = cluster.semel(30, &["topic", "reassign", "t", "--partition", "0", "--replicas", "1"])?;
+    let lowered =
+        cluster.semel(30, &["topic", "reassign", "--yes", "t", "--partition", "0", "--replicas", "1"])?;
     ensure!(lowered.stderr.contains("only damaged logs"), "{}{}", lowered.stdout, lowered.stderr);
     assert_eq!(values(&cluster)?, "abcdef");
 
     // The runbook, where there is no other broker to move to.
     for (replicas, count) in [("2", 1), ("1,2", 2)] {
-        cluster.semel(30, &["topic", "reassign", "t", "--partition", "0", "--replicas", replicas])?.ok()?;
+        cluster
+            .semel(30, &["topic", "reassign", "--yes", "t", "--partition", "0", "--replicas", replicas])?
+            .ok()?;
         cluster.await_in_sync("t", count)?;
     }
     cluster.await_same_bytes("t", 0)?;
@@ -318,9 +322,9 @@ fn without_automatic_reassignment_a_log_that_has_left_a_stopped_broker_is_kept_f
     for is_deleted in [false, true] {
         let (mut cluster, _) = written(&[("semel.auto.reassign.enable", "false")])?;
         cluster.stop_broker(1)?;
-        cluster.semel(30, &["topic", "alter", "t", "--replication-factor", "1"])?.ok()?;
+        cluster.semel(30, &["topic", "alter", "--yes", "t", "--replication-factor", "1"])?.ok()?;
         if is_deleted {
-            cluster.semel(30, &["topic", "delete", "t"])?.ok()?;
+            cluster.semel(30, &["topic", "delete", "--yes", "t"])?.ok()?;
         }
         cluster.start_broker(1)?;
         if is_deleted {
@@ -336,16 +340,16 @@ fn a_drain_tells_of_the_last_copies_of_a_deleted_topic() -> Result<()> {
     let (mut cluster, _) = written(&[])?;
     cluster.semel(30, &["topic", "create", "only", "--assign", "0=2"])?.ok()?;
     for topic in ["t", "only"] {
-        cluster.semel(30, &["topic", "delete", topic])?.ok()?;
+        cluster.semel(30, &["topic", "delete", "--yes", topic])?.ok()?;
     }
     let names_it = |said: &str| said.contains("deleted topic only,");
     let drained = cluster.semel(30, &["cluster", "drain", "2"])?;
     ensure!(names_it(&drained.stderr), "{}", drained.stderr);
     drained.ok()?;
     cluster.stop_broker(1)?;
-    let unregister = || cluster.semel(30, &["cluster", "unregister", "2"]);
+    let unregister = || cluster.semel(30, &["cluster", "unregister", "--yes", "2"]);
     wait::until("the refusal", LIMIT, || Ok(names_it(&unregister()?.stderr).then_some(())))?;
-    cluster.semel(30, &["topic", "purge", "only"])?.ok()?;
+    cluster.semel(30, &["topic", "purge", "--yes", "only"])?.ok()?;
     unregister()?.ok().map(drop)
 }
 
@@ -357,7 +361,7 @@ fn with_unclean_election() -> Result<Cluster> {
     cluster.stop_broker(0)?;
     cluster.start_broker(1)?;
     wait::until("the election", LIMIT, || {
-        Ok(cluster.semel(30, &["topic", "elect-leaders", "t", "--unclean"])?.ok().ok())
+        Ok(cluster.semel(30, &["topic", "elect-leaders", "--yes", "t", "--unclean"])?.ok().ok())
     })?;
     Ok(cluster)
 }
@@ -368,7 +372,7 @@ fn records_that_an_election_cut_off_are_kept_also_behind_the_leaders_log_start()
         let mut cluster = with_unclean_election()?;
         values.iter().try_for_each(|value| produce(&cluster, 1, value).map(drop))?;
         cluster
-            .semel(30, &["topic", "delete-records", "t", "--all-partitions", "--before", log_start])?
+            .semel(30, &["topic", "delete-records", "--yes", "t", "--all-partitions", "--before", log_start])?
             .ok()?;
         cluster.start_broker(0)?;
         cluster.await_in_sync("t", 2)?;
@@ -392,13 +396,13 @@ fn a_frozen_leader_that_is_replaced_and_removed_keeps_what_it_alone_has() -> Res
         semel_tests::tools::run(command, None, LIMIT)?.ok()
     };
     wait::until("the election", LIMIT, || {
-        let _ = semel("topic elect-leaders t --unclean");
+        let _ = semel("topic elect-leaders --yes t --unclean");
         Ok(Conn::open(cluster.kafka_of(1))?
             .list_offset("t", 0, -1)
             .is_ok_and(|found| found.2 == 6)
             .then_some(()))
     })?;
-    semel("topic alter t --replication-factor 1")?;
+    semel("topic alter --yes t --replication-factor 1")?;
     cluster.broker(0)?.resume()?;
     wait::until("the log to go", LIMIT, || Ok((!cluster.path("b1/t-0").exists()).then_some(())))?;
     assert_eq!(set_aside(&cluster, "b1")?, "abcdefg");

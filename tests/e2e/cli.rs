@@ -60,10 +60,10 @@ fn tour() -> Result<()> {
     ensure!(tombstone["key"] == "gone" && tombstone["value"].is_null(), "{json}");
     ensure!(conn.list_offset("cli", 1, -1)?.2 == 200);
 
-    run(&node, &["topic", "delete-records", "cli", "-p", "1", "--before", "50"], None)?;
+    run(&node, &["topic", "delete-records", "--yes", "cli", "-p", "1", "--before", "50"], None)?;
     ensure!(conn.list_offset("cli", 1, -2)?.2 == 50);
     run(&node, &["cluster", "status"], None)?;
-    run(&node, &["topic", "delete", "cli"], None)?;
+    run(&node, &["topic", "delete", "--yes", "cli"], None)?;
     // An error says what is wrong and is one to a script too.
     let missing = tools::run(node.command(["consume", "cli", "-e"])?, None, LIMIT)?;
     ensure!(missing.code != Some(0) && missing.stderr.contains("cli"), "{missing:?}");

@@ -54,7 +54,7 @@ fn a_new_group_is_announced_and_deletions_are_confirmed_at_a_terminal() -> Resul
     ensure!(screen.code == Some(1) && screen.stdout.contains("create group g, which does not"), "{screen:?}");
     ensure!(semel_json(&node, "group list")? == json!([]));
     for is_new in [true, false] {
-        let said = node.semel("group reset-offsets g -t t --to earliest")?;
+        let said = node.semel("group reset-offsets --yes g -t t --to earliest")?;
         ensure!(
             said.code == Some(0) && said.stderr.contains("did not exist and was created") == is_new,
             "{said:?}"
@@ -65,7 +65,7 @@ fn a_new_group_is_announced_and_deletions_are_confirmed_at_a_terminal() -> Resul
         planned == json!({"dry_run": true, "actions": ["delete group g with 1 committed offset"]}),
         "{planned}"
     );
-    ensure!(semel_json(&node, "group delete g")? == json!({"group_id": "g", "deleted": true}));
+    ensure!(semel_json(&node, "group delete --yes g")? == json!({"group_id": "g", "deleted": true}));
 
     let file = node.scratch().join("topics.json");
     fs::write(&file, r#"[{"name": "t", "partitions": 2, "config": {"retention.ms": 1000}}]"#)?;
@@ -74,9 +74,9 @@ fn a_new_group_is_announced_and_deletions_are_confirmed_at_a_terminal() -> Resul
     };
     let before = state();
     for words in [
-        &format!("topic apply {}", file.display()),
-        "topic alter t --set retention.ms=1000",
-        "cluster features --set transaction.version=1 --allow-downgrade",
+        &format!("topic apply --yes {}", file.display()),
+        "topic alter --yes t --set retention.ms=1000",
+        "cluster features --yes --set transaction.version=1 --allow-downgrade",
     ] {
         ensure!(!node.semel(&format!("{words} --dry-run"))?.ok()?.is_empty());
         let screen = at_terminal(&node, words, "n")?;
@@ -116,16 +116,16 @@ fn kcat_logs_in_with_a_password_that_was_typed_or_saved_by_any_editor() -> Resul
         tools::run(login, None, LIMIT)?.ok()?;
     }
     ensure!(node.semel("user delete bom --dry-run")?.ok()? == "would delete user bom\n");
-    ensure!(semel_json(&node, "user delete bom")? == json!({"name": "bom", "deleted": true}));
+    ensure!(semel_json(&node, "user delete --yes bom")? == json!({"name": "bom", "deleted": true}));
     node.stop()
 }
 
 #[test]
-fn uncommitted_records_are_pointed_out_and_ids_stay_text() -> Result<()> {
+fn uncommitted_records_are_left_out_and_ids_stay_text() -> Result<()> {
     const ID: &str = "t\nforged\x1b[31m";
     let mut node = Dev::start()?;
     node.semel("topic create t")?.ok()?;
-    let notes = |flags: &str| Ok::<_, anyhow::Error>(node.semel(&format!("consume t {flags}"))?.stderr);
+    let read = |flags: &str| node.semel(&format!("consume t {flags}"))?.ok();
     tokio::runtime::Runtime::new()?.block_on(async {
         let cluster = Cluster::connect(&[node.addresses().grpc.to_string()], Config::default()).await?;
         let mut producer = cluster.transactional(ID, TransactionalConfig::default()).await?;
@@ -135,28 +135,22 @@ fn uncommitted_records_are_pointed_out_and_ids_stay_text() -> Result<()> {
         wait::until("the commit", LIMIT, || {
             Ok((node.semel("consume t -e --isolation committed")?.ok()? == "kept\n").then_some(()))
         })?;
-        ensure!(notes("-e")?.is_empty() && notes("-c 1")?.is_empty());
 
         let open = producer.begin().await?;
         open.send(ProducerRecord::to("t").value("undone")).await?;
-        let said = notes("-c 2")?;
-        ensure!(said.contains("an open transaction") && said.contains("--isolation committed"), "{said}");
+        ensure!(read("-c 2 --isolation uncommitted")? == "kept\nundone\n" && read("-e")? == "kept\n");
         let planned = node.semel(&format!("txn abort {ID} --dry-run"))?.ok()?;
         ensure!(planned.starts_with(r"would abort the transaction of t\nforged\u{1b}[31m in"), "{planned}");
         ensure!(
-            semel_json(&node, &format!("txn abort {ID}"))?
+            semel_json(&node, &format!("txn abort --yes {ID}"))?
                 == json!({"transactional_id": ID, "aborted": true})
         );
         Ok(())
     })?;
-    wait::for_text("records of aborted transactions", LIMIT, || notes("-e"))?;
-    for flags in ["-c 2", "-o 2 -c 1", &format!("-c 2 -g {ID}")] {
-        ensure!(notes(flags)?.contains("includes records of aborted transactions"), "{flags}");
+    for flags in ["-e", &format!("-e -g {ID}")] {
+        ensure!(read(flags)? == "kept\n", "{flags}");
     }
-    for flags in ["-c 1", "-e --isolation committed", "-e --isolation uncommitted"] {
-        ensure!(notes(flags)?.is_empty(), "{flags}");
-    }
-    for (words, lines) in [("txn list", 2), ("group list", 2), (&format!("group delete {ID}"), 1)] {
+    for (words, lines) in [("txn list", 2), ("group list", 2), (&format!("group delete --yes {ID}"), 1)] {
         let Output { stdout, stderr, .. } = node.semel(words)?;
         let text = stdout + &stderr;
         ensure!(text.lines().count() == lines && text.contains(r"t\nforged\u{1b}[31m"), "{words}: {text:?}");

@@ -225,7 +225,7 @@ fn each_preset_suffices_for_its_job_and_for_no_other() -> Result<()> {
     for (user, words, refused) in [
         ("writer", "produce out", "TOPIC"),
         ("writer", "consume in --from beginning -e", "TOPIC"),
-        ("writer", "topic delete in", "TOPIC"),
+        ("writer", "topic delete --yes in", "TOPIC"),
         ("writer", "cluster status", "CLUSTER"),
         ("writer", "acl grant writer --producer --topic out", "CLUSTER"),
         ("reader", "consume in -e", "TOPIC"),
@@ -259,7 +259,7 @@ fn an_open_consumer_stops_when_its_right_is_revoked() -> Result<()> {
         consumer.line("the first record", LIMIT, |line| (line == "before").then_some(()))?;
         consumers.push(consumer);
     }
-    secured.admin("acl remove reader read --topic t")?;
+    secured.admin("acl remove --yes reader read --topic t")?;
     secured.run(&format!("{AS_NODE} produce t"), "afterwards\n")?.ok()?;
     for mut consumer in consumers {
         let (code, said) = (consumer.wait("its end", LIMIT)?.code(), consumer.tail());
@@ -342,23 +342,24 @@ fn rules_are_added_explained_replaced_and_removed() -> Result<()> {
     ensure!(secured.json("acl list --topic orders")?.as_array().map(Vec::len) == Some(2));
     let rules = secured.json("acl list alice")?;
     secured.write("all.json", &rules.to_string())?;
-    ensure!(counts(secured.json("acl replace alice --file all.json")?) == [Some(0), Some(0)]);
+    ensure!(counts(secured.json("acl replace --yes alice --file all.json")?) == [Some(0), Some(0)]);
     let fewer =
         json!([rules[0], {"operation": "read", "resource_type": "group", "name": "forged\nUser:root"}]);
-    let printed = secured.run(&format!("{AS_NODE} acl replace alice --file -"), &fewer.to_string())?.ok()?;
+    let printed =
+        secured.run(&format!("{AS_NODE} acl replace --yes alice --file -"), &fewer.to_string())?.ok()?;
     ensure!(printed.lines().count() == 4 && printed.contains(r"forged\nUser:root"), "{printed}");
     secured.write("both.json", &json!({"alice": rules, "*": []}).to_string())?;
-    ensure!(counts(secured.json("acl apply both.json")?) == [Some(2), Some(2)]);
+    ensure!(counts(secured.json("acl apply --yes both.json")?) == [Some(2), Some(2)]);
     ensure!(secured.json("acl list")? == rules);
 
     fails_with(
-        &secured.run(&format!("{AS_NODE} acl remove alice --topic orders --prefixed"), "")?,
+        &secured.run(&format!("{AS_NODE} acl remove --yes alice --topic orders --prefixed"), "")?,
         &["no such rule"],
     )?;
-    secured.admin("acl remove alice --topic orders --deny --if-exists")?;
+    secured.admin("acl remove --yes alice --topic orders --deny --if-exists")?;
     for (words, deleted) in [("--all --dry-run", 3), ("alter --cluster", 1), ("--all", 2)] {
         ensure!(
-            counts(secured.json(&format!("acl remove alice {words}"))?) == [Some(0), Some(deleted)],
+            counts(secured.json(&format!("acl remove --yes alice {words}"))?) == [Some(0), Some(deleted)],
             "{words}"
         );
     }

@@ -108,7 +108,7 @@ fn a_setting_in_any_file_reaches_the_role_that_decides() -> Result<()> {
 fn settings_and_quotas_are_changed_from_the_command_line() -> Result<()> {
     let cluster = Cluster::of(1, 2, &[])?;
     cluster.create_topic("t", 1, 2)?;
-    json_of(&cluster, "config set log.retention.ms=30d compression.type=ZSTD")?;
+    json_of(&cluster, "config set --yes log.retention.ms=30d compression.type=ZSTD")?;
     await_reported(&cluster, "log.retention.ms", "2592000000", None)?;
     json_of(&cluster, "config set log.retention.ms=1d --dry-run")?;
     json_of(&cluster, "config set message.max.bytes=2MiB --broker 2")?;
@@ -121,12 +121,12 @@ fn settings_and_quotas_are_changed_from_the_command_line() -> Result<()> {
         changed.contains("\"zstd\"") && changed.contains("2592000000") && !changed.contains("segment.ms"),
         "{changed}"
     );
-    json_of(&cluster, "config unset log.retention.ms")?;
+    json_of(&cluster, "config unset --yes log.retention.ms")?;
     await_reported(&cluster, "log.retention.ms", "", None)?;
     for (words, expected) in [
         ("config get log.retenton.ms", "did you mean log.retention.ms?"),
-        ("config unset retention.ms", "add --topic"),
-        ("config set log.retention.ms=soon", "expected a duration"),
+        ("config unset --yes retention.ms", "add --topic"),
+        ("config set --yes log.retention.ms=soon", "expected a duration"),
         ("config set num.partitions=3", "restart"),
         ("config get node.id --broker 9", "no broker 9"),
         ("quota unset --user nobody", "no quota"),

@@ -53,7 +53,14 @@ impl Stage {
         for topic in ["in", "out", "dead"] {
             stage.semel(&["topic", "create", topic, "--partitions", &partitions])?;
         }
-        stage.semel(&["topic", "alter", "out", "--set", &format!("max.message.bytes={BYTES_MAX}")])?;
+        stage.semel(&[
+            "topic",
+            "alter",
+            "--yes",
+            "out",
+            "--set",
+            &format!("max.message.bytes={BYTES_MAX}"),
+        ])?;
         Ok(stage)
     }
 

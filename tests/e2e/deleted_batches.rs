@@ -30,7 +30,7 @@ fn deleted_batches() -> Result<(Cluster, Vec<Vec<u8>>)> {
     ensure!(conn.produce("t", 0, &in_next_segment)?.code == code::NONE);
     // The deletion must not rely on it.
     fs::write(cluster.path("b1/t-0/00000000000000000003.snapshot"), "damaged")?;
-    semel(&cluster, "topic delete-records t -p 0 --before 3")?;
+    semel(&cluster, "topic delete-records --yes t -p 0 --before 3")?;
     wait::until("the segment is deleted", LIMIT, || {
         let is_gone = |broker| !cluster.path(broker).join("t-0/00000000000000000000.log").exists();
         Ok((is_gone("b1") && is_gone("b2")).then_some(()))
@@ -48,7 +48,7 @@ fn offset_of_retry(cluster: &Cluster, batch: &[u8]) -> Result<i64> {
 
 fn leave_alone(cluster: &Cluster, broker: u32) -> Result<()> {
     semel(cluster, "topic alter t --set min.insync.replicas=1")?;
-    semel(cluster, &format!("topic reassign t -p 0 --replicas {broker}"))?;
+    semel(cluster, &format!("topic reassign --yes t -p 0 --replicas {broker}"))?;
     wait::until("the move", LIMIT, || {
         Ok((cluster.partitions("t")?[0]["replicas"] == serde_json::json!([broker])).then_some(()))
     })
@@ -135,7 +135,7 @@ const FIRST_SEGMENT: &str = "b1/t-0/00000000000000000000.log";
 #[test]
 fn the_only_replica_reports_once_that_it_has_lost_them_with_its_only_segment() -> Result<()> {
     let (mut cluster, batch) = one_batch("1")?;
-    semel(&cluster, "topic delete-records t -p 0 --before 1")?;
+    semel(&cluster, "topic delete-records --yes t -p 0 --before 1")?;
     cluster.kill_broker(0)?;
     fs::remove_file(cluster.path(FIRST_SEGMENT))?;
     cluster.start_broker(0)?;

@@ -39,7 +39,7 @@ fn deleted_records_stay_deleted_when_every_replica_is_killed_at_once() -> Result
     for before in 1..4 {
         cluster.await_in_sync("t", 2)?;
         let leader = cluster.leader_of("t", 0)?;
-        semel(&cluster, &format!("topic delete-records t -p 0 --before {before}"))?;
+        semel(&cluster, &format!("topic delete-records --yes t -p 0 --before {before}"))?;
         (0..2).try_for_each(|broker| cluster.kill_broker(broker))?;
         for dir in ["b1", "b2"] {
             let starts = fs::read_to_string(cluster.path(dir).join("log-start-offset-checkpoint"))?;
@@ -61,11 +61,11 @@ fn a_log_that_starts_inside_a_batch_is_copied() -> Result<()> {
     for count in [2, 5, 1] {
         write(&cluster, &vec![(None, Some(&b"x"[..])); count])?;
     }
-    semel(&cluster, "topic delete-records t -p 0 --before 6")?;
+    semel(&cluster, "topic delete-records --yes t -p 0 --before 6")?;
     // A follower that returns, and then a new one.
     cluster.start_broker(1)?;
     cluster.await_in_sync("t", 2)?;
-    semel(&cluster, "topic reassign t -p 0 --replicas 3")?;
+    semel(&cluster, "topic reassign --yes t -p 0 --replicas 3")?;
     wait::until("the move", LIMIT, || Ok((cluster.leader_of("t", 0)? == 2).then_some(())))?;
     ensure!(log_start(&cluster, 2)? == 6);
     ensure!(semel(&cluster, "consume t --from beginning -e")?.lines().count() == 3);
@@ -124,7 +124,7 @@ fn compaction_keeps_what_an_absent_replica_has_not_seen() -> Result<()> {
     compact(&cluster)?;
     ensure!(!has_tombstone(&cluster)?);
 
-    semel(&cluster, "topic reassign t -p 0 --replicas 3")?;
+    semel(&cluster, "topic reassign --yes t -p 0 --replicas 3")?;
     wait::until("the move", LIMIT, || Ok((cluster.leader_of("t", 0)? == 2).then_some(())))?;
     let read = semel(&cluster, "consume t --from beginning -e --isolation committed")?;
     ensure!(read.contains("committed") && !read.contains("aborted"), "{read}");

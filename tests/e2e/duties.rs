@@ -36,7 +36,7 @@ fn an_empty_disk_does_not_empty_the_others() -> Result<()> {
     ensure!(state["leader"].as_u64().is_none(), "{state}");
 
     // What the others have is all there is: somebody says so.
-    cluster.semel(30, &["topic", "elect-leaders", "t", "--unclean"])?.ok()?;
+    cluster.semel(30, &["topic", "elect-leaders", "--yes", "t", "--unclean"])?.ok()?;
     cluster.await_in_sync("t", 3)?;
     println!("{} records", record.check(&cluster.addresses())?);
     cluster.stop()

@@ -372,7 +372,7 @@ fn classic_members(cli: &Cli, node: &Node) -> Result<()> {
     cli.names("group first", "idle_members", &["2 members and only 1 partition"])?;
     newcomer.leave()?;
     leader.leave()?;
-    cli.run("group reset-offsets first --topic input --partition 0 --to 2")?;
+    cli.run("group reset-offsets --yes first --topic input --partition 0 --to 2")?;
     cli.names("group first", "no_members", &["lag of 1 readable record."]).map(drop)
 }
 
@@ -387,7 +387,7 @@ fn offsets_out_of_range_and_throttled_clients() -> Result<()> {
     cli.follow(&beyond, 0)?;
     cli.clears(subject, "offset_out_of_range")?;
     write(&mut client, INPUT, &[b"a", b"b", b"c"])?;
-    cli.run("topic delete-records input -p 0 --before 2")?;
+    cli.run("topic delete-records --yes input -p 0 --before 2")?;
     let before = cli.names(
         subject,
         "offset_out_of_range",

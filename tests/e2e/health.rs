@@ -363,8 +363,8 @@ fn logs_that_are_damaged_or_set_aside() -> Result<()> {
         put_back,
     )?;
     damage()?;
-    let advice = "topic delete-records TOPIC --partition N --before OFFSET";
-    let give_up = |_: &Value| cli.text("topic delete-records t --partition 0 --before 1").map(drop);
+    let advice = "topic delete-records --yes TOPIC --partition N --before OFFSET";
+    let give_up = |_: &Value| cli.text("topic delete-records --yes t --partition 0 --before 1").map(drop);
     rehearse("logs_damaged", &cli, advice, || reads(cli.0, "t --format %o\\n", "1\n2\n"), give_up)?;
     cluster.stop()
 }
@@ -415,7 +415,7 @@ fn a_shard_that_cannot_be_loaded_is_named_until_its_damaged_offsets_are_given_up
     let (cli, number) = (Cli::of(&cluster), cluster.add(Kind::Group)?);
     cli.text("topic create t")?;
     for group in ["first", "second"] {
-        cli.text(&format!("group reset-offsets {group} --topic t --to beginning"))?;
+        cli.text(&format!("group reset-offsets --yes {group} --topic t --to beginning"))?;
     }
     cluster.kill(number)?;
     let path = cluster.path("b1/__consumer_offsets-0/00000000000000000000.log");
@@ -560,7 +560,9 @@ fn a_transaction_that_blocks_a_group() -> Result<()> {
         cluster.add(kind)?;
     }
     let cli = Cli::of(&cluster);
-    for words in ["topic create t", "topic create gone", "group reset-offsets g --topic t --to beginning"] {
+    for words in
+        ["topic create t", "topic create gone", "group reset-offsets --yes g --topic t --to beginning"]
+    {
         cli.text(words)?;
     }
     for _ in 0..2 {
@@ -604,7 +606,7 @@ fn a_transaction_that_blocks_a_group() -> Result<()> {
 
     Conn::open(cluster.kafka())?.delete_topic("gone")?;
     wait::for_text("topic deleted", LIMIT, || cli.text("txn describe checkout"))?;
-    cli.text("txn abort checkout")?;
+    cli.text("txn abort --yes checkout")?;
     strict.await_healthy()?;
     let group = cli.json("group describe g")?;
     ensure!(group["lag"] == 5004 && group["blocked"] == 0, "{group}");

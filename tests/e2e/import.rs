@@ -213,7 +213,7 @@ fn topics_are_rebuilt_when_every_controller_is_gone() -> Result<()> {
         .iter()
         .any(|dir| dir.join("semel-journal-0").exists() || dir.join("semel-journal-1").exists());
     ensure!(said.contains("does not replay its journal") == has_journal, "{said}");
-    let said = import(&sources, &to, &["--in-place"])?.ok()?;
+    let said = import(&sources, &to, &["--in-place", "--yes"])?.ok()?;
     ensure!(said.contains("lists-0") && said.contains("set them again"), "{said}");
     fs::rename(to.join("controller"), cluster.path("c1"))?;
     cluster.start_nodes(&nodes)?;
@@ -236,7 +236,7 @@ fn a_node_is_rebuilt_in_place() -> Result<()> {
         site.stop()?;
         fs::remove_dir_all(data.join("controller"))?;
         fs::rename(data.join("log"), &source)?;
-        ensure!(import(&[source], &data, &["--in-place"])?.ok()?.contains("semel dev --data"));
+        ensure!(import(&[source], &data, &["--in-place", "--yes"])?.ok()?.contains("semel dev --data"));
         site.start()?;
         assert_eq!(site.semel("consume t --from beginning -e -f %s,")?, "a,b,");
     }

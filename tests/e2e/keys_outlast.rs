@@ -95,7 +95,7 @@ impl Orders {
 
     /// Leaves the partition to this broker alone, by its index.
     fn move_to(&self, cluster: &Cluster, broker: usize) -> Result<()> {
-        semel(cluster, &format!("topic reassign {} -p 0 --replicas {}", self.topic, broker + 1))?;
+        semel(cluster, &format!("topic reassign --yes {} -p 0 --replicas {}", self.topic, broker + 1))?;
         wait::until(format!("the move of {}", self.topic), LIMIT, || {
             let replicas = &cluster.partitions(self.topic)?[0]["replicas"];
             Ok((*replicas == serde_json::json!([broker + 1])).then_some(()))

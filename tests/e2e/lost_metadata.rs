@@ -76,7 +76,7 @@ pub(crate) fn import(cluster: &mut Cluster, dirs: &[&str]) -> Result<()> {
     fs::remove_dir_all(cluster.path("c1"))?;
     let mut import = Command::new(binary("semel")?);
     import.arg("import").args(dirs.iter().map(|name| cluster.path(name)));
-    import.args(["--in-place", "--to"]).arg(cluster.path("rebuilt"));
+    import.args(["--in-place", "--yes", "--to"]).arg(cluster.path("rebuilt"));
     tools::run(import, None, LIMIT)?.ok()?;
     Ok(fs::rename(cluster.path("rebuilt/controller"), cluster.path("c1"))?)
 }
@@ -172,12 +172,12 @@ fn a_topic_that_was_deleted_while_its_broker_was_away_is_deleted() -> Result<()>
         write(&cluster, topic)?;
     }
     cluster.stop_broker(0)?;
-    cluster.semel(30, &["topic", "delete", "gone", "again"])?.ok()?;
+    cluster.semel(30, &["topic", "delete", "--yes", "gone", "again"])?.ok()?;
     cluster.semel(30, &["topic", "create", "again", "--assign", "0=2,1"])?.ok()?;
     cluster.start_broker(0)?;
     ensure!(folders(&cluster, "gone")? == ["trashed"] && folders(&cluster, "again")? == ["0", "trashed"]);
     cluster.stop_broker(0)?;
-    cluster.semel(30, &["topic", "purge", "gone"])?.ok()?;
+    cluster.semel(30, &["topic", "purge", "--yes", "gone"])?.ok()?;
     cluster.start_broker(0)?;
     ensure!(folders(&cluster, "gone")? == ["delete"] && folders(&cluster, "again")? == ["0", "trashed"]);
     let log = fs::read_to_string(cluster.path("b2.log"))?;
@@ -255,7 +255,7 @@ fn a_purge_in_a_backup_removes_no_log_that_was_in_use() -> Result<()> {
     cluster.semel(30, &["topic", "create", "back", "--assign", "0=1"])?.ok()?;
     write(&cluster, "back")?;
     cluster.stop_broker(1)?;
-    cluster.semel(30, &["topic", "delete", "back"])?.ok()?;
+    cluster.semel(30, &["topic", "delete", "--yes", "back"])?.ok()?;
     let backup = cluster.path("backup.log");
     fs::copy(cluster.path("c1/raft.log"), &backup)?;
     cluster.semel(30, &["topic", "restore", "back"])?.ok()?;
@@ -265,7 +265,7 @@ fn a_purge_in_a_backup_removes_no_log_that_was_in_use() -> Result<()> {
     restore(&mut cluster, &backup)?;
     cluster.start_controller(0)?;
     cluster.start_broker(1)?;
-    cluster.semel(30, &["topic", "purge", "back"])?.ok()?;
+    cluster.semel(30, &["topic", "purge", "--yes", "back"])?.ok()?;
     cluster.kill_controller(0)?;
     recover(&cluster, 1, &["--accept-loss"])?.ok()?;
     cluster.start_controller(0)?;

@@ -30,6 +30,7 @@ mod dashboards;
 mod databases;
 mod dataset;
 mod dead_letters;
+mod defaults;
 mod deleted_batches;
 mod deletions;
 mod disasters;

@@ -155,7 +155,7 @@ fn settings_have_kafkas_values_and_synonyms() -> Result<()> {
         ),
         (TOPIC, "segment.ms", "604800000", ""),
         (GROUP, "streams.assignor.name", "sticky", "group.streams.assignors"),
-        (GROUP, "share.auto.offset.reset", "latest", "share.auto.offset.reset"),
+        (GROUP, "share.renew.acknowledge.enable", "true", "share.renew.acknowledge.enable"),
         (GROUP, "streams.rack.aware.assignment.tags", "", "group.streams.rack.aware.assignment.tags"),
     ] {
         let resources = vec![m::describe_configs::DescribeConfigsResource {

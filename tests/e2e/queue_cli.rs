@@ -187,7 +187,7 @@ fn changes_of_a_queue_and_of_its_topics_say_what_they_do() -> Result<()> {
     ensure!(dry_run("__queue.billing")?.contains("delete queue billing with 2 unfinished jobs"));
     let asked = at_terminal(&shop.node, "topic delete orders", "n")?;
     ensure!(asked.code == Some(1) && format!("{asked:?}").contains(loss), "{asked:?}");
-    shop.refuses("topic delete orders", 0, loss)
+    shop.refuses("topic delete --yes orders", 0, loss)
 }
 
 #[test]
@@ -249,7 +249,7 @@ fn each_end_of_a_handler_reaches_the_queue_and_its_listing() -> Result<()> {
     shop.refuses("queue jobs billing orders/0/0", 1, "holds no job")?;
 
     shop.refuses("queue redrive billing orders/0/1 orders/0/7", 1, "skipped 1 of 2 ids")?;
-    assert_eq!(shop.json("queue discard billing orders/0/2 orders/0/2")?["discarded"], 1);
+    assert_eq!(shop.json("queue discard --yes billing orders/0/2 orders/0/2")?["discarded"], 1);
     ensure!(shop.node.semel("queue discard billing --all --dry-run")?.ok()?.contains("discard 5 dead jobs"));
     ensure!(at_terminal(&shop.node, "queue discard billing --all", "n")?.code == Some(1));
     assert_eq!(shop.json("queue redrive billing --all")?["redriven"], 5);

@@ -52,7 +52,7 @@ fn brokers_come_and_go_under_load() -> Result<()> {
     ensure!(again["moves"].as_array().is_some_and(Vec::is_empty), "{again}");
     load.await_more(200, LIMIT)?;
 
-    let serving = cluster.semel(30, &["cluster", "unregister", "1"])?;
+    let serving = cluster.semel(30, &["cluster", "unregister", "--yes", "1"])?;
     ensure!(serving.code == Some(1) && serving.stderr.contains("is serving"), "{}", serving.stderr);
     cluster.semel(120, &["cluster", "drain", "1"])?.ok()?;
     ensure!(counts(&brokers(&cluster)?, "replicas") == [0, 8, 8, 8]);
@@ -60,7 +60,7 @@ fn brokers_come_and_go_under_load() -> Result<()> {
     cluster.stop_broker(0)?;
     wait::until("the stopped broker to be forgotten", LIMIT, || {
         // It is fenced a moment after it has ended.
-        Ok(cluster.semel(30, &["cluster", "unregister", "1"])?.ok().ok())
+        Ok(cluster.semel(30, &["cluster", "unregister", "--yes", "1"])?.ok().ok())
     })?;
     ensure!(counts(&brokers(&cluster)?, "id") == [2, 3, 4]);
     load.await_more(200, LIMIT)?;
@@ -86,7 +86,7 @@ fn a_drain_says_what_it_waits_for_and_ends_when_the_broker_is_empty() -> Result<
     let await_text = |cluster: &Cluster, name: &str, text: &str| {
         wait::until(text, LIMIT, || Ok(fs::read_to_string(cluster.path(name))?.contains(text).then_some(())))
     };
-    let _earlier = spawn(&cluster, "reassign", "topic reassign t --partition 0 --replicas 2,3")?;
+    let _earlier = spawn(&cluster, "reassign", "topic reassign --yes t --partition 0 --replicas 2,3")?;
     wait::until("the move to begin", LIMIT, || {
         Ok((cluster.partitions("t")?[0]["replicas"] == json!([2, 3, 1])).then_some(()))
     })?;

@@ -76,10 +76,10 @@ fn a_cluster_restores_a_topic_whole() -> Result<()> {
 
 fn restores_whole(shape: Shape) -> Result<()> {
     let mut site = start(shape, "600000")?;
-    site.semel("topic delete-records t -p 0 --before 1")?;
-    site.semel("group reset-offsets readers -t t --to 3")?;
+    site.semel("topic delete-records --yes t -p 0 --before 1")?;
+    site.semel("group reset-offsets --yes readers -t t --to 3")?;
     let producer = begin_transaction(&site)?;
-    let said = site.run("topic delete t", "")?;
+    let said = site.run("topic delete --yes t", "")?;
     ensure!(said.stderr.contains("semel topic restore t"), "{}", said.stderr);
     await_trashed_logs(&site, 1)?;
     ensure!(!json(&site, "group describe readers")?.to_string().contains("\"t\""));
@@ -109,19 +109,19 @@ fn restores_whole(shape: Shape) -> Result<()> {
 #[test]
 fn a_topic_of_the_same_name_is_replaced_only_on_request() -> Result<()> {
     let site = start(Shape::Node, "600000")?;
-    site.semel("topic delete t")?;
+    site.semel("topic delete --yes t")?;
     site.create_topic("t", 1, "")?;
     site.run("produce t", "new\n")?.ok()?;
     ensure!(refusal(&site, "topic restore t")?.contains("--replace") && read(&site)? == "0=new,");
-    site.semel("topic restore t --replace")?;
+    site.semel("topic restore --yes t --replace")?;
     assert_eq!(read(&site)?, "0=a,1=b,2=c,3=d,");
 
     let newer = json(&site, "topic deleted")?[0]["topic_id"].as_str().context("an id")?.to_owned();
-    site.semel("topic delete t")?;
+    site.semel("topic delete --yes t")?;
     ensure!(refusal(&site, "topic restore t")?.contains("--id"));
     site.semel(&format!("topic restore t --id {newer}"))?;
     assert_eq!(read(&site)?, "0=new,");
-    site.semel("topic purge t")?;
+    site.semel("topic purge --yes t")?;
     await_trashed_logs(&site, 0)?;
     ensure!(refusal(&site, "topic restore t")?.contains("no deleted topic t") && read(&site)? == "0=new,");
     Ok(())
@@ -132,7 +132,7 @@ fn a_topic_of_the_same_name_is_replaced_only_on_request() -> Result<()> {
 fn the_next_transaction_does_not_commit_an_aborted_one() -> Result<()> {
     let site = start(Shape::Node, "600000")?;
     let (producer, coordinator) = (begin_transaction(&site)?, Place::Transactions("x".into()));
-    site.semel("topic delete t")?;
+    site.semel("topic delete --yes t")?;
     let next = site.ask(&coordinator, |client| client.end(5, "x", producer, false))?;
     wait::for_text("Complete", LIMIT, || site.semel("txn list"))?;
     let topic_id = json(&site, "topic deleted")?[0]["topic_id"].as_str().context("an id")?.to_owned();
@@ -167,13 +167,13 @@ fn a_transaction_ends_in_a_restored_topic_as_it_did_elsewhere() -> Result<()> {
     for commit in [true, false] {
         let mut site = start(Shape::Node, "600000")?;
         let (producer, coordinator) = (begin_transaction(&site)?, Place::Transactions("x".into()));
-        site.semel("topic delete t")?;
+        site.semel("topic delete --yes t")?;
         site.ask(&coordinator, |client| client.end(3, "x", producer, commit))?;
         site.create_topic("t", 1, "")?;
         site.ask(&leader("t", 0), |client| client.produce_in(12, "x", producer, "t", 0, 0))?;
         site.kill()?;
         site.start()?;
-        site.semel("topic restore t --replace")?;
+        site.semel("topic restore --yes t --replace")?;
         site.ask(&coordinator, |client| client.end(3, "x", producer, !commit))?;
         for is_committed in [commit, !commit] {
             site.run("produce t", "e\n")?.ok()?;
@@ -181,7 +181,7 @@ fn a_transaction_ends_in_a_restored_topic_as_it_did_elsewhere() -> Result<()> {
                 Ok(Some(read(&site)?).filter(|all| all.ends_with("=e,")))
             })?;
             assert_eq!(all.contains("in a transaction"), is_committed, "{all}");
-            site.semel("topic restore t --replace")?;
+            site.semel("topic restore --yes t --replace")?;
         }
     }
     Ok(())
@@ -263,7 +263,7 @@ fn a_leader_that_missed_the_deletion_joins_no_two_transactions() -> Result<()> {
         wait::until("the deletion at its leader", LIMIT, || {
             Ok((!cluster.path("b2/t-0").exists()).then_some(()))
         })?;
-        semel("topic restore t --replace")?;
+        semel("topic restore --yes t --replace")?;
         let all = wait::until("the commit", LIMIT, || {
             Ok(Some(semel("consume t --from beginning -e --isolation committed -f %o,")?)
                 .filter(|all| !all.is_empty()))
@@ -277,7 +277,7 @@ fn a_leader_that_missed_the_deletion_joins_no_two_transactions() -> Result<()> {
 fn a_topic_is_gone_when_its_time_is_over() -> Result<()> {
     for window_ms in ["0", "1500"] {
         let site = start(Shape::Node, window_ms)?;
-        site.semel("topic delete t")?;
+        site.semel("topic delete --yes t")?;
         wait::until("an empty trash", LIMIT, || {
             Ok((json(&site, "topic deleted")? == Value::Array(Vec::new())).then_some(()))
         })?;
@@ -293,7 +293,7 @@ fn brokers_that_were_away_serve_a_restored_topic() -> Result<()> {
     let mut site = start(Shape::Cluster, "600000")?;
     let cluster = site.cluster().context("a cluster")?;
     cluster.stop_broker(2)?;
-    cluster.semel(30, &["topic", "delete", "t"])?.ok()?;
+    cluster.semel(30, &["topic", "delete", "--yes", "t"])?.ok()?;
     cluster.stop_broker(0)?;
     fs::remove_dir_all(&cluster.log_dirs(0)[0])?;
     cluster.start_broker(0)?;

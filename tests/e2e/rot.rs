@@ -119,7 +119,7 @@ fn a_repair_keeps_no_foreign_batch_ahead_of_the_damage() -> Result<()> {
 fn damage_that_nobody_knows_of_is_mended_before_the_other_replicas_go() -> Result<()> {
     let (cluster, size) = three_replicas(&[("semel.log.scrub.interval.ms", "-1")])?;
     flip(&cluster.path("b2/t-0"), 3 * size + PLACES[1])?;
-    cluster.semel(60, &["topic", "reassign", "t", "--partition", "0", "--replicas", "2"])?.ok()?;
+    cluster.semel(60, &["topic", "reassign", "--yes", "t", "--partition", "0", "--replicas", "2"])?.ok()?;
     cluster.await_in_sync("t", 1)?;
     let mut conn = Conn::open(cluster.kafka_of(1))?;
     conn.await_topic("t", 1)?;
@@ -210,7 +210,7 @@ fn a_leader_learns_of_damage_from_the_follower_that_it_feeds() -> Result<()> {
     cluster.semel(30, &["topic", "create", "t", "--assign", "0=1,2,3"])?.ok()?;
     let size = fill(cluster.kafka())?;
     flip(&cluster.path("b1/t-0"), 23 * size + PLACES[1])?;
-    cluster.semel(30, &["topic", "reassign", "t", "-p", "0", "--replicas", "1,2,3,4"])?.ok()?;
+    cluster.semel(30, &["topic", "reassign", "--yes", "t", "-p", "0", "--replicas", "1,2,3,4"])?.ok()?;
     cluster.await_same_bytes("t", 0)?;
     cluster.await_in_sync("t", 4)?;
     cluster.stop()

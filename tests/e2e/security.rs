@@ -99,7 +99,7 @@ fn java_and_librdkafka_get_in_by_their_passwords() -> Result<()> {
     by("alice", "pencil", 512, &format!("-P -t secret -l {}", own.path("lines")))?.ok()?;
     ensure!(by("bob", "pen", 256, "-C -t secret -e -Xfetch.message.max.bytes=30000000")?.ok()? == lines);
 
-    semel(&node, &format!("{tls} user delete alice"))?.ok()?;
+    semel(&node, &format!("{tls} user delete --yes alice"))?.ok()?;
     for (user, password, bits) in [("bob", "pencil", 256), ("bob", "pen", 512), ("alice", "pencil", 512)] {
         let said = by(user, password, bits, "-C -t secret -e")?;
         ensure!(

@@ -115,7 +115,11 @@ fn reject(worker: &mut Worker, offsets: std::ops::Range<i64>) -> Result<()> {
 
 #[test]
 fn rejected_and_overdelivered_records_get_letters() -> Result<()> {
-    let group = [("errors.deadletterqueue.topic.name", DLQ), ("share.delivery.count.limit", "2")];
+    let group = [
+        ("errors.deadletterqueue.topic.name", DLQ),
+        ("share.delivery.count.limit", "2"),
+        (COPIES.0, "false"),
+    ];
     let (mut node, mut client) = start(&[], 4, &group)?;
     Conn::open(node.kafka())?.create_topic(DLQ, 2, &[ENABLED])?;
     let batch = Batch::of(clock::unix_ms(), &[(Some(&b"k"[..]), Some(&b"job"[..])); 4]);

@@ -63,7 +63,7 @@ def check(found: Cluster) -> None:
     listed = as_user(found, "topic", "list")
     if "granted" not in listed.stdout or "hidden" in listed.stdout:
         fail(f"{secrets.USER} must see one topic:\n{listed.stdout}{listed.stderr}")
-    if as_user(found, "topic", "delete", "granted").returncode == 0:
+    if as_user(found, "topic", "delete", "--yes", "granted").returncode == 0:
         fail(f"{secrets.USER} has deleted a topic")
     if as_user(found, "whoami", password="wrong").returncode == 0:
         fail("a wrong password was taken")

@@ -398,6 +398,11 @@ impl Dev {
         Ok(())
     }
 
+    /// Its next start is with these programs.
+    pub fn use_programs(&mut self, programs: Programs) {
+        self.programs = programs;
+    }
+
     /// Lets each start take longer, for a node with much data.
     pub fn extend_ready_limit(&mut self, by: Duration) {
         self.ready_limit += by;

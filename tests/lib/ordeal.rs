@@ -268,7 +268,7 @@ impl Ordeal {
         let (keyed, conditional) = (ordered.check(&bootstrap)?, raced.check(&bootstrap)?);
         // The disks are not made for more than a few rounds.
         for topic in plan.topics(&lists).into_iter().chain([plain, orders, ledger]) {
-            self.cluster.semel(30, &["topic", "delete", &topic])?.ok()?;
+            self.cluster.semel(30, &["topic", "delete", "--yes", &topic])?.ok()?;
         }
         Ok(Summary { troubles, records, transactions, keyed, conditional })
     }

@@ -127,6 +127,9 @@ RULES: dict[str, list[Rule]] = {
             value is not None and (not value or " " in value) for value in values(found.step.body, "Value"))), diverges=True),
     ],
     "Group settings": [
+        Rule("DescribeConfigs", SETTING + r"(\.Synonyms)?\.Value", both(
+            at(r"share\.(auto\.offset\.reset|isolation\.level)|errors\.deadletterqueue\.copy\.record\.enable"),
+            either(sides("latest", "earliest"), either(sides("read_uncommitted", "read_committed"), sides("false", "true"))))),
         Rule("DescribeConfigs", SETTING + r"\.Synonyms\.Value", both(sides("1000", "0"), at(r"\w+\.assignment\.interval\.ms"))),
         Rule("DescribeConfigs", SETTING + r"\.ConfigSource", both(sides(4, 5), at(r"\w+\.assignor\.offload\.enable"))),
     ],

@@ -37,7 +37,7 @@ pub(crate) fn age(site: &Site) -> Result<()> {
     }
     site.create_topic("trimmed", 1, "")?;
     site.run("produce trimmed", "a\nb\nc\nd\ne\n")?.ok()?;
-    site.semel("topic delete-records trimmed -p 0 --before 3")?;
+    site.semel("topic delete-records trimmed -p 0 --before 3 --yes")?;
     // Followers of c12d60a hear of the new start with the next record.
     site.run("produce trimmed", "f\n")?.ok()?;
     let mut client = Client::open(site.kafka()[0])?;
@@ -63,7 +63,7 @@ pub(crate) fn age(site: &Site) -> Result<()> {
 /// Topics, settings, users, quotas, transactions and groups. Members have 45 seconds to live afterwards.
 pub(crate) fn fill(site: &Site) -> Result<()> {
     site.create_topic("gone", 1, "")?;
-    site.semel("topic delete gone")?;
+    site.semel("topic delete gone --yes")?;
     site.create_topic("orders", 2, "--set semel.durability=interval --set flush.messages=1")?;
     site.semel("topic add-partitions orders --total 3")?;
     site.create_topic("payments", 1, "")?;
@@ -94,7 +94,7 @@ pub(crate) fn remember(site: &Site) -> Result<()> {
     for parcel in ["a", "b", "c"] {
         ship(site, parcel, "sent")?;
     }
-    site.semel(&format!("topic delete-records {KEYED} -p 0 --before 3"))?;
+    site.semel(&format!("topic delete-records {KEYED} -p 0 --before 3 --yes"))?;
     ship(site, "d", "sent").map(drop)
 }
 

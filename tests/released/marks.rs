@@ -79,7 +79,7 @@ fn open(folder: &Path) -> Result<()> {
     unpack(&folder.join(format!("{NAME}.tar.gz")), &site)?;
     site.start()?;
     compare(&report_of(&site)?, &expected).context("after the first start")?;
-    wait::until("the upgrade", LIMIT, || Ok(site.semel("cluster upgrade").ok()))?;
+    wait::until("the upgrade", LIMIT, || Ok(site.semel("cluster upgrade --yes").ok()))?;
     site.stop()?;
     site.start()?;
     compare(&report_of(&site)?, &expected).context("after the upgrade")?;

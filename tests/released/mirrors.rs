@@ -73,7 +73,7 @@ fn write(folder: &Path) -> Result<()> {
     for name in PHASES {
         source.create_topic(name, 1, "")?;
         source.run(&format!("produce {name}"), "one\ntwo\n")?.ok()?;
-        source.semel(&format!("group reset-offsets {name} -t {name} --to end"))?;
+        source.semel(&format!("group reset-offsets {name} -t {name} --to end --yes"))?;
         let from = source.kafka()[0];
         site.semel(&format!(
             "mirror create {name} --from {from} --topics {name} --groups {name} --throttle 50MB"

@@ -62,7 +62,7 @@ fn write(folder: &Path) -> Result<()> {
         Ok(segments.all(|file| file.ends_with("00000000000000000006.log")).then_some(()))
     })?;
     site.semel("topic alter payments --set local.retention.ms=-1 --yes")?;
-    site.semel("group reset-offsets plain -t orders --to end")?;
+    site.semel("group reset-offsets plain -t orders --to end --yes")?;
     contents::end(&site, "copier", contents::open_transaction(&site, "copier", "copied")?, true)?;
     contents::open_transaction(&site, "open", "in-transaction")?;
     await_cut(&store)?;

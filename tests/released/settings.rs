@@ -77,7 +77,7 @@ fn configuration_files_still_start_a_cluster() -> Result<()> {
         ("cluster status", "of-the-file"),
         ("cluster brokers", "zone-a"),
         ("topic describe t", "\"partition\": 1"),
-        ("group reset-offsets g -t t --to end", "after"),
+        ("group reset-offsets g -t t --to end --yes", "after"),
         ("txn list", "["),
     ] {
         let printed = semel(words)?;

@@ -131,7 +131,7 @@ fn refused(cluster: &mut Cluster, node: Node, programs: &Programs, words: &str) 
 
 fn raise(cluster: &Cluster) -> Result<()> {
     let raised = wait::until("every node's version to be known", LIMIT, || {
-        Ok(cluster.json(&["cluster", "upgrade"]).ok())
+        Ok(cluster.json(&["cluster", "upgrade", "--yes"]).ok())
     })?;
     ensure!(raised["from"] == OLDEST_LEVEL && raised["metadata_version"] == NEWEST_LEVEL, "{raised}");
     Ok(())
@@ -161,7 +161,7 @@ fn roll(
             let name = format!("after-{pass}-{}", cluster.name(node));
             let mut replace = || {
                 if pass == 0 && side_work.is_some() {
-                    let early = cluster.semel(30, &["cluster", "upgrade"])?;
+                    let early = cluster.semel(30, &["cluster", "upgrade", "--yes"])?;
                     ensure!(early.code == Some(1), "metadata.version rose too early: {}", early.stdout);
                 }
                 cluster.stop_node(node)?;

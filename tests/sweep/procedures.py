@@ -125,7 +125,7 @@ class Rehearsal(Trial):
         for node in self.cluster.controllers:
             self.lose_disk(node)
         first, rebuilt = self.cluster.controllers[0], self.cluster.folder / "rebuilt"
-        self.cluster.semel("import", *(str(node.data) for node in self.cluster.brokers), "--in-place", "--to", str(rebuilt))
+        self.cluster.semel("import", *(str(node.data) for node in self.cluster.brokers), "--in-place", "--yes", "--to", str(rebuilt))
         disks.copy(rebuilt / "controller", first.data)
         first.set_quorum()
         for node in [first, *self.cluster.brokers, *self.cluster.coordinators]:

@@ -142,7 +142,7 @@ def imported(cluster: Deployment) -> None:
     trimmed.offload()
     cluster.shut_down(*reversed(cluster.processes))
     shutil.rmtree(cluster.controllers[0].data)
-    cluster.semel("import", *(node.data for node in cluster.brokers), "--in-place", "--to=rebuilt")
+    cluster.semel("import", *(node.data for node in cluster.brokers), "--in-place", "--yes", "--to=rebuilt")
     (cluster.folder / "rebuilt/controller").rename(cluster.controllers[0].data)
     if isinstance(cluster.store, Directory):
         objects, aside = next(cluster.store.root.glob("*/tiered")), cluster.folder / "aside"

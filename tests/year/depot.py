@@ -1,11 +1,12 @@
 """A team whose worker takes jobs from a named queue over HTTP, and the model of what becomes of each job.
 
 The depot sends parcels, and its worker makes a label for each. Some jobs fail twice, are abandoned, are delayed or die; the last two
-outlast the topic's retention. So does a backlog, as the worker is regularly away for longer than that.
+outlast the topic's retention. A backlog makes retention wait, as the worker is regularly away for longer than that.
 """
 import http.client
 import json
 import random
+import re
 import urllib.error
 from collections import Counter
 from collections.abc import Callable
@@ -60,7 +61,7 @@ class Depot(Tenant):
         # The model, by parcel number: the unfinished jobs, and the day of each other job's label.
         self.unfinished: dict[int, Parcel] = {}
         self.labelled: dict[int, int] = {}
-        # By kind: the deliveries of jobs whose records retention had deleted.
+        # By kind: the deliveries of jobs whose records were past their retention.
         self.outlived: Counter[str] = Counter()
         for topic, days in (PARCELS, PARCEL_DAYS), (LABELS, LABEL_DAYS):
             site.semel("topic", "create", topic, "--partitions=2", "--set=segment.ms=1d", f"--set=retention.ms={days}d")
@@ -87,9 +88,10 @@ class Depot(Tenant):
     def pass_day(self) -> None:
         if self.is_open and self.is_in(AWAY):
             self.send(["unread"] * len(KINDS))
-            # The owner needs a few seconds of real time for this, and the next step must not let retention overtake it.
-            old = {parcel.id for parcel in self.older_than(PARCEL_DAYS * 2 / 3)}
-            until("the queue to take the old part of its backlog", lambda: old <= self.states(self.call).keys())
+            if not re.search(r"metadata\.version\D+(?!31)\d\d", self.site.semel("cluster", "features")):
+                # At that level the queue copies its backlog. The next step must not let retention overtake it.
+                old = {parcel.id for parcel in self.older_than(PARCEL_DAYS * 2 / 3)}
+                until("the queue to take the old part of its backlog", lambda: old <= self.states(self.call).keys())
         self.work()
 
     def work(self) -> None:
@@ -140,7 +142,9 @@ class Depot(Tenant):
                 return
             asked_ms, request = self.site.clock.now_ms(), {"acks": [], "nacks": [], "releases": []}
             for job in self.call("receive", {"max_jobs": 100, "wait_ms": 1000})["jobs"]:
-                if (parcel := self.unfinished.get(number_of(job["value"]))) and parcel.offset < starts.get(parcel.partition, 0):
+                parcel = self.unfinished.get(number_of(job["value"]))
+                is_held = parcel and parcel.kind == "unread" and began_ms - parcel.time_ms > (PARCEL_DAYS + 1) * DAY_MS
+                if parcel and (is_held or parcel.offset < starts.get(parcel.partition, 0)):
                     self.outlived[parcel.kind] += 1
                 self.handle(job, asked_ms, request)
             if any(request.values()):
@@ -148,7 +152,9 @@ class Depot(Tenant):
 
     def await_retention(self) -> dict[int, int]:
         """Returns the partitions' first offsets, once the records that have expired are gone."""
-        expired, starts = self.older_than(PARCEL_DAYS + 2), {}
+        unread_ms = [parcel.time_ms for parcel in self.unfinished.values() if parcel.kind == "unread"]
+        held_from_ms = min(unread_ms, default=self.site.clock.now_ms()) - 2 * DAY_MS
+        expired, starts = [parcel for parcel in self.older_than(PARCEL_DAYS + 2) if parcel.time_ms < held_from_ms], {}
         for _ in attempts("retention to delete the old parcels", 0.2):
             if all(parcel.offset < starts.get(parcel.partition, 0) for parcel in expired):
                 break

@@ -50,7 +50,7 @@ class Year:
         for node in self.site.nodes:
             node.programs = self.programs
         self.rolling_restart()
-        self.site.semel("cluster", "upgrade")
+        self.site.semel("cluster", "upgrade", "--yes")
         self.depot.open()
 
     def new_certificates(self) -> None:

@@ -32,7 +32,7 @@ BROKERS = {"auto.create.topics.enable": "false", "sasl.enabled.mechanisms": "SCR
            "offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
 # A year of few records must still fill the metadata log many times.
 SHAPE = Separate(controllers=3, listeners=["rest"], controller_keys={"snapshot-entries": 512, "keep-entries": 128})
-CLUSTER = ["min.insync.replicas=2", "semel.backup.interval.ms=2s", "semel.topic.restore.window.ms=86400000"]
+CLUSTER = ["min.insync.replicas=2", "semel.backup.interval.ms=2s"]
 
 
 class Site(Cluster):
@@ -72,9 +72,13 @@ class Site(Cluster):
 
     def start(self) -> None:
         super().start()
-        self.semel("config", "set", *CLUSTER)
+        self.semel("config", "set", "--yes", *CLUSTER)
         for node in self.controllers:
             node.set_quorum(join=self.controllers)
+
+    def health(self) -> list[Cause]:
+        """Without the hold of a team that is away, which is no fault."""
+        return [cause for cause in super().health() if cause.name != "retention_held"]
 
     def await_health(self) -> None:
         found: list[object] = []

@@ -25,14 +25,14 @@ const STREAM_PROVEN_AFTER: Duration = Duration::from_secs(1);
 ///
 /// ```
 /// # use semel_client::{ConsumerConfig, Isolation};
-/// let config = ConsumerConfig { isolation: Isolation::ReadCommitted, ..ConsumerConfig::group("billing") };
+/// let config = ConsumerConfig { isolation: Isolation::ReadUncommitted, ..ConsumerConfig::group("debugging") };
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Isolation {
     /// All below the high watermark. Kafka's default.
-    #[default]
     ReadUncommitted,
     /// Those below the last stable offset, without aborted ones.
+    #[default]
     ReadCommitted,
 }
 

@@ -25,6 +25,7 @@ const PUBLIC: &[&str] = &[
 
 const INTERNAL: &[&str] = &[
     "semel/internal/v1/probe.proto",
+    "semel/internal/v1/readers.proto",
     "semel/internal/v1/metadata.proto",
     "semel/internal/v1/controller.proto",
     "semel/internal/v1/history.proto",

@@ -89,10 +89,10 @@ listen = "[::]:{{ $port }}"
 {{- .Values.replicationFactor | default (min 3 .Values.broker.replicas) -}}
 {{- end }}
 
-{{- /* Of new topics. minInSyncReplicas does not follow the setting: it counts for the topics that exist, too. */ -}}
+{{- /* Of new topics; empty if nobody chose one, so that they grow with the cluster. minInSyncReplicas does not follow the setting: it counts for the topics that exist, too. */ -}}
 {{- define "semel.defaultReplicationFactor" -}}
-{{- $asked := include "semel.setting" (list . "default.replication.factor") | int | default 3 }}
-{{- .Values.replicationFactor | default (min $asked .Values.broker.replicas) -}}
+{{- $asked := include "semel.setting" (list . "default.replication.factor") | int }}
+{{- .Values.replicationFactor | default (min $asked .Values.broker.replicas) | default "" -}}
 {{- end }}
 
 {{- define "semel.minInSyncReplicas" -}}

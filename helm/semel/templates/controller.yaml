@@ -4,7 +4,9 @@
 {{- define "semel.controllerConfig" }}
 data = "/var/lib/semel/controller"
 num-partitions = {{ include "semel.numPartitions" .root }}
-default-replication-factor = {{ include "semel.defaultReplicationFactor" .root }}
+{{- with include "semel.defaultReplicationFactor" .root }}
+default-replication-factor = {{ . }}
+{{- end }}
 {{- include "semel.listenOnIpv6" (list .root (dict "grpc" 9191 "http" 9291)) }}
 {{- with merge dict (include "semel.nodeSettings" .root | fromYaml) (include "semel.aclSettings" .root | fromYaml) }}
 

@@ -127,6 +127,7 @@ spec:
           args:
             - cluster
             - make-way
+            - --yes
             - --brokers={{ $.Values.broker.replicas }}
             - --controllers={{ $.Values.controller.replicas }}
             {{- if eq $hook "pre-upgrade" }}
@@ -185,6 +186,7 @@ spec:
           args:
             - cluster
             - settle
+            - --yes
             - --brokers={{ .Values.broker.replicas }}
             - --controllers={{ .Values.controller.replicas }}
             - --controller-address={{ include "semel.controllerAddress" (dict "root" . "id" "{id}") }}
@@ -207,7 +209,7 @@ spec:
       {{- end }}
         {{- if $topics }}
         - name: topics
-          args: [topic, apply, /etc/semel/topics.json]
+          args: [topic, apply, --yes, /etc/semel/topics.json]
           {{- include "semel.tool" . | nindent 10 }}
           volumeMounts:
             {{- include "semel.secretMounts" (list $ 12) }}
@@ -223,7 +225,7 @@ spec:
         {{- end }}
         {{- if $hasAcls }}
         - name: acls
-          args: [acl, apply, /etc/semel/acls.json]
+          args: [acl, apply, --yes, /etc/semel/acls.json]
           {{- include "semel.tool" . | nindent 10 }}
           volumeMounts:
             {{- include "semel.secretMounts" (list $ 12) }}

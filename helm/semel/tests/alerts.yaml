@@ -144,7 +144,7 @@ tests:
           - exp_labels: {severity: ticket, namespace: log}
             exp_annotations:
               summary: '2 work queues are full, and take no new records'
-              description: 'New records wait in their topics, where retention can delete them. For the names: semel cluster health.'
+              description: 'New records wait in their topics. For the names: semel cluster health.'
               runbook: docs/how-to/runbooks.md#semelqueuefull
       - eval_time: 15m
         alertname: SemelQueueRecordsLost

@@ -54,8 +54,8 @@ fn a_killed_restore_keeps_its_cut_and_continues_inside_a_partition() -> Result<(
     interrupt(&format!("backup {restore} --from {} --rate 1MB", store.url()), || {
         Ok(log_bytes(&second).len() > 2 << 20)
     })?;
-    semel(at, "topic delete t", "")?;
-    semel(at, "config set semel.backup.retention.ms=1", "")?;
+    semel(at, "topic delete --yes t", "")?;
+    semel(at, "config set --yes semel.backup.retention.ms=1", "")?;
     let oldest = || anyhow::Ok(store.json("list")?[0]["cut"].as_u64());
     wait::until("older cuts to expire", LIMIT, || {
         Ok(oldest()?.filter(|oldest| Some(*oldest) >= cut["cut"].as_u64()))
@@ -133,7 +133,7 @@ fn one_topic_is_restored_into_the_running_cluster() -> Result<()> {
     ensure!(semel(at, "topic configs before --changed", "")?.contains("LogAppendTime"));
 
     semel(at, "queue create q --topic t", "")?;
-    semel(at, "topic delete t", "")?;
+    semel(at, "topic delete --yes t", "")?;
     store.next_cut()?;
     refused(&store.backup(&format!("restore-topic t --server {at}"))?, "has no topic")?;
     refused(
@@ -141,7 +141,7 @@ fn one_topic_is_restored_into_the_running_cluster() -> Result<()> {
         "the state of a queue",
     )?;
     refused(&store.backup(&restore)?, "queue q reads topic t")?;
-    semel(at, "queue delete q", "")?;
+    semel(at, "queue delete --yes q", "")?;
     store.json(&format!("{restore} --groups"))?;
     assert_eq!(read(at, "t -g g")?, "3:unread,");
     Ok(())
@@ -161,7 +161,7 @@ fn a_restored_topic_remembers_its_idempotency_keys_and_has_every_use_of_one() ->
     };
     semel(at, "topic create t -p 1", "")?;
     send_unchecked("t")?;
-    semel(at, "topic alter t --set semel.idempotency.keys=true", "")?;
+    semel(at, "topic alter --yes t --set semel.idempotency.keys=true", "")?;
     wait::until("keys to be checked", LIMIT, || Ok(send_orders("t").ok()))?;
     semel(at, "topic add-partitions t --total 3", "")?;
 
@@ -201,7 +201,7 @@ fn a_restored_topic_takes_no_offsets_of_its_namesake_and_its_keys_outlast_the_co
     semel(at, "topic create t -p 1", "")?;
     semel(at, "produce t", "old\nolder")?;
     read(at, "t -g g")?;
-    semel(at, "topic delete t", "")?;
+    semel(at, "topic delete --yes t", "")?;
     semel(
         at,
         "topic create t -p 1 --set semel.idempotency.keys=true --set semel.idempotency.window.ms=1",
@@ -251,7 +251,7 @@ fn uploads_keep_to_their_rate_and_a_killed_restore_of_a_topic_doubles_nothing() 
     let ended = std::thread::scope(|scope| {
         let running = scope.spawn(|| store.backup(&format!("{restore} --rate 400KB")));
         wait::until("the topic", LIMIT, || Ok(semel(at, "topic describe replaced", "").ok()))?;
-        semel(at, "topic delete replaced", "")?;
+        semel(at, "topic delete --yes replaced", "")?;
         semel(at, "topic create replaced -p 1", "")?;
         running.join().expect("the restore's thread")
     })?;
@@ -271,7 +271,7 @@ fn a_schema_that_was_deleted_after_the_cut_comes_back() -> Result<()> {
     semel(at, "topic alter t --set semel.value.schema.validation=id", "")?;
     let cut = store.next_cut()?;
     assert_eq!(store.json(&format!("restore-topic t --as other --server {at}"))?["records"], 1);
-    run("schema delete t-value --permanent", "")?;
+    run("schema delete --yes t-value --permanent", "")?;
     store.next_cut()?;
     let report = store.replace(&mut node, &format!("--cut {}", cut["cut"]))?;
     ensure!(report["notes"].to_string().contains("t-value"), "{report}");

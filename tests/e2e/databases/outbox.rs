@@ -118,11 +118,11 @@ fn rows_count_when_they_are_committed(stage: &mut Stage) -> Result<()> {
 fn lost_receipts_send_no_row_twice(stage: &mut Stage) -> Result<()> {
     let losses: [&[&str]; 3] = [
         &[
-            "topic alter outbox.receipts --set cleanup.policy=compact,delete",
-            "topic delete-records outbox.receipts --before latest --all-partitions",
+            "topic alter --yes outbox.receipts --set cleanup.policy=compact,delete",
+            "topic delete-records --yes outbox.receipts --before latest --all-partitions",
         ],
-        &["topic delete outbox.receipts"],
-        &["topic delete outbox.receipts", "topic create outbox.receipts --set cleanup.policy=compact"],
+        &["topic delete --yes outbox.receipts"],
+        &["topic delete --yes outbox.receipts", "topic create outbox.receipts --set cleanup.policy=compact"],
     ];
     for (number, commands) in (0..).zip(losses) {
         stage.enqueue(number..number + 1)?;
@@ -145,7 +145,7 @@ fn mistakes_are_named(stage: &mut Stage) -> Result<()> {
     stage.enqueue(0..3)?;
     stage.node.semel("topic create shop.receipts")?.ok()?;
     stage.refuses(&["outbox", "relay", "shop", "--exit"], "choose another name")?;
-    stage.node.semel("topic alter shop.receipts --set cleanup.policy=compact")?.ok()?;
+    stage.node.semel("topic alter --yes shop.receipts --set cleanup.policy=compact")?.ok()?;
     stage
         .node
         .semel(&format!(

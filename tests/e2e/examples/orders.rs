@@ -202,7 +202,7 @@ fn stubs_of_three_languages_receive_a_large_record_and_stop_at_a_permanent_error
     let node = Dev::start()?;
     let billers = bill_a_large_order(&node)?;
     let mut delete = Programs::default().command("semel")?;
-    delete.args(["topic", "delete", "--server", &node.addresses().grpc.to_string()]).args(LANGUAGES);
+    delete.args(["topic", "delete", "--yes", "--server", &node.addresses().grpc.to_string()]).args(LANGUAGES);
     tools::run(delete, None, LIMIT)?.ok()?;
     for mut biller in billers {
         ensure!(!biller.wait("the example to stop", LIMIT)?.success());

@@ -122,7 +122,7 @@ fn the_jobs_of_a_deleted_topic_come_back_with_it() -> Result<()> {
     let (_node, cli) = start()?;
     cli.shell("seq 3 | semel produce orders")?.ok()?;
     cli.run("queue create billing --topic orders")?;
-    cli.run("topic delete orders")?;
+    cli.run("topic delete --yes orders")?;
     cli.follow(&cli.names("queue billing", "missing_topic", &["semel topic restore orders"])?, 0)?;
     work(cli.0, "billing", 3, &[])
 }

@@ -95,7 +95,9 @@ fn runbook(kind: &str) -> Result<String> {
 /// Runs the command with which a cause's remedy ends, and returns its output.
 pub(crate) fn run_printed(server: SocketAddr, cause: &Value) -> Result<String> {
     let command = cause["remedy"].as_str().and_then(|remedy| remedy.rsplit_once(": semel "));
-    Cli(server, String::new()).text(command.context("a command in the remedy")?.1)
+    let command = command.context("a command in the remedy")?.1;
+    let consent = if command.contains("--unclean") { " --yes" } else { "" };
+    Cli(server, String::new()).text(&format!("{command}{consent}"))
 }
 
 /// A client that runs a command once.
@@ -129,7 +131,7 @@ pub(crate) fn reads(server: SocketAddr, topic: &str, expected: &str) -> Result<(
 
 /// A client that commits an offset of the topic `t`.
 pub(super) fn commits(cli: &Cli) -> Result<()> {
-    runs(cli, "group reset-offsets second --topic t --to beginning").map(drop)
+    runs(cli, "group reset-offsets --yes second --topic t --to beginning").map(drop)
 }
 
 /// A client that changes the metadata.
@@ -337,7 +339,7 @@ fn long_a_tiered_object_that_is_lost() -> Result<()> {
     let mut grep = Command::new("grep");
     grep.args(["-rl", "lost-record"]).arg(store.path());
     tools::run(grep, None, LIMIT)?.ok()?.lines().try_for_each(fs::remove_file)?;
-    let advice = "topic delete-records TOPIC --partition N --before OFFSET";
-    let give_up = |_: &Value| cli.text("topic delete-records t --partition 0 --before 1").map(drop);
+    let advice = "topic delete-records --yes TOPIC --partition N --before OFFSET";
+    let give_up = |_: &Value| cli.text("topic delete-records --yes t --partition 0 --before 1").map(drop);
     rehearse("tiered_read_failing", &cli, advice, || reads(cli.0, "t", "kept-record\n"), give_up).map(drop)
 }

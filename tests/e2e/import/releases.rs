@@ -49,7 +49,7 @@ impl StoppedKafka {
 
     fn refuses(&self, words: &str, reason: &str) -> Result<()> {
         let before = listing(self.dir.path())?;
-        let output = self.import(&format!("{words} --in-place --accept-loss"))?;
+        let output = self.import(&format!("{words} --in-place --yes --accept-loss"))?;
         ensure!(
             output.code == Some(1) && output.stderr.contains(reason),
             "{} {words}: {}",
@@ -141,7 +141,7 @@ fn kafka_3_3_with_snapshots_and_removed_settings() -> Result<()> {
 
 #[test]
 fn kafka_3_4_that_was_killed() -> Result<()> {
-    let report = StoppedKafka::unpack("3.4.1-killed")?.check("log metadata --in-place")?;
+    let report = StoppedKafka::unpack("3.4.1-killed")?.check("log metadata --in-place --yes")?;
     ensure!(report.contains("log.message.timestamp.difference.max.ms is replaced"), "{report}");
     Ok(())
 }
@@ -184,7 +184,7 @@ fn long_the_other_releases() -> Result<()> {
     for name in ["3.2.3-upgraded", "3.8.1", "4.0.0-dynamic-quorum", "4.2.0", "4.3.1-killed"] {
         StoppedKafka::unpack(name)?.check("log")?;
     }
-    StoppedKafka::unpack("4.1.0-separate-controller")?.check("log controller --in-place")?;
+    StoppedKafka::unpack("4.1.0-separate-controller")?.check("log controller --in-place --yes")?;
     StoppedKafka::unpack("3.7.2-two-log-dirs")?.check_two_log_dirs()
 }
 
@@ -194,7 +194,7 @@ fn a_brokers_metadata_is_not_a_controllers() -> Result<()> {
         let kafka = StoppedKafka::unpack(name)?;
         kafka.refuses("log broker-metadata --to new", "a Kafka controller (node.id 9)")?;
         kafka.import("controller --to new")?.ok()?;
-        kafka.import("log --logs-only --in-place")?.ok()?;
+        kafka.import("log --logs-only --in-place --yes")?.ok()?;
     }
     Ok(())
 }
@@ -242,7 +242,7 @@ fn bad_transaction_indexes_are_rebuilt() -> Result<()> {
     fs::write(&segment, damaged)?;
     kafka.needs_accept_loss("damaged batches")?;
     fs::write(&segment, intact)?;
-    kafka.check("log --in-place").map(drop)
+    kafka.check("log --in-place --yes").map(drop)
 }
 
 #[test]
@@ -310,7 +310,7 @@ fn logs_only_warns_of_a_missing_log_directory() -> Result<()> {
 fn a_repeated_import_says_how_far_the_first_one_got() -> Result<()> {
     let kafka = StoppedKafka::unpack("3.8.1")?;
     let meta = fs::read(kafka.path("log/meta.properties"))?;
-    kafka.import("log --to new --in-place")?.ok()?;
+    kafka.import("log --to new --in-place --yes")?.ok()?;
     kafka.refuses("log --to new", "already completed")?;
     kafka.refuses("log --to other --kafka-config server.properties", "already completed")?;
     kafka.needs_accept_loss("topic settings, ACLs")?;
@@ -318,12 +318,12 @@ fn a_repeated_import_says_how_far_the_first_one_got() -> Result<()> {
     fs::write(kafka.path("log/meta.properties"), meta)?;
     kafka.refuses("log --to other", "interrupted in its last step")?;
     fs::rename(kafka.path("log/__cluster_metadata-0.kafka"), kafka.path("log/__cluster_metadata-0"))?;
-    kafka.import("log --logs-only --in-place")?.ok()?;
+    kafka.import("log --logs-only --in-place --yes")?.ok()?;
 
     let kafka = StoppedKafka::unpack("3.5.2-two-log-dirs")?;
-    kafka.import("log --logs-only --in-place")?.ok()?;
+    kafka.import("log --logs-only --in-place --yes")?.ok()?;
     kafka.refuses("log log2 --to new", "but not log2")?;
-    kafka.import("log log2 --logs-only --in-place")?.ok().map(drop)
+    kafka.import("log log2 --logs-only --in-place --yes")?.ok().map(drop)
 }
 
 /// Splits `orders-0` into one segment for each batch, and returns their paths.

@@ -102,7 +102,7 @@ fn without_abort_marker() -> Result<(Cluster, Producer)> {
 #[test]
 fn an_unclean_election_aborts_a_transaction_whose_marker_it_cuts_off() -> Result<()> {
     let (cluster, _) = without_abort_marker()?;
-    let said = cluster.semel(60, &["topic", "elect-leaders", "t", "--unclean"])?.stderr;
+    let said = cluster.semel(60, &["topic", "elect-leaders", "--yes", "t", "--unclean"])?.stderr;
     ensure!(said.contains("from offset 0 has lost its marker"), "{said}");
     assert_eq!(Client::open(cluster.kafka_of(2))?.await_stable("t", 0)?, 2);
     Ok(())
@@ -150,7 +150,7 @@ fn a_commit_that_waits_for_an_unclean_election_counts_unless_it_is_of_a_later_ep
         cluster.start_broker(2)?;
         await_output(&cluster, "cluster health", "election_needed")?;
         insist(&cluster, 0, ErrorCode::None, |client| Ok(client.end(version, "x", producer, true)?.0))?;
-        cluster.semel(60, &["topic", "elect-leaders", "t", "--unclean"])?.ok()?;
+        cluster.semel(60, &["topic", "elect-leaders", "--yes", "t", "--unclean"])?.ok()?;
         await_output(&cluster, "txn list", "Complete")?;
         assert_eq!(committed(&cluster, 2)?, usize::from(!is_later));
     }
@@ -189,7 +189,10 @@ fn aborted_offsets_stay_aborted_after_an_unclean_election() -> Result<()> {
         serde_json::from_str(&semel(&cluster, "txn find-hanging --open-for 0")?)?;
     let [id, offset] = ["producer_id", "open_from_offset"].map(|name| hanging[0][name].to_string());
     cluster
-        .semel(60, &["txn", "abort", "-t", OFFSETS, "-p", "0", "--producer", &id, "--offset", &offset])?
+        .semel(
+            60,
+            &["txn", "abort", "--yes", "-t", OFFSETS, "-p", "0", "--producer", &id, "--offset", &offset],
+        )?
         .ok()?;
     let [_, _, (_, z)] = producers;
     insist(&cluster, 0, ErrorCode::None, |client| client.add_partition("z", z, OFFSETS, 0))?;
@@ -217,7 +220,7 @@ fn an_unclean_election_of_its_partition_or_its_coordinators_log_aborts_an_open_t
         cluster.stop_broker(1)?;
         cluster.start_broker(2)?;
         await_output(&cluster, "cluster health", "election_needed")?;
-        cluster.semel(60, &["topic", "elect-leaders", topic, "--unclean"])?.ok()?;
+        cluster.semel(60, &["topic", "elect-leaders", "--yes", topic, "--unclean"])?.ok()?;
         if topic == "t" {
             await_output(&cluster, "txn describe x", "Complete")?;
         } else {
@@ -250,7 +253,7 @@ fn an_automatic_unclean_election_does_not_take_an_empty_disk_that_is_back_first(
 /// Moves partition 0 to two new brokers, and stops the follower.
 fn leave_to_broker_2(cluster: &mut Cluster, topic: &str) -> Result<()> {
     (0..2).try_for_each(|_| cluster.add_broker().map(drop))?;
-    cluster.semel(60, &["topic", "reassign", topic, "-p", "0", "--replicas", "2,3"])?.ok()?;
+    cluster.semel(60, &["topic", "reassign", "--yes", topic, "-p", "0", "--replicas", "2,3"])?.ok()?;
     wait::until("the move", LIMIT, || {
         Ok((!semel(cluster, "topic reassignments")?.contains(topic)).then_some(()))
     })?;
@@ -353,7 +356,7 @@ fn an_operators_abort_in_one_partition_splits_no_living_transaction() -> Result<
     let (cluster, producer) = start()?;
     cluster.create_topic("t", 1, 1)?;
     insist(&cluster, 0, ErrorCode::None, |client| Ok(client.produce_in(12, "x", producer, "t", 0, 0)?.0))?;
-    semel(&cluster, &format!("txn abort -t t -p 0 --producer {} --offset 0", producer.id))?;
+    semel(&cluster, &format!("txn abort --yes -t t -p 0 --producer {} --offset 0", producer.id))?;
     assert_eq!(Client::open(cluster.kafka())?.end(5, "x", producer, true)?.0, ErrorCode::ProducerFenced);
     assert_eq!(committed(&cluster, 0)?, 0);
     Ok(())
@@ -367,12 +370,12 @@ fn a_commit_in_a_topic_of_the_same_name_commits_nothing_in_the_restored_one() ->
         insist(&cluster, 0, ErrorCode::None, |client| client.add_partition("x", producer, "t", 0))?;
         insist(&cluster, 0, ErrorCode::None, |client| Ok(client.produce_in(9, "x", producer, "t", 0, 0)?.0))?;
         if is_first {
-            semel(&cluster, "topic delete t")?;
+            semel(&cluster, "topic delete --yes t")?;
             insist(&cluster, 0, ErrorCode::None, |client| Ok(client.end(3, "x", producer, false)?.0))?;
             await_output(&cluster, "txn list", "Complete")?;
         }
     }
-    cluster.semel(60, &["topic", "restore", "t", "--replace"])?.ok()?;
+    cluster.semel(60, &["topic", "restore", "--yes", "t", "--replace"])?.ok()?;
     cluster.stop_broker(0)?;
     cluster.start_broker(0)?;
     insist(&cluster, 0, ErrorCode::None, |client| Ok(client.end(3, "x", producer, true)?.0))?;

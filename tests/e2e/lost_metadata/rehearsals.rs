@@ -69,12 +69,12 @@ fn busy_cluster(voters: usize) -> Result<(Cluster, append::Load)> {
 /// What a backup from before it does not know.
 fn make_history(cluster: &mut Cluster, load: &append::Load) -> Result<()> {
     cluster.add_broker()?;
-    semel(cluster, "topic reassign moved --partition 0 --replicas 4")?;
-    semel(cluster, "topic reassign shrunk --partition 0 --replicas 2,3")?;
-    semel(cluster, "topic reassign lists-0 --partition 0 --replicas 2,3,4")?;
+    semel(cluster, "topic reassign --yes moved --partition 0 --replicas 4")?;
+    semel(cluster, "topic reassign --yes shrunk --partition 0 --replicas 2,3")?;
+    semel(cluster, "topic reassign --yes lists-0 --partition 0 --replicas 2,3,4")?;
     semel(cluster, "topic add-partitions widened --total 3")?;
-    semel(cluster, "topic delete deleted")?;
-    semel(cluster, "topic purge deleted")?;
+    semel(cluster, "topic delete --yes deleted")?;
+    semel(cluster, "topic purge --yes deleted")?;
     wait::until("the moves", LIMIT, || {
         Ok((replicas(cluster, "moved", 0)? == [4] && replicas(cluster, "shrunk", 0)? == [2, 3]).then_some(()))
     })?;
@@ -128,7 +128,7 @@ fn a_replica_that_was_removed_since_the_backup_brings_no_deleted_key_back() -> R
     let backup = cluster.path("backup.log");
     fs::copy(cluster.path("c1/raft.log"), &backup)?;
     cluster.stop_broker(1)?;
-    semel(&cluster, "topic reassign t --partition 0 --replicas 1")?;
+    semel(&cluster, "topic reassign --yes t --partition 0 --replicas 1")?;
     put(&cluster, b"secret", None)?;
     wait::until("the tombstone to go", LIMIT, || {
         put(&cluster, b"other", Some(b"v"))?;
@@ -149,9 +149,9 @@ fn a_log_that_is_left_over_does_not_lead_while_the_holder_is_down() -> Result<()
     append(&cluster, "t", 0, "a")?;
     let backup = cluster.path("backup.log");
     fs::copy(cluster.path("c1/raft.log"), &backup)?;
-    semel(&cluster, "topic alter t --replication-factor 2")?;
+    semel(&cluster, "topic alter --yes t --replication-factor 2")?;
     cluster.stop_broker(0)?;
-    semel(&cluster, "topic alter t --replication-factor 1")?;
+    semel(&cluster, "topic alter --yes t --replication-factor 1")?;
     append(&cluster, "t", 0, "b")?;
     cluster.stop_broker(1)?;
     restore(&mut cluster, &backup)?;
@@ -170,7 +170,7 @@ fn a_partition_that_may_have_moved_waits_for_a_disk_that_is_not_mounted() -> Res
     append(&cluster, "t", 0, "a")?;
     let backup = cluster.path("backup.log");
     fs::copy(cluster.path("c1/raft.log"), &backup)?;
-    semel(&cluster, "topic reassign t --partition 0 --replicas 2")?;
+    semel(&cluster, "topic reassign --yes t --partition 0 --replicas 2")?;
     wait::until("the move", LIMIT, || Ok((!cluster.path("b1/t-0").exists()).then_some(())))?;
     cluster.stop_broker(1)?;
     let (disk, unmounted) = (cluster.path("b2"), cluster.path("unmounted"));
@@ -221,7 +221,7 @@ fn a_broker_that_was_unregistered_after_the_backup_is_not_waited_for() -> Result
     fs::copy(cluster.path("c1/raft.log"), &backup)?;
     semel(&cluster, "cluster drain 2")?;
     cluster.stop_broker(1)?;
-    wait::until("its unregistration", LIMIT, || Ok(semel(&cluster, "cluster unregister 2").ok()))?;
+    wait::until("its unregistration", LIMIT, || Ok(semel(&cluster, "cluster unregister --yes 2").ok()))?;
     append(&cluster, "t", 0, "b")?;
     restore(&mut cluster, &backup)?;
     recover(&cluster, 1, &["--accept-loss"])?.ok()?;
@@ -385,8 +385,8 @@ fn a_broker_and_a_controller_are_gone_for_good() -> Result<()> {
     wait::until("the refusal", LIMIT, || Ok(health()?.contains("partitions_under_min_isr").then_some(())))?;
     semel(&cluster, "topic alter shrunk --set min.insync.replicas=1")?;
     semel(&cluster, "cluster drain 2")?;
-    semel(&cluster, "cluster unregister 2")?;
-    semel(&cluster, &format!("cluster remove-controller {}", controller + 1))?;
+    semel(&cluster, "cluster unregister --yes 2")?;
+    semel(&cluster, &format!("cluster remove-controller --yes {}", controller + 1))?;
     wait::until("health", LIMIT, || Ok(health()?.contains(r#""healthy": true"#).then_some(())))
         .with_context(|| health().unwrap_or_default())?;
     check_history(&cluster, load)
@@ -504,7 +504,7 @@ fn put_back_an_earlier_topics_files(stop: fn(&mut Cluster, usize) -> Result<()>)
         for path in files.iter().map(|file| cluster.path(&format!("b1/{topic}-0/{file}"))) {
             earlier.push((fs::read(&path)?, path));
         }
-        semel(&cluster, &format!("topic delete {topic}"))?;
+        semel(&cluster, &format!("topic delete --yes {topic}"))?;
         semel(&cluster, &format!("topic create {topic} --assign 0=1,2,3"))?;
         ["a", "b"].iter().try_for_each(|value| append(&cluster, topic, 0, value))?;
     }
@@ -530,7 +530,7 @@ fn a_directory_from_before_a_truncation_does_not_lead() -> Result<()> {
     let (log, older) = (cluster.path("b1/t-0"), cluster.path("older"));
     ensure!(Command::new("cp").arg("-a").args([&log, &older]).status()?.success());
     cluster.start_broker(1)?;
-    wait::until("the election", LIMIT, || Ok(semel(&cluster, "topic elect-leaders t --unclean").ok()))?;
+    wait::until("the election", LIMIT, || Ok(semel(&cluster, "topic elect-leaders --yes t --unclean").ok()))?;
     append(&cluster, "t", 0, "b")?;
     cluster.start_broker(0)?;
     cluster.await_in_sync("t", 2)?;

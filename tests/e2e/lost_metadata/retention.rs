@@ -58,7 +58,7 @@ fn await_expiry(cluster: &Cluster, topic: &str) -> Result<()> {
 /// A new record of `t` on broker 1 outlasts two passes of retention, which are seen on the new topic `probe`.
 fn check_paused(cluster: &Cluster, probe: &str) -> Result<()> {
     wait::until("the election", LIMIT, || {
-        cluster.semel(30, &["topic", "elect-leaders", "t", "--unclean"])?;
+        cluster.semel(30, &["topic", "elect-leaders", "--yes", "t", "--unclean"])?;
         Ok(cluster.partitions("t")?[0]["leader"].as_u64())
     })?;
     append(cluster, "t", 0, "a")?;
@@ -79,7 +79,7 @@ fn with_short_retention(brokers: usize) -> Result<(Cluster, PathBuf)> {
 
 /// Has the only running broker see a longer retention of `t`, and stops it.
 fn raise_and_stop(cluster: &mut Cluster, broker: usize) -> Result<()> {
-    semel(cluster, "topic alter t --set retention.ms=-1")?;
+    semel(cluster, "topic alter --yes t --set retention.ms=-1")?;
     await_setting(cluster, "t", "retention.ms", "-1")?;
     cluster.stop_broker(broker)
 }
@@ -98,7 +98,7 @@ fn a_backup_does_not_bring_a_shorter_retention_back() -> Result<()> {
         semel(&cluster, "topic create kept --set retention.ms=1")?;
         semel(&cluster, "topic create expired --set retention.ms=1")?;
         let backup = back_up(&cluster, "backup.log")?;
-        semel(&cluster, "topic alter kept --set retention.ms=-1")?;
+        semel(&cluster, "topic alter --yes kept --set retention.ms=-1")?;
         append(&cluster, "kept", 0, "a")?;
         if restarts {
             cluster.stop_broker(0)?;
@@ -163,7 +163,7 @@ fn retention_waits_for_an_added_broker_through_several_recoveries() -> Result<()
         cluster.stop_broker(0)?;
     }
     cluster.start_broker(0)?;
-    semel(&cluster, "cluster unregister 2 --force")?;
+    semel(&cluster, "cluster unregister --yes 2 --force")?;
     await_expiry(&cluster, "t")
 }
 
@@ -225,10 +225,10 @@ fn a_default_is_remembered_by_a_broker_without_a_replica() -> Result<()> {
 #[test]
 fn a_topic_in_the_trash_gets_its_later_settings() -> Result<()> {
     let (mut cluster, _) = with_short_retention(1)?;
-    semel(&cluster, "topic delete t")?;
+    semel(&cluster, "topic delete --yes t")?;
     let backup = back_up(&cluster, "backup.log")?;
     semel(&cluster, "topic restore t")?;
-    semel(&cluster, "topic alter t --set retention.ms=-1")?;
+    semel(&cluster, "topic alter --yes t --set retention.ms=-1")?;
     append(&cluster, "t", 0, "a")?;
     cluster.stop_broker(0)?;
     recover_from(&mut cluster, &backup)?;

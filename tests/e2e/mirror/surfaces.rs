@@ -38,7 +38,7 @@ fn every_tool_shows_a_mirror_from_its_creation_to_an_alarm() -> Result<()> {
     says(target, "explain topic orders", "the topic was a read-only mirror")?;
     says(target, "topic describe orders", "is a read-only mirror (copying)")?;
     semel(target, &["cluster", "health", "--min-free-disk", "0"])?.ok()?;
-    ensure!(says(target, "mirror delete old", "--delete-topics")? == Some(1));
+    ensure!(says(target, "mirror delete --yes old", "--delete-topics")? == Some(1));
 
     json(target, &["mirror", "pause", "old"])?;
     says(target, "explain topic orders", "Mirror old is paused")?;

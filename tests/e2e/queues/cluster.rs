@@ -61,7 +61,9 @@ fn records_that_replace_those_of_an_unclean_election_become_jobs() -> Result<()>
     }
     let stubs = Stubs::new(cluster.grpc_of(2), None)?;
     let queue = Queue::create(&stubs, "q", reading("in"))?;
-    cluster.semel(60, &["topic", "reassign", "__queue.q", "--partition", "0", "--replicas", "3"])?.ok()?;
+    cluster
+        .semel(60, &["topic", "reassign", "--yes", "__queue.q", "--partition", "0", "--replicas", "3"])?
+        .ok()?;
     wait::until("the queue to move", LIMIT, || {
         Ok((cluster.partitions("__queue.q")?[0]["replicas"] == serde_json::json!([3])).then_some(()))
     })?;

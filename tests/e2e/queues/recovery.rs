@@ -21,7 +21,7 @@ fn a_queue_that_is_created_again_after_an_import_keeps_its_jobs() -> Result<()> 
     node.stop()?;
     fs::remove_dir_all(node.data().join("controller"))?;
     let mut import = Programs::default().command("semel")?;
-    import.arg("import").arg(node.data().join("log")).args(["--in-place", "--to"]).arg(node.data());
+    import.arg("import").arg(node.data().join("log")).args(["--in-place", "--yes", "--to"]).arg(node.data());
     tools::run(import, None, LIMIT)?.ok()?;
     node.launch()?;
     let stubs = Stubs::new(node.addresses().grpc, None)?;
@@ -42,7 +42,16 @@ fn a_deleted_queue_that_older_metadata_brings_back_does_not_repeat_its_successor
         cluster
             .semel(
                 60,
-                &["topic", "reassign", "__queue.q", "--partition", "0", "--replicas", &broker.to_string()],
+                &[
+                    "topic",
+                    "reassign",
+                    "--yes",
+                    "__queue.q",
+                    "--partition",
+                    "0",
+                    "--replicas",
+                    &broker.to_string(),
+                ],
             )?
             .ok()?;
         wait::until("the move", LIMIT, || {

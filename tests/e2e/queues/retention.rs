@@ -1,7 +1,5 @@
 //! What time does to a queue: retention, compaction, and topics that change.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Result, ensure};
 use semel_proto::jobs_v1::Policy;
 use semel_proto::v1::PublishRecord;
@@ -24,25 +22,32 @@ fn jobs_outlive_their_topics_retention_without_a_worker() -> Result<()> {
     queue.release(&jobs[5..10], 1000)?;
     queue.kill(&jobs[10..], "dead")?;
 
-    // The unread ones are now past half of the retention.
-    node.semel("topic alter in --set retention.ms=3h --yes")?.ok()?;
-    wait::until("a copy of each job", LIMIT, || {
-        // Each key has five bytes, and the length of its value four.
-        let state = node.semel("consume __queue.q --exit-at-end --format %k%R")?.ok()?;
-        let latest: BTreeMap<_, _> = state.as_bytes().chunks(9).map(|record| record.split_at(5)).collect();
-        Ok((latest.iter().filter(|(key, length)| key[0] == b'p' && **length != [0; 4]).count() == 25)
-            .then_some(()))
-    })?;
     node.semel("topic alter in --set retention.ms=1h --yes")?.ok()?;
-    wait::until("retention", LIMIT, || {
-        Ok(node.semel("consume in --exit-at-end")?.ok()?.is_empty().then_some(()))
-    })?;
+    wait::for_text("for queue q", LIMIT, || Ok(node.semel("cluster health")?.stdout))?;
     node.kill()?;
     node.launch()?;
     let queue = queue.at(node.addresses().grpc)?;
     ensure!(queue.status()?.lost == 0 && queue.redrive(&[])? == 5);
-    queue.finish(&queue.take(25)?)?;
+    queue.finish(&queue.take(24)?)?;
+    // A job that has a copy holds nothing.
+    queue.kill(&queue.take(1)?, "dead")?;
+    wait::until("retention", LIMIT, || {
+        Ok(node.semel("consume in --exit-at-end")?.ok().is_ok_and(|out| out.is_empty()).then_some(()))
+    })?;
+    ensure!(queue.redrive(&[])? == 1);
+    queue.finish(&queue.take(1)?)?;
     check_outputs(&queue.stubs, "out", 0..30)
+}
+
+#[test]
+fn a_job_keeps_its_idempotency_key_when_its_queue_is_made_again() -> Result<()> {
+    let (node, stubs) = start(&[])?;
+    publish(&stubs, "in", 0..1)?;
+    let key_in = |name| anyhow::Ok(Queue::create(&stubs, name, reading("in"))?.next()?.idempotency_key);
+    let first = key_in("q")?;
+    node.semel("queue delete q --yes")?.ok()?;
+    ensure!(key_in("q")? == first && key_in("other")? != first);
+    Ok(())
 }
 
 #[test]

@@ -113,7 +113,7 @@ fn semel_replays_each_letter_once_under_either_pair_of_names() -> Result<()> {
     assert_eq!(tenants.replay("a", "--letter 0/7")?, (0, 1));
     ensure!(!tenants.run(OPERATOR, "txn list")?.ok()?.contains(":semel-dlq"));
     wait::until("the marker", LIMIT, || {
-        Ok(tenants.run(OPERATOR, "group delete a-dead:semel-dlq")?.ok().ok())
+        Ok(tenants.run(OPERATOR, "group delete --yes a-dead:semel-dlq")?.ok().ok())
     })?;
     assert_eq!(tenants.replay("old", "--letter 0/7")?, (0, 0));
 
@@ -165,7 +165,7 @@ fn no_tenant_can_block_or_see_the_replays_of_another() -> Result<()> {
     ensure!(fence("a-in").is_err());
     tenants.run(OPERATOR, "acl add a all --group se --prefixed")?.ok()?;
     tenants.run(OPERATOR, "acl add a all --transactional-id se --prefixed")?.ok()?;
-    for words in ["group delete semel-dlq", "txn describe semel-messaging.1.1.0"] {
+    for words in ["group delete --yes semel-dlq", "txn describe semel-messaging.1.1.0"] {
         ensure!(tenants.run("a", words)?.stderr.contains("AUTHORIZATION_FAILED"), "{words}");
     }
 

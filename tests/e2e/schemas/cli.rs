@@ -118,10 +118,10 @@ fn a_subject_is_registered_compared_and_deleted() -> Result<()> {
     assert_eq!(cli.json("schema diff a/b -", &cli.ok("schema show --id 2", "")?)?["identical"], true);
 
     assert_eq!(cli.ok("schema delete a/b --dry-run", "")?, "would soft-delete versions 1,2 of subject a/b\n");
-    cli.ok("schema delete a/b --version latest", "")?;
+    cli.ok("schema delete --yes a/b --version latest", "")?;
     let versions = cli.json("schema versions a/b --deleted", "")?;
     assert_eq!(json!([versions[0]["deleted"], versions[1]["deleted"]]), json!([false, true]));
-    cli.ok("schema delete a/b --permanent", "")?;
+    cli.ok("schema delete --yes a/b --permanent", "")?;
     assert_eq!(cli.json("schema list --deleted", "")?, json!([]));
     Ok(())
 }

@@ -162,7 +162,7 @@ fn compaction_neither_frees_an_id_nor_hides_a_deletion_from_a_paused_instance() 
     assert_eq!([register(&registry, "kept")?, register(&registry, "gone")?], [1, 2]);
     semel(
         &node,
-        "topic alter _schemas --set delete.retention.ms=0 --set min.cleanable.dirty.ratio=0 --set segment.ms=1",
+        "topic alter --yes _schemas --set delete.retention.ms=0 --set min.cleanable.dirty.ratio=0 --set segment.ms=1",
     )?;
     let (process, paused) = instance(&node)?;
     process.pause()?;
@@ -203,7 +203,7 @@ fn an_unusable_topic_is_refused_and_lost_records_free_no_id() -> Result<()> {
     semel(&node, "topic delete _schemas --yes")?;
     semel(&node, "topic create _schemas -p 1")?;
     refuses("set cleanup.policy=compact");
-    semel(&node, "topic alter _schemas --set cleanup.policy=compact")?;
+    semel(&node, "topic alter --yes _schemas --set cleanup.policy=compact")?;
     assert_eq!(register(&registry, "first")?, 1);
 
     semel(&node, "topic delete _schemas --yes")?;
@@ -218,9 +218,9 @@ fn an_unusable_topic_is_refused_and_lost_records_free_no_id() -> Result<()> {
 
     node.kill()?;
     node.launch()?;
-    semel(&node, "topic alter _schemas --set cleanup.policy=delete")?;
+    semel(&node, "topic alter --yes _schemas --set cleanup.policy=delete")?;
     semel(&node, "topic delete-records _schemas -p 0 --before end --yes")?;
-    semel(&node, "topic alter _schemas --set cleanup.policy=compact")?;
+    semel(&node, "topic alter --yes _schemas --set cleanup.policy=compact")?;
     assert!(register(&registry, "third")? > 1001);
     Ok(())
 }
@@ -281,7 +281,7 @@ fn long_an_unclean_election_while_no_instance_runs_frees_no_id() -> Result<()> {
     std::fs::remove_dir_all(cluster.path("b1").join("_schemas-0"))?;
     cluster.start_broker(0)?;
     wait::until("the election", LIMIT, || {
-        cluster.semel(30, &["topic", "elect-leaders", "_schemas", "--unclean"])?;
+        cluster.semel(30, &["topic", "elect-leaders", "--yes", "_schemas", "--unclean"])?;
         Ok(cluster.leader_of("_schemas", 0).ok())
     })?;
     assert_eq!([register_once("a")?, register_once("b")?], [1001, 1002]);

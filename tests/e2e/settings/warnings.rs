@@ -1,7 +1,7 @@
 //! What a user is told about settings that are accepted, but do not protect records as it may seem.
 
 use anyhow::Result;
-use semel_tests::{batch::Batch, clock, cluster::Cluster, node::Dev, typed::Client, wait, wire::LIMIT};
+use semel_tests::{batch::Batch, clock, node::Dev, typed::Client};
 
 use crate::keys::writer::Writer;
 
@@ -22,7 +22,10 @@ fn semel_warns_of_topic_settings_without_effect() -> Result<()> {
         ("topic create d --set semel.durability=interval", Some(UNLIMITED)),
         ("topic create e --set semel.compressed.validation=false", Some("semel-expected-offset")),
         ("topic create f --set semel.idempotency.keys=true", None),
-        ("config set semel.idempotency.keys=false --topic f --validate-only", Some("its idempotency keys")),
+        (
+            "config set --yes semel.idempotency.keys=false --topic f --validate-only",
+            Some("its idempotency keys"),
+        ),
     ] {
         let output = node.semel(command)?;
         let stderr = output.stderr.clone();
@@ -75,25 +78,6 @@ fn semel_warns_of_idempotency_keys_whose_retry_may_go_to_another_partition() -> 
         "{lines:?}"
     );
     Ok(())
-}
-
-#[test]
-fn semel_warns_of_records_that_one_disk_would_take_with_it() -> Result<()> {
-    let cluster = Cluster::of(1, 3, &[])?;
-    let told = |command: &str| -> Result<String> {
-        let output = cluster.semel(30, &command.split(' ').collect::<Vec<_>>())?;
-        let stderr = output.stderr.clone();
-        output.ok().map(|_| stderr)
-    };
-    assert!(told("topic create a -r 3")?.contains("on one disk only"));
-    assert_eq!(told("topic create b -r 3 --set min.insync.replicas=1")?, "");
-    assert_eq!(told("topic create _schemas -r 1")?, "");
-    let health = || Ok(told("cluster health --min-free-disk 0").ok());
-    let warning = wait::until("a healthy cluster", LIMIT, health)?;
-    let (_, remedy) = warning.trim().split_once("run: semel ").unwrap_or_default();
-    assert!(warning.contains("_schemas has one replica"), "{warning}");
-    told(remedy)?;
-    wait::until("no warning", LIMIT, || Ok(health()?.filter(String::is_empty))).map(drop)
 }
 
 #[test]

@@ -8,11 +8,13 @@ from ..draw import TOPICS, Draw
 from ..steps import Ref, Step, values
 from . import offsets, records
 from .offsets import GROUP, group
+from .resources import GROUPS
 from .topics import create_both
 
 # Member ids of share sessions are UUIDs in base64.
 MEMBERS = {"s1": "AAAAAAAAAAAAAAAAAAAAEQ", "s2": "AAAAAAAAAAAAAAAAAAAAIg"}
 TOPIC = TOPICS[0]
+KAFKAS_DEFAULTS = {"share.auto.offset.reset": "latest", "share.isolation.level": "read_uncommitted"}
 ACCEPT, RELEASE, REJECT, RENEW = range(1, 5)
 
 
@@ -23,7 +25,9 @@ def sequence(draw: Draw) -> list[Step]:
     opening = [draw.exact("ShareFetch", fetch_body(draw, member, 0, []), member) for member in MEMBERS]
     # Kafka leaves a partition out of the response until it has loaded the partition's state.
     opening[0] = replace(opening[0], until=lambda response: bool(values(response, "Partitions")))
-    return [create_both(draw), join, *opening,
+    settings = [{"Name": name, "Value": value, "ConfigOperation": 0} for name, value in KAFKAS_DEFAULTS.items()]
+    configure = draw.exact("IncrementalAlterConfigs", {"Resources": [{"ResourceType": GROUPS, "ResourceName": GROUP, "Configs": settings}]})
+    return [configure, create_both(draw), join, *opening,
             *draw.mix(20, {produce: 5, fetch: 6, acknowledge: 4, heartbeat: 1, describe: 1, describe_offsets: 2, offsets.commit: 1}),
             heartbeat(draw, leaving=True),
             *draw.mix(5, {alter_offsets: 2, delete_offsets: 1, describe_offsets: 3, offsets.delete_groups: 1, offsets.list_groups: 1})]

@@ -16,6 +16,7 @@ pub mod causes;
 pub mod cluster;
 mod completeness;
 pub mod epoch;
+pub mod hold;
 pub mod input;
 pub mod invariant;
 pub mod offset;
@@ -32,6 +33,7 @@ pub use completeness::Completeness;
 pub use epoch::{
     BrokerEpoch, ControllerEpoch, CoordinatorEpoch, EpochEnd, LeaderEpoch, MetadataIndex, PartitionEpoch,
 };
+pub use hold::ReaderHold;
 pub use invariant::BrokenInvariant;
 pub use offset::{Offset, OffsetRange};
 pub use producer::{ProducerEpoch, ProducerId, Sequence};

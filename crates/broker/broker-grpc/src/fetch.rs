@@ -400,9 +400,8 @@ fn record(visible: Visible) -> v1::Record {
 
 pub(crate) fn isolation(asked: v1::Isolation) -> Isolation {
     match asked {
-        // As Kafka's consumers: uncommitted unless asked.
-        v1::Isolation::Unspecified | v1::Isolation::ReadUncommitted => Isolation::ReadUncommitted,
-        v1::Isolation::ReadCommitted => Isolation::ReadCommitted,
+        v1::Isolation::ReadUncommitted => Isolation::ReadUncommitted,
+        v1::Isolation::Unspecified | v1::Isolation::ReadCommitted => Isolation::ReadCommitted,
     }
 }
 

@@ -198,8 +198,8 @@ fn created(
     }
     let own = asked.get(&*result.name).into_iter().flat_map(|new| &new.configs);
     let configs = admin.entries_with(
-        &call.context,
         &own.map(|(key, value)| (Arc::from(key.as_str()), Arc::from(value.as_str()))).collect(),
+        result.replication_factor.try_into().unwrap_or(0),
     );
     CreatableTopicResult {
         name,

@@ -19,6 +19,7 @@ use semel_broker_grpc::{Gate, LocalLog, context_of_head};
 use semel_broker_ops::{Operations, RequestContext};
 use semel_node::transport::grpc::Server;
 use semel_proto::{
+    internal::v1::queue_position_service_server::QueuePositionServiceServer,
     jobs_v1::job_service_server,
     v1::{self, ErrorCode, messaging_service_server},
 };
@@ -76,10 +77,14 @@ impl MessagingApi {
         }
     }
 
-    /// Adds MessagingService and JobService to a server.
+    /// Adds MessagingService, JobService and QueuePositionService to a server.
     #[must_use]
     pub fn add_to(&self, server: Server) -> Server {
-        server.add_service(Routes::<0>(self.clone())).add_service(Routes::<1>(self.clone()))
+        let positions = QueuePositionServiceServer::new(crate::jobs::Positions(self.owners.clone()));
+        server
+            .add_service(Routes::<0>(self.clone()))
+            .add_service(Routes::<1>(self.clone()))
+            .add_service(positions)
     }
 
     /// Begins to serve. Must be called once, within a runtime.

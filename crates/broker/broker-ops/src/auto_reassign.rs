@@ -13,6 +13,7 @@ use semel_metadata::{
     acl::Operation,
     config::{FOLLOWER_RATE, LEADER_RATE, throttled_rate},
     planner::auto::{Plan, Policy, Usage, Watch},
+    version::SAFE_DEFAULTS,
 };
 use semel_model::{MetadataIndex, TopicPartition};
 use semel_node::{
@@ -92,7 +93,7 @@ impl AutoReassign {
         let mut moves: Vec<pb::AutoMove> = moves.collect();
         moves.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         let states = [
-            ("off", !policy.is_enabled),
+            ("off", !policy.is_enabled && moves.is_empty()),
             ("paused", image.are_auto_moves_paused()),
             ("moving", !moves.is_empty()),
             ("blocked", !obstacles.is_empty()),
@@ -123,12 +124,25 @@ impl AutoReassign {
             ));
         }
         let (paused, cancel_all) = (request.paused, request.cancel_moves);
-        let change = ChangeAutoMovesRequest { paused, cancel_all, drained, ..Default::default() };
+        let keep_factor = request.keep_replication_factor;
+        // An earlier controller would ignore the field.
+        if !keep_factor.is_empty() && self.membership.metadata.image().metadata_version() < SAFE_DEFAULTS {
+            return Err(Failure::new(
+                ErrorCode::UnsupportedVersion,
+                format!(
+                    "confirming a replication factor needs metadata.version {SAFE_DEFAULTS}: run semel cluster upgrade"
+                ),
+            ));
+        }
+        let change =
+            ChangeAutoMovesRequest { paused, cancel_all, drained, keep_factor, ..Default::default() };
         self.change(context, &change).await?;
-        let drained = &change.drained;
+        let ChangeAutoMovesRequest { drained, keep_factor, .. } = &change;
         context.audit(
             "alter_auto_reassign",
-            format_args!("paused {paused:?}, cancel {cancel_all}, drained {drained:?}"),
+            format_args!(
+                "paused {paused:?}, cancel {cancel_all}, drained {drained:?}, keep factor {keep_factor:?}"
+            ),
         );
         Ok(())
     }

@@ -170,6 +170,16 @@ impl Directory {
         self.is_stalled(stall_timeout) || self.is_full() || self.health.status().refused_a_write
     }
 
+    /// Its disk's space, as it was a moment ago.
+    pub fn known_space(&self) -> Option<semel_env::Space> {
+        *self.space.lock()
+    }
+
+    /// Has retention run before its time.
+    pub fn enforce_retention_soon(&self) {
+        self.upkeep.call(Call::Retention);
+    }
+
     /// Something that is only in the checkpoints changed.
     pub(crate) fn checkpoint_soon(&self) {
         self.upkeep.call(Call::Checkpoint);
@@ -184,6 +194,8 @@ pub(crate) enum Call {
     Checkpoint,
     /// A write found no space.
     CheckSpace,
+    /// A hold was given up.
+    Retention,
     /// For the cleaner: a replica is to move.
     Relocate,
     Stop,
@@ -195,6 +207,7 @@ pub(crate) struct Calls {
     pub(crate) heal: bool,
     pub(crate) checkpoint: bool,
     pub(crate) check_space: bool,
+    pub(crate) retention: bool,
     relocate: bool,
     pub(crate) stop: bool,
 }
@@ -213,6 +226,7 @@ impl Attention {
             Call::Heal => calls.heal = true,
             Call::Checkpoint => calls.checkpoint = true,
             Call::CheckSpace => calls.check_space = true,
+            Call::Retention => calls.retention = true,
             Call::Relocate => calls.relocate = true,
             Call::Stop => calls.stop = true,
         }

@@ -10,11 +10,12 @@ use std::{
 
 use semel_log::RetentionError;
 use semel_metadata::config::broker::*;
-use semel_model::{Millis, Timestamp, TopicPartition, causes::one_line};
+use semel_model::{Millis, ReaderHold, Timestamp, TopicPartition, causes::one_line};
 use semel_partition::RoleKind;
 use semel_runtime::critical;
 
 use crate::{
+    ReaderHolds, TierMode,
     directory::{Call, Directory},
     flusher::Flush as _,
     key_upkeep::KeyUpkeep,
@@ -196,7 +197,7 @@ fn run_directory(partitions: &Partitions, directory: &Arc<Directory>) {
         }
         let interval = settings.duration(LOG_RETENTION_CHECK_INTERVAL_MS);
         let interval = if directory.is_full() { interval.min(spaced(REMOVAL, partitions)) } else { interval };
-        let is_due = retention.due(interval, now);
+        let is_due = retention.due(interval, now) || calls.retention;
         if (is_due || for_followers.due(spaced(RETENTION_FOR_FOLLOWERS, partitions), now))
             && let Some(wall) = partitions.metadata.expiry_time(wall)
         {
@@ -278,7 +279,18 @@ fn enforce_retention(
     metrics: &PartitionMetrics,
 ) {
     let directory = partition.directory();
+    let holds = ReaderHolds(partition);
+    if directory.is_full() && holds.cost().bytes > 0 {
+        holds.give_up_groups();
+    }
+    // What leaves a tiered topic's disk is still in the object store.
+    let hold = if partition.settings().tier.mode == TierMode::default() {
+        holds.hold()
+    } else {
+        ReaderHold::default()
+    };
     let outcome = partition.tend(|replica, log| {
+        log.hold_for_readers(hold);
         let bound = match replica.role() {
             // What its leader has deleted, and no more: a consumer that the leader sends here must find its place.
             RoleKind::Follower => replica.log_start_offset(),

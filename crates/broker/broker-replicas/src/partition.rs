@@ -14,6 +14,7 @@ mod deleted;
 mod deleted_batches;
 mod durable;
 mod failures;
+mod holds;
 mod holes;
 mod key_snapshot;
 mod keys;
@@ -34,21 +35,51 @@ mod verified;
 use std::sync::{Arc, atomic::Ordering};
 
 use arc_swap::{ArcSwap, Guard};
+pub use holds::{HoldCost, ReaderHolds};
 use parking_lot::{Mutex, MutexGuard};
 use semel_env::{Clock, DiskFile as _, RealDisk};
 use semel_kafka_wire::ErrorCode;
+pub use semel_log::AbortedTransaction as Aborted;
 use semel_log::{PartitionLog, PartitionName, StorageError, TimestampOffset};
+use semel_metadata::min_isr::MinIsr;
 use semel_model::{
     BrokerId, EpochEnd, LeaderEpoch, Offset, OffsetRange, Timestamp, TopicName, TopicPartition,
     causes::one_line,
 };
+pub use semel_partition::{Acks, Isolation, ServedBy};
 use semel_partition::{Replica, Verifications, acks::WaitError, role::RoleChange};
 use semel_record::ProducerSnapshotEntry;
+pub use semel_store::read::ReadSpec;
 use semel_store::{Store, produced::Work, read::FetchError};
 
 use self::{
     append::Waiter,
     verified::{is_worth_loading, run_check},
+};
+pub use self::{
+    append::{
+        Append, AppendOptions, Appended, Appender, Asked, Claim, Demands, Duplicate, Protocol, Stored,
+        appended,
+    },
+    coordinated::{Coordinated, Ending, Markers, Written},
+    deleted::LogStart,
+    deleted_batches::ProducerTransfer,
+    failures::ReplicaFaults,
+    holes::{AtHoles, Holes, Splice},
+    key_snapshot::{KeyExport, KeyImport},
+    mirrored::MirroredLog,
+    moved_keys::KeyFence,
+    offsets::{Found, Position},
+    readable::{ReadableRecords, RecordCounter},
+    replicated::Resync,
+    tiered::{TierCatchUp, TierStatus, TieredLog, TieredPartition, TieredReads},
+    tiered_scans::TieredScanner,
+    verified::Integrity,
+};
+pub(crate) use self::{
+    keys::{KeyIndex, Keys},
+    relocated::switch_directory,
+    upkeep::Upkeep,
 };
 use crate::{
     directory::Directory,
@@ -58,33 +89,6 @@ use crate::{
     patience::lock_patiently,
     topic_settings::TopicSettings,
     waiters::Waiters,
-};
-
-pub use self::key_snapshot::{KeyExport, KeyImport};
-pub use semel_log::AbortedTransaction as Aborted;
-pub use semel_partition::{Acks, Isolation, ServedBy};
-pub use semel_store::read::ReadSpec;
-
-pub use self::append::{
-    Append, AppendOptions, Appended, Appender, Asked, Claim, Demands, Duplicate, Protocol, Stored, appended,
-};
-pub use self::coordinated::{Coordinated, Ending, Markers, Written};
-pub use self::deleted::LogStart;
-pub use self::deleted_batches::ProducerTransfer;
-pub use self::failures::ReplicaFaults;
-pub use self::holes::{AtHoles, Holes, Splice};
-pub use self::mirrored::MirroredLog;
-pub use self::moved_keys::KeyFence;
-pub use self::offsets::{Found, Position};
-pub use self::readable::{ReadableRecords, RecordCounter};
-pub use self::replicated::Resync;
-pub use self::tiered::{TierCatchUp, TierStatus, TieredLog, TieredPartition, TieredReads};
-pub use self::tiered_scans::TieredScanner;
-pub use self::verified::Integrity;
-pub(crate) use self::{
-    keys::{KeyIndex, Keys},
-    relocated::switch_directory,
-    upkeep::Upkeep,
 };
 
 /// Whole batches in a file, for `sendfile`.
@@ -116,6 +120,7 @@ pub struct Partition {
     flushing: Mutex<()>,
     pub(crate) feed_cache: replicated::FeedCache,
     faults: failures::FaultState,
+    holds: holds::HoldState,
     unchecked_keys: unchecked_keys::UncheckedKeys,
     /// Where its refusals to truncate go.
     pub(crate) reports: Arc<crate::LogReports>,
@@ -183,6 +188,7 @@ impl Partition {
             flushing: Mutex::new(()),
             feed_cache: replicated::FeedCache::default(),
             faults: failures::FaultState::default(),
+            holds: holds::HoldState::default(),
             unchecked_keys: unchecked_keys::UncheckedKeys::default(),
             reports: Arc::default(),
             metrics,
@@ -477,7 +483,7 @@ impl Partition {
     }
 
     /// `min.insync.replicas` of its topic.
-    pub fn min_insync_replicas(&self) -> usize {
+    pub fn min_insync_replicas(&self) -> MinIsr {
         self.settings.load().min_insync_replicas
     }
 

@@ -70,6 +70,8 @@ pub struct Partitions {
     fetchers: Arc<dyn ReplicaFetchers>,
     /// Log directories that this start could not open.
     unusable: Vec<UnusableDir>,
+    /// The queues that hold their topics' unread records.
+    queued: Mutex<semel_metadata::queue::QueuesByTopic>,
     /// The logs that have failed.
     pub given_up: GivenUp,
     hosted: ArcSwap<Hosted>,
@@ -195,6 +197,7 @@ impl Partitions {
             registration: membership.registration.clone(),
             fetchers: parts.fetchers,
             given_up: GivenUp::default(),
+            queued: Mutex::default(),
             hosted: ArcSwap::default(),
             obeyed: Mutex::new(ClusterImage::new()),
             listed: found.values().filter_map(|found| found.log.topic_id).collect(),
@@ -282,7 +285,8 @@ impl Partitions {
         };
         let is_held_up = || {
             let marks = partition.watermarks();
-            state.isr.len() < partition.min_insync_replicas() && marks.high_watermark < marks.log_end_offset
+            state.isr.len() < partition.min_insync_replicas().at(state.replication_factor())
+                && marks.high_watermark < marks.log_end_offset
         };
         let mut running = state.replicas.iter().copied().filter(|broker| image.is_alive(*broker));
         running.any(|broker| image.is_offline(id, broker) || !state.isr.contains(&broker) && is_held_up())

@@ -1,9 +1,14 @@
 //! A topic's configuration as the data path uses it: resolved once, when the metadata changes, and shared by the
 //! topic's partitions.
 
-use semel_metadata::config::{Effective, Key, ThrottledReplicas, topic::*};
+use semel_metadata::{
+    ClusterImage,
+    config::{Effective, Key, ThrottledReplicas, topic::*},
+    min_isr::MinIsr,
+};
 use semel_model::{Millis, Timestamp, TopicPartition};
 pub(crate) use semel_partition::Durability;
+use semel_partition::holds::Readers;
 use semel_record::{Codec, Compressed, Compression, DecodeLimits, Limits};
 
 use crate::{TierSettings, schemas::SchemaRules};
@@ -20,7 +25,7 @@ pub struct TopicSettings {
     /// `segment.jitter.ms`, of which each log takes its own part.
     jitter_max: Millis,
     pub(crate) durability: Durability,
-    pub(crate) min_insync_replicas: usize,
+    pub(crate) min_insync_replicas: MinIsr,
     /// The codec stored, where it is not the producer's choice (`compression.type`).
     pub compression: Option<Compression>,
     /// `semel.compressed.validation` and `max.decompressed.message.bytes`.
@@ -40,12 +45,14 @@ pub struct TopicSettings {
     pub throttled_as_leader: ThrottledReplicas,
     /// `follower.replication.throttled.replicas`.
     pub throttled_as_follower: ThrottledReplicas,
+    /// Whom retention by age waits for.
+    pub readers: Readers,
     /// Tiered storage.
     pub tier: TierSettings,
 }
 
 impl TopicSettings {
-    pub(crate) fn new(effective: &Effective) -> Self {
+    pub(crate) fn new(image: &ClusterImage, effective: &Effective) -> Self {
         let limit = |key| Some(effective.value::<i64>(key)).filter(|value| *value >= 0);
         let size = |key: Key<i32>| effective.value(key).max(0).unsigned_abs();
         let policy = effective.value(CLEANUP_POLICY);
@@ -58,6 +65,7 @@ impl TopicSettings {
         let mut settings = Self {
             tier: TierSettings::default(),
             partitions: 1,
+            readers: Readers::default(),
             log: semel_log::Config {
                 segment_bytes: size(SEGMENT_BYTES)
                     .clamp(semel_log::Config::SEGMENT_BYTES_MIN, i32::MAX as u32),
@@ -86,7 +94,7 @@ impl TopicSettings {
                 // Also for a value of a later version: the safe one.
                 _ => Durability::Fsync,
             },
-            min_insync_replicas: effective.size(MIN_INSYNC_REPLICAS).max(1),
+            min_insync_replicas: MinIsr::of(image, effective),
             compression: match &*effective.value(COMPRESSION_TYPE) {
                 "uncompressed" => Some(Compression::of(Codec::None)),
                 "gzip" => Some(Compression {
@@ -118,7 +126,18 @@ impl TopicSettings {
             throttled_as_follower: throttled(FOLLOWER_REPLICATION_THROTTLED_REPLICAS),
         };
         settings.tier = TierSettings::split_off(&mut settings.log, effective);
+        let is_default = !effective.is_given(RETENTION_MS);
+        settings.readers.has_groups = is_default && settings.expires_by_age();
+        settings.log.ages_from_append = is_default && settings.tier == TierSettings::default();
         settings
+    }
+
+    /// Whether records leave the topic, and not only the disk, for their age.
+    pub(crate) fn expires_by_age(&self) -> bool {
+        match self.tier == TierSettings::default() {
+            true => self.log.cleanup_policy.delete && self.log.retention_ms.is_some(),
+            false => self.tier.retention_ms.is_some(),
+        }
     }
 
     /// The settings of one partition's log.

@@ -195,6 +195,19 @@ impl Broker {
             &layers.stop,
             layers.stop.clone().run_until_cancelled_owned(reassigning),
         );
+        let holds = semel_broker_ops::Holds::new(
+            membership.clone(),
+            partitions.clone(),
+            operations.admin.auto_reassign.clone(),
+            clock.clone(),
+        );
+        tasks.spawn_critical(
+            "retention holds",
+            &layers.stop,
+            layers.stop.clone().run_until_cancelled_owned(holds.run()),
+        );
+        let purging = operations.admin.clone().purge_trash_for_space(partitions.clone());
+        tasks.spawn_critical("trash", &layers.stop, layers.stop.clone().run_until_cancelled_owned(purging));
         let mirrors = Mirrors::new(
             membership.clone(),
             partitions.clone(),

@@ -84,7 +84,13 @@ pub(crate) async fn until_spared(membership: &Membership, replicas: &Partitions,
             let needed = hosted.iter().filter(|one| {
                 let state = image.partition(one.id);
                 state.is_some_and(|state| {
-                    needs(&image, membership.id, one.id, state, one.min_insync_replicas())
+                    needs(
+                        &image,
+                        membership.id,
+                        one.id,
+                        state,
+                        one.min_insync_replicas().at(state.replication_factor()),
+                    )
                 })
             });
             let partitions = needed.count();

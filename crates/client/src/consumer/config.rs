@@ -10,11 +10,10 @@ use crate::{Config, Isolation};
 /// How a consumer reads, commits, and is a member of its group. The names in brackets are Kafka's.
 ///
 /// ```
-/// use semel_client::{ConsumerConfig, Isolation};
+/// use semel_client::ConsumerConfig;
 /// use std::time::Duration;
 ///
 /// let config = ConsumerConfig {
-///     isolation: Isolation::ReadCommitted,
 ///     max_poll_interval: Duration::from_secs(30),
 ///     ..ConsumerConfig::group("billing")
 /// };
@@ -33,12 +32,12 @@ pub struct ConsumerConfig {
     /// Who assigns partitions, and how. The coordinator, unless told otherwise.
     pub protocol: GroupProtocol,
     /// Where to begin in a partition without a committed position, or whose records at the position are gone
-    /// (`auto.offset.reset`). The beginning, unlike Kafka: nothing is skipped unasked.
+    /// (`auto.offset.reset`). Unlike Kafka, the former is the beginning and the latter an error: nothing is skipped unasked.
     pub reset: Reset,
     /// How often the positions of handled records are committed (`auto.commit.interval.ms`); they also are before partitions
     /// are given up. `None`: only by hand (`enable.auto.commit=false`). 5 s.
     pub auto_commit: Option<Duration>,
-    /// Which records are seen (`isolation.level`).
+    /// Which records are seen (`isolation.level`). Committed ones, unlike Kafka.
     pub isolation: Isolation,
     /// The most records of one poll (`max.poll.records`). At least 1; 500.
     pub max_poll_records: usize,

@@ -224,17 +224,23 @@ async fn a_seek_goes_wherever_it_is_told_and_a_rewind_to_the_last_poll() {
 }
 
 #[tokio::test]
-async fn records_that_were_deleted_are_no_reason_to_stop() {
+async fn records_that_were_deleted_are_skipped_only_on_request() {
     let fake = FakeCluster::start(1).await;
     fake.create_topic("t", 1);
     put(&fake, "t", 0, 0..9);
     let cluster = connect(&fake).await;
     let partition = TopicPartition::new("t", 0);
     cluster.delete_records("t", partition.partition, Some(Offset(4))).await.unwrap();
-    let mut consumer = cluster.consumer(ConsumerConfig::default()).unwrap();
+    let mut consumer =
+        cluster.consumer(ConsumerConfig { reset: Reset::Earliest, ..ConsumerConfig::default() }).unwrap();
     consumer.assign([partition.clone()]).unwrap();
     consumer.seek(&partition, Seek::Offset(Offset(1))).unwrap();
     assert_eq!(value(&consumer.next().await.unwrap().unwrap()), 4);
+
+    let mut unaware = cluster.consumer(ConsumerConfig::default()).unwrap();
+    unaware.assign([partition.clone()]).unwrap();
+    unaware.seek(&partition, Seek::Offset(Offset(1))).unwrap();
+    assert!(matches!(unaware.next().await, Err(ConsumerError::Gone { .. })));
 
     let config = ConsumerConfig { reset: Reset::Fail, ..ConsumerConfig::default() };
     let mut strict = cluster.consumer(config).unwrap();

@@ -7,8 +7,8 @@ use std::time::Duration;
 pub struct Config {
     /// `num.partitions`: of a topic that does not say. 1 or more; 1.
     pub num_partitions: i32,
-    /// `default.replication.factor`: of a topic that does not say. 1 to 32,767; 1.
-    pub default_replication_factor: i32,
+    /// `default.replication.factor`: of a topic that does not say. 1 to 32,767. `None`: three, as far as there are brokers.
+    pub default_replication_factor: Option<i32>,
     /// `broker.session.timeout.ms`: after this long without a heartbeat a broker is fenced. 9 s.
     pub session_timeout: Duration,
     /// After this long without a heartbeat stream a broker is fenced: the time it has to reconnect. 500 ms.
@@ -58,7 +58,7 @@ impl Default for Config {
     fn default() -> Self {
         Self {
             num_partitions: 1,
-            default_replication_factor: 1,
+            default_replication_factor: None,
             session_timeout: Duration::from_secs(9),
             disconnect_grace: Duration::from_millis(500),
             reconnect_grace: Duration::from_secs(2),
@@ -84,7 +84,7 @@ impl Config {
         range(
             "default.replication.factor",
             "from 1 to 32767",
-            factors.contains(&self.default_replication_factor),
+            self.default_replication_factor.is_none_or(|factor| factors.contains(&factor)),
         )?;
         range("broker.session.timeout.ms", "at least 1", !self.session_timeout.is_zero())?;
         let interval = self.leader_imbalance_check_interval;
@@ -110,7 +110,7 @@ mod tests {
         assert_eq!(Config::default().validate(), Ok(()));
         let say = |config: Config| config.validate().unwrap_err().to_string();
         assert_eq!(
-            say(Config { default_replication_factor: 0, ..Config::default() }),
+            say(Config { default_replication_factor: Some(0), ..Config::default() }),
             "default.replication.factor must be from 1 to 32767"
         );
         assert_eq!(

@@ -5,11 +5,11 @@ use std::time::Duration;
 use crate::{
     config::Config,
     machine::Request,
-    ops::{elect_leaders::BalanceLeaders, grow_internal_topics::GrowInternalTopics, trash::EmptyTrash},
+    ops::{elect_leaders::BalanceLeaders, trash::EmptyTrash},
 };
 
-/// How often it is looked at whether the coordinators' topics may grow, and whether deleted topics have had their time.
-const GROWTH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often it is looked at whether deleted topics have had their time.
+const TRASH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The duties of one leadership. Times are of the leader's monotonic clock.
 #[derive(Clone, Debug)]
@@ -17,13 +17,13 @@ pub(crate) struct Duties {
     /// `None`: leaderships stay where they are.
     balance_interval: Option<Duration>,
     balance_at: Duration,
-    grow_at: Duration,
+    trash_at: Duration,
 }
 
 impl Duties {
     pub(crate) fn new(config: &Config) -> Self {
         let balance_interval = config.auto_leader_rebalance.then_some(config.leader_imbalance_check_interval);
-        let mut duties = Self { balance_interval, balance_at: Duration::ZERO, grow_at: Duration::ZERO };
+        let mut duties = Self { balance_interval, balance_at: Duration::ZERO, trash_at: Duration::ZERO };
         duties.restart(Duration::ZERO);
         duties
     }
@@ -31,7 +31,7 @@ impl Duties {
     /// A leadership begins at `now`: brokers that come back with it have time to catch up.
     pub(crate) fn restart(&mut self, now: Duration) {
         self.balance_at = now.saturating_add(self.balance_interval.unwrap_or(Duration::MAX));
-        self.grow_at = now.saturating_add(GROWTH_CHECK_INTERVAL);
+        self.trash_at = now.saturating_add(TRASH_CHECK_INTERVAL);
     }
 
     /// `None`: leaderships stay where they are. Another interval than before begins at `now`.
@@ -49,9 +49,9 @@ impl Duties {
             self.balance_at = now.saturating_add(interval);
             due.push(Request::BalanceLeaders(BalanceLeaders));
         }
-        if now >= self.grow_at {
-            self.grow_at = now.saturating_add(GROWTH_CHECK_INTERVAL);
-            due.extend([Request::GrowInternalTopics(GrowInternalTopics), Request::EmptyTrash(EmptyTrash)]);
+        if now >= self.trash_at {
+            self.trash_at = now.saturating_add(TRASH_CHECK_INTERVAL);
+            due.push(Request::EmptyTrash(EmptyTrash));
         }
         due
     }
@@ -66,7 +66,7 @@ mod tests {
         let count = |duties: &mut Duties, now| {
             let due = duties.due(Duration::from_secs(now));
             let balances = due.iter().filter(|request| matches!(request, Request::BalanceLeaders(_))).count();
-            (balances, due.iter().filter(|request| matches!(request, Request::GrowInternalTopics(_))).count())
+            (balances, due.iter().filter(|request| matches!(request, Request::EmptyTrash(_))).count())
         };
         let mut duties = Duties::new(&Config::default());
         duties.restart(Duration::from_secs(1000));

@@ -113,7 +113,7 @@ impl Rules {
         counted: usize,
     ) -> bool {
         in_sync < counted
-            && in_sync < self.min_insync_replicas.unwrap_or_else(|| min_isr::lowest(image, replicas))
+            && in_sync < self.min_insync_replicas.unwrap_or_else(|| min_isr::lowest(image, replicas, counted))
     }
 }
 
@@ -121,7 +121,9 @@ impl Rules {
 pub(crate) fn can_spare(image: &ClusterImage, id: TopicPartition, broker: BrokerId) -> bool {
     image.topic(id.topic).zip(image.partition(id)).is_some_and(|(topic, state)| {
         let others = state.isr.iter().filter(|other| **other != broker && image.is_alive(**other)).count();
-        others >= min_isr::of_topic(topic).unwrap_or_else(|| min_isr::lowest(image, &state.replicas))
+        others
+            >= min_isr::of_topic(topic)
+                .unwrap_or_else(|| min_isr::lowest(image, &state.replicas, state.replication_factor()))
     })
 }
 

@@ -23,7 +23,6 @@ use crate::{
         elect_leaders::{BalanceLeaders, ElectLeaders},
         file_settings::RecordFile,
         give_up_replicas::{GiveUpReplicas, GivenUpReplicas},
-        grow_internal_topics::GrowInternalTopics,
         heartbeat::{Fence, Heartbeat, HeartbeatAnswer},
         history::BeginLeadership,
         inventory::ReportInventory,
@@ -87,8 +86,6 @@ pub enum Request {
     ElectLeaders(ElectLeaders),
     /// Leaderships go back where they belong.
     BalanceLeaders(BalanceLeaders),
-    /// The coordinators' topics get the replicas they should have.
-    GrowInternalTopics(GrowInternalTopics),
     /// Replicas that their broker can't serve.
     GiveUpReplicas(GiveUpReplicas),
     /// A broker that does not come back.
@@ -205,7 +202,6 @@ impl StateMachine for Control {
             Request::AlterPartitionReassignments(request) => Ok(self.alter_reassignments(ctx, &request)),
             Request::ElectLeaders(request) => Ok(self.elect_leaders(ctx, &request)),
             Request::BalanceLeaders(BalanceLeaders) => Ok(self.balance_leaders(ctx)),
-            Request::GrowInternalTopics(GrowInternalTopics) => Ok(self.grow_internal_topics(ctx)),
             Request::GiveUpReplicas(request) => self.give_up_replicas(ctx, &request),
             Request::BeginLeadership(request) => Ok(self.begin_leadership(ctx, request)),
             Request::NoteSeen(seen) => Ok(self.note_seen(ctx, &seen)),

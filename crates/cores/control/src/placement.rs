@@ -74,22 +74,6 @@ impl Tier {
     }
 }
 
-/// One more broker for a partition that `replicas` hold, if there is any that may lead: among the most suitable ones in a rack that
-/// none of them is in, if possible, and then the one with the smallest `load`.
-pub(crate) fn another(
-    image: &ClusterImage,
-    replicas: &[BrokerId],
-    load: &BTreeMap<BrokerId, usize>,
-) -> Option<BrokerId> {
-    let rack = |id: &BrokerId| image.broker(*id).and_then(|broker| broker.rack.as_deref());
-    let free = image.brokers().map(|broker| broker.id);
-    let free = free.filter(|id| !replicas.contains(id) && is_eligible(image, *id));
-    free.min_by_key(|id| {
-        let shares_rack = rack(id).is_some() && replicas.iter().any(|other| rack(other) == rack(id));
-        (Tier::of(image, *id), shares_rack, load.get(id).copied().unwrap_or(0), *id)
-    })
-}
-
 /// Brokers in an order in which neighbours stand in different racks as far as possible.
 struct Ring {
     brokers: Vec<(BrokerId, usize)>,

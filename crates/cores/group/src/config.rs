@@ -32,6 +32,9 @@ pub struct Config {
     /// `offsets.retention.minutes`: how long offsets outlive the group's last member, or the last commit of a group that
     /// has none. At least a minute; 7 days.
     pub offsets_retention: Millis,
+    /// How many offsets a shard keeps beyond that time, for the groups that were active last. `None`: somebody has set the time,
+    /// and it holds. 10,000.
+    pub idle_offsets_max: Option<usize>,
     /// `offsets.retention.check.interval.ms`: how often that is looked at. 1 ms or more; 10 min.
     pub offsets_retention_check_interval: Millis,
     /// `group.consumer.*`: the protocol of KIP-848.
@@ -110,6 +113,7 @@ impl Default for Config {
             unclean_election: None,
             offset_metadata_max: 4096,
             offsets_retention: Millis::from_secs(7 * 24 * 60 * 60),
+            idle_offsets_max: Some(10_000),
             offsets_retention_check_interval: Millis::from_secs(10 * 60),
             consumer: consumer::Config::default(),
             streams: StreamsConfig {

@@ -384,7 +384,9 @@ impl StateMachine for Group {
             Record::Image(image) => self.image = image.clone(),
             Record::Configured(config) => {
                 // Each group's next look was set by the longer retention.
-                if config.offsets_retention < self.config.offsets_retention {
+                if config.offsets_retention < self.config.offsets_retention
+                    || config.idle_offsets_max != self.config.idle_offsets_max
+                {
                     self.offsets.look_at_all_again();
                 }
                 self.config = config.clone();

@@ -25,21 +25,26 @@ pub struct StartPolicy {
     first_partitions: BTreeMap<TopicId, i32>,
 }
 
-/// Why a stream cannot continue after OFFSET_OUT_OF_RANGE.
+/// Why a stream has got OFFSET_OUT_OF_RANGE. It ends, as any guess would repeat outputs or skip records.
 #[derive(Debug, PartialEq, Eq)]
-pub enum ResetError {
-    /// Going back would deliver offsets twice. The next stream begins at the group's offset.
+pub enum OutOfRange {
+    /// Records were deleted before the group read them.
+    Deleted,
+    /// The log has gone back under the stream. The next stream begins at the group's offset.
     Truncated,
-    /// The group's offset is wrong, and any guess would repeat outputs or skip records.
+    /// The group's offset is wrong.
     BeyondEnd,
 }
 
-/// Where to continue from an offset that the partition does not have.
-pub fn reset(offset: Offset, earliest: Offset, has_fetched: bool) -> Result<Offset, ResetError> {
-    match (offset < earliest, has_fetched) {
-        (true, _) => Ok(earliest),
-        (false, true) => Err(ResetError::Truncated),
-        (false, false) => Err(ResetError::BeyondEnd),
+impl OutOfRange {
+    /// For an offset that a partition which begins at `earliest` does not have.
+    #[must_use]
+    pub fn of(offset: Offset, earliest: Offset, has_fetched: bool) -> Self {
+        match (offset < earliest, has_fetched) {
+            (true, _) => Self::Deleted,
+            (false, true) => Self::Truncated,
+            (false, false) => Self::BeyondEnd,
+        }
     }
 }
 
@@ -95,9 +100,9 @@ mod tests {
     }
 
     #[test]
-    fn a_reset_never_goes_back() {
-        assert_eq!(reset(Offset(4), Offset(5), true), Ok(Offset(5)));
-        assert_eq!(reset(Offset(9), Offset(5), true), Err(ResetError::Truncated));
-        assert_eq!(reset(Offset(9), Offset(5), false), Err(ResetError::BeyondEnd));
+    fn an_offset_outside_the_log_has_a_cause() {
+        assert_eq!(OutOfRange::of(Offset(4), Offset(5), true), OutOfRange::Deleted);
+        assert_eq!(OutOfRange::of(Offset(9), Offset(5), true), OutOfRange::Truncated);
+        assert_eq!(OutOfRange::of(Offset(9), Offset(5), false), OutOfRange::BeyondEnd);
     }
 }

@@ -537,6 +537,7 @@ impl ClusterImage {
                 self.trash.remove(*id);
                 self.end_recoveries_of(*id);
                 self.mirrors.topics.remove(id);
+                self.marks.factors.remove(id);
             }
             Record::TopicTrashed { id, deleted_at, until } => {
                 let topic = self.take_topic(*id).map(Arc::unwrap_or_clone);

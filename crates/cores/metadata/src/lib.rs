@@ -39,6 +39,7 @@ pub mod read_index;
 pub mod record;
 pub mod recovery;
 pub mod registration;
+pub mod replication;
 pub mod retention;
 pub mod session;
 mod tally;

@@ -3,9 +3,9 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use imbl::{OrdMap, OrdSet};
-use semel_model::{BrokerId, LeaderEpoch, TopicPartition};
+use semel_model::{BrokerId, LeaderEpoch, TopicId, TopicPartition};
 
-use crate::{Broker, ClusterImage, Partition, min_isr, probes::Peer};
+use crate::{Broker, ClusterImage, Partition, min_isr, probes::Peer, replication::FactorOrigin};
 
 /// One mark, set or cleared.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +22,8 @@ pub enum Mark {
     GivenUp(TopicPartition, Option<LeaderEpoch>),
     /// No automatic reassignment begins.
     Paused(bool),
+    /// Why a topic has few replicas. It goes with the topic.
+    Factor(TopicId, FactorOrigin),
 }
 
 /// A node's broken links.
@@ -33,12 +35,12 @@ pub struct LinkFault {
     pub reason: Arc<str>,
 }
 
-/// The replacement of one replica.
+/// The replacement or addition of one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AutoMove {
     /// Why it moves.
     pub goal: Goal,
-    /// The broker that loses the replica.
+    /// The broker that loses the replica; [`BrokerId::NONE`] for [`Goal::Grow`].
     pub from: BrokerId,
     /// The broker that gets it.
     pub to: BrokerId,
@@ -49,6 +51,8 @@ pub struct AutoMove {
 pub enum Goal {
     /// The replica has been unavailable for too long.
     Repair,
+    /// The partition has fewer replicas than it is to have.
+    Grow,
     /// Its broker is drained.
     Drain,
     /// It shares a rack with another replica, while a rack has none.
@@ -60,13 +64,14 @@ pub enum Goal {
 }
 
 impl Goal {
-    const ALL: [Self; 5] = [Self::Repair, Self::Drain, Self::Rack, Self::Disk, Self::Balance];
+    const ALL: [Self; 6] = [Self::Repair, Self::Grow, Self::Drain, Self::Rack, Self::Disk, Self::Balance];
 
     /// As it is shown.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Repair => "repair",
+            Self::Grow => "grow",
             Self::Drain => "drain",
             Self::Rack => "rack",
             Self::Disk => "disk",
@@ -90,6 +95,7 @@ pub(crate) struct Marks {
     moves: OrdMap<TopicPartition, AutoMove>,
     given_up: OrdMap<TopicPartition, LeaderEpoch>,
     is_paused: bool,
+    pub(crate) factors: OrdMap<TopicId, FactorOrigin>,
 }
 
 impl Marks {
@@ -106,6 +112,7 @@ impl Marks {
             Mark::GivenUp(id, Some(epoch)) => _ = self.given_up.insert(id, epoch),
             Mark::GivenUp(id, None) => _ = self.given_up.remove(&id),
             Mark::Paused(is_set) => self.is_paused = is_set,
+            Mark::Factor(id, origin) => _ = self.factors.insert(id, origin),
         }
     }
 
@@ -117,6 +124,7 @@ impl Marks {
             .chain(self.moves.iter().map(|(id, moved)| Mark::Move(*id, Some(*moved))))
             .chain(self.given_up.iter().map(|(id, epoch)| Mark::GivenUp(*id, Some(*epoch))))
             .chain(self.is_paused.then_some(Mark::Paused(true)))
+            .chain(self.factors.iter().map(|(id, origin)| Mark::Factor(*id, *origin)))
     }
 }
 
@@ -208,8 +216,15 @@ impl ClusterImage {
     #[must_use]
     pub fn auto_move(&self, id: TopicPartition) -> Option<AutoMove> {
         let (moved, state) = (*self.marks.moves.get(&id)?, self.partition(id)?);
-        (state.adding_replicas[..] == [moved.to] && state.removing_replicas[..] == [moved.from])
+        let leaving = (moved.goal != Goal::Grow).then_some(moved.from);
+        (state.adding_replicas[..] == [moved.to] && state.removing_replicas[..] == *leaving.as_slice())
             .then_some(moved)
+    }
+
+    /// Why a topic has few replicas, if that is known.
+    #[must_use]
+    pub fn factor_origin(&self, topic: TopicId) -> Option<FactorOrigin> {
+        self.marks.factors.get(&topic).copied()
     }
 
     /// Whether an automatic move may replace a partition's replica on `broker`. In an operator's reassignment it may only choose

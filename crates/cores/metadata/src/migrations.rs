@@ -11,6 +11,7 @@ use crate::{
     group_notes::GroupNote,
     marks::{AutoMove, Goal, LinkFault, Mark},
     probes::Peer,
+    replication::FactorOrigin,
     version::TYPED_RECORDS,
 };
 
@@ -76,6 +77,10 @@ fn mark_as_text(mark: &Mark) -> Record {
             epoch.map(|epoch| epoch.0.to_string()),
         ),
         Mark::Paused(is_set) => ("paused".to_owned(), is_set.then(|| "true".to_owned())),
+        Mark::Factor(id, origin) => {
+            let origin = if *origin == FactorOrigin::Chosen { "chosen" } else { "default" };
+            (format!("factor.{:x}", hex(id.to_bytes())), Some(origin.to_owned()))
+        }
     };
     let resource = ConfigResource::Broker(MARKS);
     Record::ConfigChange { resource, key: key.into(), value: value.map(Arc::from) }
@@ -115,6 +120,10 @@ fn mark_from_text(key: &str, value: Option<&str>) -> Option<Mark> {
             value.and_then(|epoch| epoch.parse().ok()).map(LeaderEpoch),
         ),
         ["paused"] => Mark::Paused(value.is_some()),
+        ["factor", topic] => Mark::Factor(
+            TopicId::from_bytes(bytes(topic)?),
+            if value? == "chosen" { FactorOrigin::Chosen } else { FactorOrigin::Default },
+        ),
         _ => return None,
     })
 }

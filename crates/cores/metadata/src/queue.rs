@@ -1,11 +1,11 @@
 //! Work queues in the metadata. A queue is its state topic, `__queue.NAME`, and its policy is one setting of that topic.
 
-use std::{fmt, ops::RangeInclusive};
+use std::{collections::BTreeMap, fmt, ops::RangeInclusive, sync::Arc};
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
-use semel_model::{PartitionIndex, Timestamp, TopicName, TopicPartition};
+use semel_model::{PartitionIndex, Timestamp, TopicId, TopicName, TopicPartition};
 
-use crate::{ClusterImage, Topic, config::topic::SEMEL_QUEUE_POLICY};
+use crate::{ClusterImage, Topic, config::topic::SEMEL_QUEUE_POLICY, version::SAFE_DEFAULTS};
 
 /// Begins the name of a state topic.
 pub const PREFIX: &str = "__queue.";
@@ -56,6 +56,9 @@ pub struct QueuePolicy {
     pub max_running: i64,
     pub max_unfinished: i64,
     pub max_unfinished_bytes: i64,
+    /// Whether a job's idempotency key comes from the queue's name, so that it outlives the queue. Otherwise it comes from the
+    /// state topic's id, as in the queues of earlier releases.
+    pub keys_by_name: bool,
     /// The user whose share of a broker's memory the queue takes.
     pub creator: String,
 }
@@ -106,6 +109,21 @@ pub fn all(image: &ClusterImage) -> impl Iterator<Item = (&str, &Topic)> {
     prefixed.filter_map(|topic| Some((name_of(topic)?, topic)))
 }
 
+/// The state topics and names of queues, by the name of a topic that they read.
+pub type QueuesByTopic = BTreeMap<String, Vec<(TopicId, Arc<str>)>>;
+
+/// The queues that retention waits for. At an earlier `metadata.version`, queues copy their unread records instead.
+#[must_use]
+pub fn holding(image: &ClusterImage) -> QueuesByTopic {
+    let mut queued = QueuesByTopic::new();
+    for (name, state) in all(image).filter(|_| image.metadata_version() >= SAFE_DEFAULTS) {
+        for topic in QueuePolicy::of(state).into_iter().flat_map(|policy| policy.topics) {
+            queued.entry(topic).or_default().push((state.id, name.into()));
+        }
+    }
+    queued
+}
+
 impl Default for QueuePolicy {
     fn default() -> Self {
         Self {
@@ -121,6 +139,7 @@ impl Default for QueuePolicy {
             max_running: 0,
             max_unfinished: 2_000_000,
             max_unfinished_bytes: 4 << 30,
+            keys_by_name: false,
             creator: String::new(),
         }
     }
@@ -155,6 +174,7 @@ impl QueuePolicy {
                 ("max_running", value) => policy.max_running = value.parse().ok()?,
                 ("max_unfinished", value) => policy.max_unfinished = value.parse().ok()?,
                 ("max_unfinished_bytes", value) => policy.max_unfinished_bytes = value.parse().ok()?,
+                ("keys", "name") => policy.keys_by_name = true,
                 _ => {}
             }
         }
@@ -206,13 +226,14 @@ impl fmt::Display for QueuePolicy {
         let Self { lease_ms, max_attempts, min_backoff_ms, max_backoff_ms, .. } = self;
         let Self { order_by_key, dead_blocks_key, max_running, max_unfinished, max_unfinished_bytes, .. } =
             self;
+        let keys = if self.keys_by_name { " keys=name" } else { "" };
         // The creator is last, as a user's name may have spaces.
         write!(
             f,
             "topics={} {start} lease_ms={lease_ms} max_attempts={max_attempts} \
              min_backoff_ms={min_backoff_ms} max_backoff_ms={max_backoff_ms} order_by_key={order_by_key} \
              dead_blocks_key={dead_blocks_key} max_running={max_running} max_unfinished={max_unfinished} \
-             max_unfinished_bytes={max_unfinished_bytes} creator={}",
+             max_unfinished_bytes={max_unfinished_bytes}{keys} creator={}",
             self.topics.join(","),
             self.creator
         )

@@ -15,6 +15,8 @@ use crate::{ClusterImage, CoordinatorId, CoordinatorKind, feature::METADATA_VERS
 pub const OLDEST: i16 = 31;
 /// Marks and the brokers' notes on groups are typed records, and a queue can start at a time or at a group's offsets.
 pub const TYPED_RECORDS: i16 = 32;
+/// The defaults that all nodes must agree on protect records: two replicas in sync, and retention that waits for readers.
+pub const SAFE_DEFAULTS: i16 = 32;
 /// The newest level that this build supports.
 pub const LATEST: i16 = TYPED_RECORDS;
 

@@ -1,5 +1,6 @@
 //! What a topic and its broker set for a replica.
 
+use semel_metadata::min_isr::MinIsr;
 use semel_model::Millis;
 
 /// When a record counts as kept by a replica.
@@ -19,7 +20,7 @@ pub struct Config {
     /// `semel.durability`. Default [`Durability::Fsync`].
     pub durability: Durability,
     /// `min.insync.replicas`, 1 at least. Default 1. More than there are replicas counts as all of them.
-    pub min_insync_replicas: usize,
+    pub min_insync_replicas: MinIsr,
     /// `producer.id.expiration.ms`, 1 at least. Default a day. How long a producer that is idle and has no open
     /// transaction is remembered.
     pub producer_id_expiration: Millis,
@@ -35,7 +36,7 @@ impl Default for Config {
     fn default() -> Self {
         Self {
             durability: Durability::Fsync,
-            min_insync_replicas: 1,
+            min_insync_replicas: MinIsr::Fixed(1),
             producer_id_expiration: Millis(86_400_000),
             producers_max: 32_768,
             transaction_verification: true,
@@ -60,7 +61,7 @@ pub enum ConfigError {
 impl Config {
     /// Checks the ranges.
     pub const fn validate(&self) -> Result<(), ConfigError> {
-        if self.min_insync_replicas == 0 {
+        if matches!(self.min_insync_replicas, MinIsr::Fixed(0)) {
             return Err(ConfigError::MinInsyncReplicas);
         }
         if self.producer_id_expiration.0 < 1 {

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use semel_metadata::{ClusterImage, Partition};
+use semel_metadata::{ClusterImage, Partition, min_isr::MinIsr};
 use semel_model::{BrokerEpoch, BrokerId, MetadataIndex, TopicPartition};
 
 /// One broker's logs of whose failure the controllers don't know yet.
@@ -28,15 +28,10 @@ pub struct OfflineReport {
 /// Whether the replica on `me`, whose disk has stalled, asks to be taken offline: if enough others are in sync to take writes without it.
 /// Otherwise a slow replica is better than none.
 #[must_use]
-pub fn steps_aside(
-    id: TopicPartition,
-    me: BrokerId,
-    image: &ClusterImage,
-    min_insync_replicas: usize,
-) -> bool {
+pub fn steps_aside(id: TopicPartition, me: BrokerId, image: &ClusterImage, minimum: MinIsr) -> bool {
     let Some(state) = image.partition(id) else { return false };
     let others = state.isr.iter().filter(|broker| **broker != me && image.is_alive(**broker)).count();
-    !image.is_offline(id, me) && others >= min_insync_replicas.max(1)
+    !image.is_offline(id, me) && others >= minimum.at(state.replication_factor())
 }
 
 impl FailedLogs {

@@ -37,6 +37,7 @@ mod failed;
 pub mod feed;
 pub mod fetcher;
 pub mod flow;
+pub mod holds;
 pub mod idempotency;
 pub mod invariants;
 pub mod leader;

@@ -42,7 +42,16 @@ pub(crate) fn leader_of(
 /// An unassigned replica with the offsets 0 to 10, all flushed, and a high watermark of 5.
 pub(crate) fn replica(min_insync_replicas: usize) -> Replica {
     let log = log_of(Offset(10), Offset(5));
-    Replica::recovered(ME, Config { min_insync_replicas, ..Config::default() }, log, &[], Timestamp(0))
+    Replica::recovered(
+        ME,
+        Config {
+            min_insync_replicas: semel_metadata::min_isr::MinIsr::Fixed(min_insync_replicas),
+            ..Config::default()
+        },
+        log,
+        &[],
+        Timestamp(0),
+    )
 }
 
 /// The partition on brokers 1 and 2; `epoch` is its leader epoch and its partition epoch.

@@ -23,6 +23,7 @@ mod mirror;
 mod notes;
 #[cfg(feature = "internal")]
 pub mod pieces;
+mod readers;
 #[cfg(feature = "internal")]
 pub mod recovery;
 #[cfg(feature = "internal")]

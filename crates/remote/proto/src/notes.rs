@@ -5,6 +5,7 @@ use semel_metadata::{
     group_notes::{DeadLetterOwner, GroupNote, KeptPositions, MirrorOwner},
     marks::{AutoMove, Goal, LinkFault, Mark},
     probes::Peer,
+    replication::FactorOrigin,
 };
 use semel_model::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionIndex};
 
@@ -53,6 +54,10 @@ pub(crate) fn encode_mark(mark: &Mark) -> MarkRecord {
             leader_epoch: epoch.map(|epoch| epoch.0),
         }),
         Mark::Paused(is_paused) => Stored::Paused(*is_paused),
+        Mark::Factor(id, origin) => Stored::Factor(mark::Factor {
+            topic_id: topic_id_bytes(*id),
+            is_chosen: *origin == FactorOrigin::Chosen,
+        }),
     };
     MarkRecord { mark: Some(mark) }
 }
@@ -84,6 +89,10 @@ pub(crate) fn decode_mark(record: MarkRecord) -> Result<Record, MalformedMetadat
             Mark::GivenUp(partition_id(&one.topic_id, one.partition)?, one.leader_epoch.map(LeaderEpoch))
         }
         Stored::Paused(is_paused) => Mark::Paused(is_paused),
+        Stored::Factor(one) => Mark::Factor(
+            topic_id(&one.topic_id)?,
+            if one.is_chosen { FactorOrigin::Chosen } else { FactorOrigin::Default },
+        ),
     }))
 }
 
@@ -163,6 +172,8 @@ mod tests {
             Mark::Move(id, None),
             Mark::GivenUp(id, Some(LeaderEpoch(0))),
             Mark::Paused(false),
+            Mark::Factor(id.topic, FactorOrigin::Default),
+            Mark::Factor(id.topic, FactorOrigin::Chosen),
         ] {
             assert_eq!(decode_mark(encode_mark(&mark)).unwrap(), Record::Mark(mark));
         }

@@ -250,7 +250,12 @@ impl Finder {
     pub(crate) async fn create(&self, name: &str) -> Result<String, v1::Error> {
         let deadline = self.clock.monotonic() + PATIENCE;
         loop {
-            let topic = v1::NewTopic { name: name.to_owned(), partitions: 2, ..Default::default() };
+            let topic = v1::NewTopic {
+                name: name.to_owned(),
+                partitions: 2,
+                replication_factor: 1,
+                ..Default::default()
+            };
             let request = pb::CreateTopicsRequest { topics: vec![topic], validate_only: false };
             let (may_be_done, response) = self
                 .call(|mut client| {

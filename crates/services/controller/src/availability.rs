@@ -55,5 +55,6 @@ fn change(request: pb::ChangeAutoMovesRequest) -> Result<ChangeAutoMoves, Malfor
         cancel_all: request.cancel_all,
         cancel: request.cancel.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
         begin,
+        keep_factor: request.keep_factor,
     })
 }

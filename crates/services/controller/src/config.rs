@@ -152,7 +152,10 @@ impl Config {
         let named = |control: &semel_control::Config| {
             [
                 (broker::NUM_PARTITIONS.name(), control.num_partitions.to_string()),
-                (broker::DEFAULT_REPLICATION_FACTOR.name(), control.default_replication_factor.to_string()),
+                (
+                    broker::DEFAULT_REPLICATION_FACTOR.name(),
+                    control.default_replication_factor.map(|factor| factor.to_string()).unwrap_or_default(),
+                ),
                 (broker::BROKER_SESSION_TIMEOUT_MS.name(), control.session_timeout.as_millis().to_string()),
                 (broker::AUTO_LEADER_REBALANCE_ENABLE.name(), control.auto_leader_rebalance.to_string()),
                 (

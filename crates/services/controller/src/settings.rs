@@ -81,7 +81,7 @@ pub(crate) struct Settings {
     join: Vec<String>,
     cluster_id: Option<String>,
     num_partitions: i32,
-    default_replication_factor: i32,
+    default_replication_factor: Option<i32>,
     broker_session_timeout_ms: u64,
     disconnect_grace_ms: u64,
     auto_leader_rebalance_enable: bool,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use semel_env::sim::SimDisk;
 use semel_log::{FlushTicket, LogDir, PartitionName};
-use semel_metadata::{ClusterImage, queue};
+use semel_metadata::{ClusterImage, min_isr::MinIsr, queue};
 use semel_model::{Millis, Offset, TopicPartition};
 use semel_partition::{
     Config, Durability, Error, RoleKind, Verifications,
@@ -304,7 +304,9 @@ fn config(image: &ClusterImage, topic: &str, world: &World) -> Config {
     };
     Config {
         durability,
-        min_insync_replicas: min_insync_replicas.or(world.settings.min_isr_of_files()).unwrap_or(1),
+        min_insync_replicas: min_insync_replicas
+            .or(world.settings.min_isr_of_files())
+            .map_or(MinIsr::ByFactor, MinIsr::Fixed),
         // Writers to a mirrored topic end their transactions themselves.
         transaction_verification: !world.has(Flaw::VerificationOff) && image.mirrors().len() == 0,
         ..Config::default()

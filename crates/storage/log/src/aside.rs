@@ -203,6 +203,13 @@ impl<D: Disk> LogDir<D> {
             .collect())
     }
 
+    /// The size of one of [`trashed_logs`](Self::trashed_logs). Reads its directory.
+    pub fn trashed_bytes(&self, log: &TrashedLog) -> Result<u64, StorageError> {
+        let path = self.path().join(format!("{}{TRASHED}", log.stem));
+        let files = self.disk().read_dir(&path).doing("list", &path)?;
+        Ok(files.iter().filter_map(|file| self.disk().file_len(&path.join(&file.name)).ok()).sum())
+    }
+
     /// The partitions whose logs [can be taken back](Self::take_partition_back), strays and trashed ones, each with the name of
     /// its topic, which may be cut short. Reads the directory.
     pub fn logs_aside(&self) -> Result<Vec<(TopicPartition, String)>, StorageError> {

@@ -29,6 +29,8 @@ pub struct Config {
     pub index_interval_bytes: u32,
     /// `retention.ms`, 7 days; `None` keeps for ever.
     pub retention_ms: Option<Millis>,
+    /// Not Kafka's: whether a record is no older than its append, whatever its timestamp. Off.
+    pub ages_from_append: bool,
     /// `retention.bytes`, no limit.
     pub retention_bytes: Option<u64>,
     /// `cleanup.policy`, delete.
@@ -99,6 +101,7 @@ impl Default for Config {
             segment_index_bytes: 10 << 20,
             index_interval_bytes: 4096,
             retention_ms: Some(Millis::from_secs(7 * 24 * 3600)),
+            ages_from_append: false,
             retention_bytes: None,
             cleanup_policy: CleanupPolicy { delete: true, compact: false },
             delete_retention_ms: Millis::from_secs(24 * 3600),

@@ -7,7 +7,7 @@ use std::{
 };
 
 use semel_env::Disk;
-use semel_model::{LeaderEpoch, Offset, OffsetRange, Timestamp};
+use semel_model::{LeaderEpoch, Offset, OffsetRange, ReaderHold, Timestamp};
 use semel_record::ProducerSnapshotEntry;
 
 use crate::{
@@ -48,6 +48,7 @@ pub struct PartitionLog<D: Disk> {
     // In memory.
     pub(crate) holder: Holder<D>,
     pub(crate) awaits_checkpoint: bool,
+    pub(crate) reader_hold: ReaderHold,
 }
 
 impl<D: Disk> PartitionLog<D> {

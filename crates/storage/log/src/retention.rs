@@ -1,7 +1,7 @@
 //! Letting old segments go: by time, by size, and by the log's start (DeleteRecords).
 
 use semel_env::{Disk, DiskFile as _, Open};
-use semel_model::{Millis, Offset, Timestamp};
+use semel_model::{Millis, Offset, OffsetRange, ReaderHold, Timestamp};
 
 use crate::{
     config::Config,
@@ -119,7 +119,7 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     /// The segments that may go: below the log's start, or too old or too much by `limits`.
-    /// Never one with an offset at or above `high_watermark`.
+    /// Never one with an offset at or above `high_watermark`, nor for its age one that is [held](Self::hold_for_readers).
     ///
     /// A segment is as old as its largest timestamp says; if that lies in the future, as old as its file, so that one
     /// record with a wrong clock does not keep a log for ever (KAFKA-20609).
@@ -139,13 +139,10 @@ impl<D: Disk> PartitionLog<D> {
             let size = u64::from(segment.size);
             let below_start = end <= self.log_start_offset;
             let too_much = excess > 0 && excess >= size;
-            let goes = below_start
+            if !(below_start
                 || too_much
-                || match limits.age {
-                    Some(span) => now.since(age_of(&self.segments, base, now)?) > span,
-                    None => false,
-                };
-            if !goes {
+                || self.is_too_old(base, now, self.reader_hold.age_limit(end, limits.age))?)
+            {
                 return Ok(expired);
             }
             excess = excess.saturating_sub(size);
@@ -153,13 +150,44 @@ impl<D: Disk> PartitionLog<D> {
         }
         let active = &self.segments.active;
         if active.size > 0 && self.log_end_offset() <= high_watermark {
-            expired.active_too = excess >= u64::from(active.size)
-                || match limits.age {
-                    Some(span) => now.since(age_of(&self.segments, active.base_offset, now)?) > span,
-                    None => false,
-                };
+            let age = self.reader_hold.age_limit(self.log_end_offset(), limits.age);
+            expired.active_too =
+                excess >= u64::from(active.size) || self.is_too_old(active.base_offset, now, age)?;
         }
         Ok(expired)
+    }
+
+    fn is_too_old(
+        &self,
+        base_offset: Offset,
+        now: Timestamp,
+        limit: Option<Millis>,
+    ) -> Result<bool, ReadError> {
+        let Some(limit) = limit else { return Ok(false) };
+        Ok(now.since(age_of(&self.segments, base_offset, now, self.config.ages_from_append)?) > limit)
+    }
+
+    /// Sets the records that do not expire by age from now on.
+    pub const fn hold_for_readers(&mut self, hold: ReaderHold) {
+        self.reader_hold = hold;
+    }
+
+    /// The offsets that retention would delete but for `hold`.
+    pub fn held_by(
+        &mut self,
+        hold: ReaderHold,
+        now: Timestamp,
+        high_watermark: Offset,
+    ) -> Result<OffsetRange, ReadError> {
+        let mut first_kept = |hold| {
+            let before = std::mem::replace(&mut self.reader_hold, hold);
+            let expired = self.expired_segments(now, high_watermark, RetentionLimits::of(&self.config));
+            self.reader_hold = before;
+            let expired = expired?;
+            let kept = self.segments.bases().nth(expired.segments.len()).filter(|_| !expired.active_too);
+            Ok::<_, ReadError>(kept.unwrap_or(self.log_end_offset()))
+        };
+        Ok(OffsetRange { start: first_kept(hold)?, end: first_kept(ReaderHold::default())? })
     }
 
     /// Moves the log's start to `bound` if only the records behind that keep their segment from expiring; whether it moved. For a
@@ -264,11 +292,15 @@ fn age_of<D: Disk>(
     segments: &LogSegments<D>,
     base_offset: Offset,
     now: Timestamp,
+    is_from_append: bool,
 ) -> Result<Timestamp, ReadError> {
     let largest = segments.segment_max(base_offset)?.timestamp;
     let is_plausible = (Timestamp(0)..=now).contains(&largest);
     // Its newest records may be among the damaged ones, and the followers would delete their intact copies.
-    if is_plausible && !segments.corrupt.overlaps(base_offset, segments.segment_end(base_offset)) {
+    if is_plausible
+        && !is_from_append
+        && !segments.corrupt.overlaps(base_offset, segments.segment_end(base_offset))
+    {
         return Ok(largest);
     }
     let path = segments.files.path(base_offset, LOG);

@@ -15,7 +15,7 @@ use crate::{
     losses::{replica_loss, retention_losses},
     output::{Io, many},
     reassign,
-    setting_warnings::{note_reordered_keys, warn_of_moved_keys, warn_of_new_topic, warn_of_topic_settings},
+    setting_warnings::{note_reordered_keys, warn_of_moved_keys, warn_of_topic_settings},
 };
 
 /// The JSON output for a topic that needs no change. Scripts compare it, so it must not be reworded.
@@ -85,7 +85,7 @@ pub(crate) async fn apply(cluster: &Cluster, args: &ApplyArgs, io: &mut Io) -> R
     let wanted: Vec<Wanted> =
         wanted.map_err(|error| Failure::other(format!("{}: {error}", args.file.display())))?;
     let dry_run = io.flags.dry_run;
-    if io.will_ask() && !dry_run {
+    if io.needs_consent() && !dry_run {
         io.confirm(&losses(cluster, &wanted).await?)?;
     }
     let mut rows = Vec::new();
@@ -132,7 +132,7 @@ async fn one(cluster: &Cluster, wanted: &Wanted, dry_run: bool, io: &mut Io) -> 
         Ok(made) => {
             if !dry_run {
                 let set: Vec<_> = wanted.config.clone().into_iter().collect();
-                warn_of_new_topic(cluster, &wanted.name, made.replication_factor, &set, io).await;
+                warn_of_topic_settings(cluster, &wanted.name, &set, io).await;
             }
             let partitions = many(made.partitions.into(), "partition");
             return Ok(vec![format!(

@@ -82,7 +82,7 @@ fn show(described: &DescribeAutoReassignResponse, io: &mut Io) -> Result<(), Fai
         "paused" => "; to continue: semel auto-reassign resume",
         _ => "",
     };
-    let goals = if *balances { "repair, drain, rack, disk, balance" } else { "repair, drain" };
+    let goals = if *balances { "repair, grow, drain, rack, disk, balance" } else { "repair, grow, drain" };
     let drained = if drained_brokers.is_empty() { "none".to_owned() } else { list(drained_brokers) };
     let rate = size(i64::try_from(*rate).unwrap_or(i64::MAX));
     io.print(&format!("state            {state}{hint}\n"))?;
@@ -95,7 +95,8 @@ fn show(described: &DescribeAutoReassignResponse, io: &mut Io) -> Result<(), Fai
     }
     let mut table = Table::new(&["PARTITION", "GOAL", ">FROM", ">TO"]);
     for AutoMove { topic, partition, goal, from, to } in moves {
-        table.row([format!("{topic}-{partition}"), goal.clone(), from.to_string(), to.to_string()]);
+        let from = if *from < 0 { "-".to_owned() } else { from.to_string() };
+        table.row([format!("{topic}-{partition}"), goal.clone(), from, to.to_string()]);
     }
     io.print(&format!("\n{}", table.render()))
 }

@@ -19,7 +19,7 @@ use crate::{
     global::Global,
     losses::{backup_loss, retention_losses},
     output::{Io, Table, list},
-    setting_warnings::{warn_of_empty_dead_letters, warn_of_inert_settings, warn_of_topic_settings},
+    setting_warnings::{warn_of_inert_settings, warn_of_topic_settings},
     topic::{pair, source, with_unit},
 };
 
@@ -275,7 +275,7 @@ async fn change(
         None => ConfigChange::Delete(name.clone()),
     };
     let asked: Vec<_> = changes.iter().map(to_change).collect();
-    if io.will_ask() && !validate_only {
+    if io.needs_consent() && !validate_only {
         admin.alter_configs(resource, &asked, true).await?;
         let losses = losses(cluster, resource, &changes).await?;
         io.confirm(&losses)?;
@@ -293,9 +293,6 @@ async fn change(
         warn_of_topic_settings(cluster, topic, &set, io).await;
     } else {
         warn_of_inert_settings(set.iter().filter_map(|(name, _)| declared(resource, name)), io);
-    }
-    if let Resource::Group(group) = resource {
-        warn_of_empty_dead_letters(cluster, group, &set, io).await;
     }
     if io.is_json {
         let changes: Vec<Value> =

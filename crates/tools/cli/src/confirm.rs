@@ -1,4 +1,4 @@
-//! `--dry-run`, and the question at a terminal, before a command destroys something.
+//! `--dry-run`, and the confirmation, before a command destroys something.
 //!
 //! [`actions`] describes a command before it runs. One that must work out its changes first, such as `topic apply`, calls
 //! [`Io::confirm`] itself.
@@ -56,7 +56,9 @@ pub(crate) async fn clear(command: &Command, global: &Global, io: &mut Io) -> Re
         let actions = actions(command, global).await?;
         return print_dry_run(&actions.descriptions, io).map(|()| false);
     }
-    if io.will_ask() {
+    let is_harmless = matches!(command, Command::Topic(TopicCommand::ElectLeaders { unclean: false, .. }))
+        || matches!(command, Command::Topic(TopicCommand::Reassign(args)) if args.cancel);
+    if io.needs_consent() && !is_harmless {
         let actions = actions(command, global).await?;
         if !actions.are_harmless {
             io.confirm(&actions.descriptions)?;
@@ -163,7 +165,6 @@ async fn of_topic(command: &TopicCommand, global: &Global) -> Result<Actions, Fa
         }
         TopicCommand::ElectLeaders { topics, unclean, .. } => {
             *all = elections(&global.connect().await?, topics, *unclean).await?;
-            actions.are_harmless = !unclean;
         }
         TopicCommand::Reassign(args) => {
             let (cluster, topic, index) = (global.connect().await?, &args.topic, args.partition);
@@ -175,7 +176,7 @@ async fn of_topic(command: &TopicCommand, global: &Global) -> Result<Actions, Fa
                 .find(|one| one.partition == index)
                 .map(moves::target)
                 .unwrap_or_default();
-            actions.are_harmless = args.cancel || args.replicas.len() >= now.len();
+            actions.are_harmless = args.replicas.len() >= now.len();
             all.push(if args.cancel {
                 format!("cancel the reassignment of {topic}-{index}")
             } else {

@@ -15,7 +15,7 @@ pub struct Confirm {
 #[derive(Args, Clone, Copy, Debug, Default)]
 #[expect(missing_docs, reason = "clap would show it")]
 pub struct Yes {
-    /// Do not ask for confirmation at a terminal
+    /// Do not ask for confirmation; without a terminal, anything destructive needs this
     #[arg(id = "yes", short, long, help_heading = None::<&str>)]
     pub(crate) is_given: bool,
 }

@@ -6,7 +6,9 @@ use std::{collections::BTreeSet, str::FromStr as _, time::Duration};
 
 use clap::{Args, ValueEnum as _};
 use indicatif::ProgressBar;
-use semel_client::{Cluster, Consumer, ConsumerConfig, Isolation, ReadOptions, Record, Seek, v1};
+use semel_client::{
+    Cluster, Consumer, ConsumerConfig, ConsumerError, Isolation, ReadOptions, Record, Seek, v1,
+};
 use semel_model::Offset;
 use tokio_stream::{StreamExt as _, StreamMap};
 
@@ -24,7 +26,6 @@ use crate::{
     produce::Delimiter,
     registry_flags::{HEADING, RegistryArgs},
     topic::{IsolationArg, chosen},
-    uncommitted::{PartitionKey, UncommittedCheck},
 };
 
 /// Printed text gathered before it is written.
@@ -79,9 +80,9 @@ pub struct ConsumeArgs {
     /// Print this for a null key or value
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     null: String,
-    /// The isolation level; the default includes records of aborted and open transactions [default: uncommitted]
-    #[arg(long, value_enum)]
-    isolation: Option<IsolationArg>,
+    /// The isolation level
+    #[arg(long, value_enum, default_value_t)]
+    isolation: IsolationArg,
     /// Do not print progress or a summary
     #[arg(short, long)]
     quiet: bool,
@@ -120,11 +121,8 @@ pub(crate) async fn run(mut args: ConsumeArgs, global: &Global, io: &mut Io) -> 
         _ => {}
     }
     let cluster = global.connect().await?;
-    // Whoever chose read_uncommitted knows what it shows.
-    let is_unaware = args.isolation.is_none();
-    let mut uncommitted = UncommittedCheck::new(&args.topics, is_unaware);
     if let Some(group) = &args.group {
-        return share(&args, global, io, &cluster, group, uncommitted).await;
+        return share(&args, global, io, &cluster, group).await;
     }
     args.from.value = args.from.value.for_reading(cluster.now(), io);
     args.to = args.to.map(|to| to.for_reading(cluster.now(), io));
@@ -152,7 +150,6 @@ pub(crate) async fn run(mut args: ConsumeArgs, global: &Global, io: &mut Io) -> 
                 io.write(&text)?;
                 io.flush()?;
                 text.clear();
-                uncommitted.run(&cluster, false, io).await;
                 continue;
             }
         };
@@ -171,16 +168,11 @@ pub(crate) async fn run(mut args: ConsumeArgs, global: &Global, io: &mut Io) -> 
         printer.write(partition, records, &mut text, &mut interrupted, io).await?;
         printed += records.len() as u64;
         bar.inc(records.len() as u64);
-        uncommitted.printed(partition, records);
-        if records.len() == fetched.len() {
-            uncommitted.fetched(partition, &response);
-        }
     }
     io.write(&text)?;
     io.flush()?;
     bar.finish_and_clear();
     printer.finish(io);
-    uncommitted.run(&cluster, true, io).await;
     if io.watched && !args.quiet {
         let printed = i64::try_from(printed).unwrap_or(i64::MAX);
         io.tell(&format!("{} from {}\n", many(printed, "record"), args.topics.join(", ")));
@@ -195,13 +187,9 @@ async fn share(
     io: &mut Io,
     cluster: &Cluster,
     group: &str,
-    mut uncommitted: UncommittedCheck,
 ) -> Result<(), Failure> {
     let mut printer = Printer::new(args, global, io)?;
-    let config = ConsumerConfig {
-        isolation: args.isolation.unwrap_or_default().into(),
-        ..ConsumerConfig::group(group)
-    };
+    let config = ConsumerConfig { isolation: args.isolation.into(), ..ConsumerConfig::group(group) };
     let mut consumer = cluster.consumer(config).map_err(|error| Failure::other(error.to_string()))?;
     consumer.subscribe(args.topics.iter().map(String::as_str))?;
     let limit = args.count.unwrap_or(u64::MAX);
@@ -210,8 +198,16 @@ async fn share(
     tokio::pin!(interrupted);
     while printed < limit {
         let records = tokio::select! {
-            records = next(&mut consumer, args) => records?,
+            records = next(&mut consumer, args) => records,
             () = &mut interrupted => break,
+        };
+        let records = match records {
+            // The offsets of a group can be reset only once its members have left.
+            Err(gone @ Failure::Consumer(ConsumerError::Gone { .. })) => {
+                let _ = consumer.close().await;
+                return Err(gone);
+            }
+            records => records?,
         };
         let Some(first) = records.first() else { break };
         let topic = args.topics.iter().position(|topic| **topic == *first.partition.topic);
@@ -230,17 +226,14 @@ async fn share(
             }
             return Err(failure);
         }
-        uncommitted.printed(partition, &records);
         printed += records.len() as u64;
         // Whoever asks for more says that these are done.
         io.write(&text)?;
         io.flush()?;
         text.clear();
-        uncommitted.run(cluster, false, io).await;
     }
     printer.finish(io);
     consumer.close().await?;
-    uncommitted.run(cluster, true, io).await;
     if io.watched && !args.quiet {
         let printed = i64::try_from(printed).unwrap_or(i64::MAX);
         io.tell(&format!("{} from {}\n", many(printed, "record"), args.topics.join(", ")));
@@ -288,11 +281,14 @@ fn shown(record: &Record) -> v1::Record {
     }
 }
 
+/// A topic's index among the consumed topics, and a partition of that topic.
+type PartitionKey = (usize, i32);
+
 type Readers = StreamMap<PartitionKey, semel_client::Reader>;
 
 /// A reader for each partition that has something to read, and how many offsets lie ahead if that is known.
 async fn start(cluster: &Cluster, args: &ConsumeArgs) -> Result<(Readers, Option<u64>), Failure> {
-    let isolation = Isolation::from(args.isolation.unwrap_or_default());
+    let isolation = Isolation::from(args.isolation);
     let ends = args.exit_at_end || args.to.is_some();
     let mut reads = Vec::new();
     let mut ahead = 0_u64;

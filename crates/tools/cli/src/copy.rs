@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use clap::Args;
 use semel_client::{
-    Cluster, DeadLetters, IDEMPOTENCY_KEY, Isolation, Offset, PartitionIndex, ProcessConfig, ProcessError,
-    ProducerRecord, TransactionError,
+    Cluster, ConsumerError, DeadLetters, IDEMPOTENCY_KEY, Isolation, Offset, PartitionIndex, ProcessConfig,
+    ProcessError, ProducerRecord, TransactionError,
 };
 use serde_json::json;
 
@@ -79,15 +79,19 @@ pub(crate) async fn run(args: CopyArgs, global: &Global, io: &mut Io) -> Result<
             copied += step.await?;
         }
     };
-    tokio::select! {
+    let failure = tokio::select! {
         ended = copying => {
-            let ended: Result<std::convert::Infallible, ProcessError<TransactionError>> = ended;
-            match ended {
-                Ok(never) => match never {},
-                Err(error) => return Err(Failure::chain(&error)),
-            }
+            let Err(error): Result<std::convert::Infallible, ProcessError<TransactionError>> = ended;
+            Some(error)
         }
-        () = stop => {}
+        () = stop => None,
+    };
+    if let Some(error) = failure {
+        // The offsets of a group can be reset only once its members have left.
+        if matches!(&error, ProcessError::Consumer(ConsumerError::Gone { .. })) {
+            let _ = process.close().await;
+        }
+        return Err(Failure::chain(&error));
     }
     let dead_letters = process.dead_letter_count();
     let copied = copied - dead_letters;

@@ -60,7 +60,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
         "consume",
         &[
             "semel consume orders --from -1h --exit-at-end",
-            "semel consume orders refunds --group billing --isolation committed",
+            "semel consume orders refunds --group billing",
             "semel consume orders --decode --json",
             r"semel consume orders -f '%p@%o %k: %s\n'",
         ],

@@ -15,7 +15,6 @@ use crate::{
     failure::Failure,
     global::Global,
     output::{Io, Table, many, span},
-    setting_warnings::warn_of_few_internal_replicas,
 };
 
 /// A broker gives each node 2 s: with a shorter `--timeout` the broker that waits would be blamed.
@@ -82,7 +81,6 @@ pub(crate) async fn run(args: HealthArgs, global: &Global, io: &mut Io) -> Resul
     let notes = if !causes.iter().any(is_outage)
         && let Ok(cluster) = crate::explain::connect(global).await
     {
-        Box::pin(warn_of_few_internal_replicas(&cluster, io)).await;
         Some(Box::pin(semel_troubleshoot::explain::address_notes(&cluster)).await)
     } else {
         None
@@ -117,6 +115,9 @@ fn allows_restart(kind: &str) -> bool {
                 | "dead_letters_wait"
                 | "disk_nearly_full"
                 | "listener_open"
+                | "retention_held"
+                | "retention_hold_given_up"
+                | "topics_unreplicated"
                 | "transaction_open_too_long"
         )
 }

@@ -78,7 +78,6 @@ mod time;
 mod topic;
 mod trash;
 mod txn;
-mod uncommitted;
 mod upgrade;
 mod user;
 mod wait;

@@ -11,6 +11,9 @@ pub(crate) async fn retention_losses(
     topic: &str,
     changes: &[(&str, Option<&str>)],
 ) -> Result<Vec<String>, Failure> {
+    if changes.is_empty() {
+        return Ok(Vec::new());
+    }
     let entries = cluster.admin().describe_configs(&Resource::Topic(topic.to_owned())).await?;
     let loss = |&(name, value): &(&str, Option<&str>)| {
         let entry = entries.iter().find(|entry| entry.name.eq_ignore_ascii_case(name))?;

@@ -96,24 +96,28 @@ impl Io {
         line.map_err(|cause| Failure::Read { name: "the password".to_owned(), cause })
     }
 
-    pub(crate) fn will_ask(&self) -> bool {
-        self.is_interactive && !self.flags.yes.is_given
+    /// Whether a destructive action has yet to be confirmed.
+    pub(crate) const fn needs_consent(&self) -> bool {
+        !self.flags.yes.is_given
     }
 
-    /// Asks a user at a terminal whether to go on with `actions`, if there are any. Errors: the answer is not yes.
+    /// Asks whether to go on with `actions`, if there are any. Errors: the answer is not yes, or there is no terminal to ask at.
     pub(crate) fn confirm(&mut self, actions: &[String]) -> Result<(), Failure> {
         const SHOWN_MAX: usize = 20;
         const ANSWER_BYTES_MAX: usize = 4096;
-        if !self.will_ask() || actions.is_empty() {
+        if !self.needs_consent() || actions.is_empty() {
             return Ok(());
         }
         self.flush()?;
-        self.tell("This will:\n");
+        self.tell(if self.is_interactive { "This will:\n" } else { "This would:\n" });
         for action in actions.iter().take(SHOWN_MAX) {
             self.tell_line(&format!("  {action}"));
         }
         if actions.len() > SHOWN_MAX {
             self.tell_line(&format!("  and {} more; --dry-run shows all", actions.len() - SHOWN_MAX));
+        }
+        if !self.is_interactive {
+            return Err(Failure::other("there is no terminal to confirm this at: add --yes"));
         }
         self.tell("Continue? [y/N] ");
         // Byte by byte: the next line may answer the next question.

@@ -1,8 +1,8 @@
 //! Who holds a topic's partitions: the part of `semel topic …` that moves them.
 
 use clap::Args;
-use semel_client::{Cluster, v1};
-use semel_metadata::planner::Move;
+use semel_client::{Cluster, reassign_v1::AlterAutoReassignRequest, v1};
+use semel_metadata::{planner::Move, replication::DEFAULT_FACTOR};
 use serde_json::{Value, json};
 
 use crate::{
@@ -104,6 +104,14 @@ pub(crate) async fn resize(
     // Says so if there is no such topic.
     cluster.admin().describe_topic(topic).await?;
     let planned = give_replicas(cluster, topic, factor, dry_run, io).await?;
+    // A change of the factor tells the cluster by itself that it is chosen.
+    if planned.is_empty() && !dry_run && usize::from(factor) < DEFAULT_FACTOR {
+        let keep = AlterAutoReassignRequest {
+            keep_replication_factor: vec![topic.to_owned()],
+            ..Default::default()
+        };
+        cluster.admin().alter_auto_reassign(&keep).await?;
+    }
     if io.is_json {
         return io.json(&moves::to_json(&planned, !dry_run));
     }

@@ -123,11 +123,8 @@ fn check_range(offset: Offset, log: &Range<Offset>, partition: &str, io: &mut Io
     );
     let as_time =
         time::parse(&offset.to_string()).map(|parsed| parsed.time).filter(|time| RECENT.contains(time));
-    if let Some(time) = as_time.filter(|_| offset.get() / 2 > log.end.get() && !io.flags.yes.is_given) {
-        let next = format!(
-            "it looks like the time {}: for that, write --to @{offset}; for the offset, add --yes",
-            time::format(time)
-        );
+    if let Some(time) = as_time.filter(|_| offset.get() / 2 > log.end.get()) {
+        let next = format!("it looks like the time {}: for that, write --to @{offset}", time::format(time));
         return Err(Failure::advised(what, next));
     }
     io.tell_line(&format!(

@@ -27,9 +27,9 @@ pub fn run(command: Command, global: Global, invocation: Invocation) -> LocalBox
     Box::pin(async move { ExitCode::from(run_on(command, global, &invocation, Io::real()).await) })
 }
 
-/// For a binary's own commands: asks a user at a terminal whether to do `action`, unless `--yes` was given.
+/// For a binary's own commands: asks whether to do `action`, unless `--yes` was given.
 ///
-/// Errors: the user declined.
+/// Errors: the user declined, or there is no terminal.
 pub fn ask(action: &str, yes: Yes) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let mut io = Io::real();
     io.flags = yes.into();

@@ -1,20 +1,16 @@
 //! Warnings about topics and settings that the cluster accepts, but that protect records less than it may seem.
 
-use semel_client::{
-    Cluster, Resource,
-    v1::{self, describe_configs_response::Source},
-};
+use semel_client::Cluster;
 use semel_metadata::config::{
     Setting, Support,
-    group::{ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE, ERRORS_DEADLETTERQUEUE_TOPIC_NAME},
     topic::{
-        FLUSH_MESSAGES, FLUSH_MS, LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS, MIN_INSYNC_REPLICAS,
-        REMOTE_STORAGE_ENABLE, SEMEL_DURABILITY, SEMEL_HTTP_IDEMPOTENCY_KEY, SEMEL_IDEMPOTENCY_WINDOW_MS,
+        FLUSH_MESSAGES, FLUSH_MS, LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS, REMOTE_STORAGE_ENABLE,
+        SEMEL_DURABILITY, SEMEL_HTTP_IDEMPOTENCY_KEY, SEMEL_IDEMPOTENCY_WINDOW_MS,
     },
     topic_setting,
 };
 
-use crate::{acl::is_denied, flags::setting_number, lookup::readable_settings, output::Io};
+use crate::{flags::setting_number, lookup::readable_settings, output::Io};
 
 /// Common webhook senders, such as Stripe, retry a delivery for three days.
 const WEBHOOK_RETRIES_MS: i64 = 3 * 24 * 60 * 60 * 1000;
@@ -36,45 +32,6 @@ pub(crate) async fn warn_of_topic_settings(
 pub(crate) fn warn_of_inert_settings(set: impl Iterator<Item = &'static Setting>, io: &mut Io) {
     for inert in set.filter(|setting| setting.support != Support::Acts) {
         io.tell_line(&format!("{}: {}", inert.def.name, inert.def.doc));
-    }
-}
-
-/// Warns about the values that a topic was just created with, and about the default that leaves its `replicas` unused.
-pub(crate) async fn warn_of_new_topic(
-    cluster: &Cluster,
-    topic: &str,
-    replicas: i32,
-    set: &[(String, String)],
-    io: &mut Io,
-) {
-    warn_of_topic_settings(cluster, topic, set, io).await;
-    if replicas < 3 {
-        return;
-    }
-    let described = readable_settings(cluster, topic).await;
-    let minimum = described.iter().find(|entry| entry.name == MIN_INSYNC_REPLICAS.name());
-    if minimum.is_some_and(|entry| entry.value == "1" && entry.source() == Source::Default) {
-        io.tell_line(&format!(
-            "warning: while its other replicas are down, topic {topic} acknowledges records that are on one disk only; to refuse them, run: semel config set min.insync.replicas=2"
-        ));
-    }
-}
-
-/// Warns about the topics that Semel created for itself while the cluster had fewer brokers than now.
-pub(crate) async fn warn_of_few_internal_replicas(cluster: &Cluster, io: &mut Io) {
-    let admin = cluster.admin();
-    if !admin.describe_cluster().await.is_ok_and(|described| described.brokers.len() >= 3) {
-        return;
-    }
-    for topic in admin.list_topics().await.unwrap_or_default() {
-        let is_own = topic.internal && !topic.name.starts_with("__queue.")
-            || matches!(&*topic.name, "_schemas" | "_schemas-ids");
-        if is_own && topic.partitions.iter().any(|partition| partition.replicas.len() == 1) {
-            io.tell_line(&format!(
-                "warning: {0} has one replica, and is lost with that broker's disk; run: semel topic alter {0} -r 3",
-                topic.name
-            ));
-        }
     }
 }
 
@@ -115,30 +72,6 @@ async fn warn_of_short_webhook_window(cluster: &Cluster, topic: &str, set: &[(St
     if ms.and_then(|entry| setting_number(window, &entry.value)).is_some_and(|ms| ms < WEBHOOK_RETRIES_MS) {
         io.tell_line(&format!(
             "warning: topic {topic} remembers ids for less than the 3 days for which webhook senders retry, so a late retry can be stored twice; set {window}=7d"
-        ));
-    }
-}
-
-/// Warns if a share group was just `set` to write dead-letter records, and nobody chose whether they have the original's content.
-pub(crate) async fn warn_of_empty_dead_letters(
-    cluster: &Cluster,
-    group: &str,
-    set: &[(String, String)],
-    io: &mut Io,
-) {
-    let copy = ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE.name();
-    if !has_value(set, ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name()) || has_value(set, copy) {
-        return;
-    }
-    // A refused request would be audited as a denial.
-    if is_denied(cluster, v1::AclOperation::DescribeConfigs, v1::AclResourceType::Group, group).await {
-        return;
-    }
-    let resource = Resource::Group(group.to_owned());
-    let described = cluster.admin().describe_configs(&resource).await.unwrap_or_default();
-    if described.iter().any(|entry| entry.name == copy && entry.value.eq_ignore_ascii_case("false")) {
-        io.tell_line(&format!(
-            "warning: the dead-letter records of group {group} will have no key or value, and cannot be replayed; set {copy}=true"
         ));
     }
 }

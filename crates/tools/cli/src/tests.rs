@@ -175,7 +175,7 @@ async fn topics_live_and_die() {
             ! semel: cannot add partitions to topic orders at BROKER0: INVALID_PARTITIONS: topic orders has 4 partitions already
             !   see its partition count: semel topic describe orders --server BROKER0,BROKER1
             exit 1
-            $ semel topic alter orders --set max.message.bytes=2097152 --unset retention.ms
+            $ semel topic alter orders --set max.message.bytes=2097152 --unset retention.ms --yes
             topic orders: 2 entries changed
             $ semel topic configs orders
             NAME               VALUE              SOURCE
@@ -184,9 +184,9 @@ async fn topics_live_and_die() {
             $ semel topic configs orders --changed -v
             NAME               VALUE              SOURCE  WHAT IT DOES
             max.message.bytes  2097152 (2.0 MiB)  topic   What max.message.bytes does.
-            $ semel topic delete orders
+            $ semel topic delete orders --yes
             topic orders deleted
-            $ semel topic delete orders --if-exists
+            $ semel topic delete orders --if-exists --yes
             topic orders does not exist
             $ semel topic describe orders
             ! semel: cannot describe topic orders at BROKER0 after 5 attempts: UNKNOWN_TOPIC_OR_PARTITION: topic orders does not exist
@@ -330,7 +330,7 @@ async fn json_is_exact() {
                 "usable_bytes": 4294967296
               }
             ]
-            $ semel --output json topic delete t
+            $ semel --output json topic delete --yes t
             [
               {
                 "deleted": true,
@@ -406,13 +406,13 @@ async fn offsets_are_looked_up_and_records_deleted() {
             ! semel: topic t has partitions 0 to 1, not 5
             !   see its partitions: semel topic describe t --server BROKER0,BROKER1
             exit 1
-            $ semel topic delete-records t -p 0 --before 4
+            $ semel topic delete-records t -p 0 --before 4 --yes
             t-0 now starts at offset 4
-            $ semel topic delete-records t -p 0 --before 99
+            $ semel topic delete-records t -p 0 --before 99 --yes
             ! semel: cannot delete records of t-0 at BROKER0: OFFSET_OUT_OF_RANGE: offset 99 is past the high watermark 10
             !   see its offset range: semel topic offsets t --server BROKER0,BROKER1
             exit 1
-            $ semel topic delete-records t --all-partitions --before end
+            $ semel topic delete-records t --all-partitions --before end --yes
             t-0 now starts at offset 10
             t-1 now starts at offset 0
             $ semel topic offsets absent
@@ -613,7 +613,7 @@ async fn a_failure_tells_how_far_it_came() {
     "#]].assert_eq(error);
 
     fake.call_fault(CallFault::DropAnswer);
-    let ran = semel(&fake, "topic delete t", "").await;
+    let ran = semel(&fake, "topic delete --yes t", "").await;
     expect![[r#"
         semel: cannot delete topic t at BROKER0: NETWORK_EXCEPTION: ordered by the test
           the operation may still have succeeded: check before you retry
@@ -677,7 +677,7 @@ fn a_command_that_makes_no_sense_is_refused_with_2() {
     for line in [
         "topic create",
         "topic alter t",
-        "topic delete-records t --before 5",
+        "topic delete-records --yes t --before 5",
         "topic create t --set nonsense",
         "consume t -f %q",
         "consume t --from middle",

@@ -21,7 +21,7 @@ use crate::{
     output::{Io, Table, count, list, many, size, span},
     position::Position,
     reassign::{self, ReassignArgs},
-    setting_warnings::{note_reordered_keys, warn_of_moved_keys, warn_of_new_topic, warn_of_topic_settings},
+    setting_warnings::{note_reordered_keys, warn_of_moved_keys, warn_of_topic_settings},
     tiering, time,
     trash::{self, RestoreArgs},
 };
@@ -162,7 +162,7 @@ pub struct CreateArgs {
     /// The number of partitions; by default the cluster's num.partitions
     #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// The replication factor; by default the cluster's default.replication.factor
+    /// The replication factor; by default 3, as far as there are brokers, unless default.replication.factor is set
     #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
     replication_factor: Option<i32>,
     /// A topic setting, such as retention.ms=7d; may be repeated
@@ -217,10 +217,10 @@ pub struct AlterArgs {
 #[derive(clap::ValueEnum, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum IsolationArg {
     /// read_committed: no records of open or aborted transactions.
+    #[default]
     #[value(aliases = ["read_committed", "read-committed"])]
     Committed,
     /// read_uncommitted: all records below the high watermark.
-    #[default]
     #[value(aliases = ["read_uncommitted", "read-uncommitted"])]
     Uncommitted,
 }
@@ -380,7 +380,7 @@ async fn create(cluster: &Cluster, args: CreateArgs, io: &mut Io) -> Result<(), 
         match cluster.admin().create_topic(new, args.validate_only).await {
             Ok(result) => {
                 if !args.validate_only {
-                    warn_of_new_topic(cluster, name, result.replication_factor, &args.set, io).await;
+                    warn_of_topic_settings(cluster, name, &args.set, io).await;
                 }
                 if !io.is_json {
                     let verb = if args.validate_only { "could be created" } else { "created" };
@@ -524,8 +524,8 @@ async fn describe(cluster: &Cluster, names: &[String], io: &mut Io) -> Result<()
 }
 
 async fn delete(cluster: &Cluster, names: &[String], if_exists: bool, io: &mut Io) -> Result<(), Failure> {
-    // At a terminal, the question has named these.
-    if !io.will_ask() {
+    // Without --yes, the question has named these.
+    if !io.needs_consent() {
         for loss in crate::queue::losses::of_deleting(&cluster.admin(), names).await {
             io.tell_line(&format!("warning: this will {loss}"));
         }
@@ -558,7 +558,7 @@ async fn delete(cluster: &Cluster, names: &[String], if_exists: bool, io: &mut I
 }
 
 async fn alter(cluster: &Cluster, args: AlterArgs, io: &mut Io) -> Result<(), Failure> {
-    if io.will_ask() && !args.validate_only {
+    if io.needs_consent() && !args.validate_only {
         let set =
             args.set.iter().chain(&args.append).map(|(name, value)| (name.as_str(), Some(value.as_str())));
         let changes: Vec<_> = set.chain(args.unset.iter().map(|name| (name.as_str(), None))).collect();

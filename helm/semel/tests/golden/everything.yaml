@@ -1910,6 +1910,14 @@ spec:
             summary: 'A metadata recovery has left topics without a cleanup.policy'
             description: 'They grow until you set one. See which topics: semel cluster health.'
             runbook: docs/how-to/runbooks.md#semelcleanuppolicyunknown
+        - alert: SemelTopicsUnreplicated
+          expr: max by (namespace) (semel_health_causes{cause="topics_unreplicated"}) > 0
+          for: 1h
+          labels: {severity: ticket}
+          annotations:
+            summary: 'Topics have one replica, and are lost with one disk'
+            description: 'See which topics: semel cluster health.'
+            runbook: docs/how-to/runbooks.md#semeltopicsunreplicated
         - alert: SemelReplicationFails
           expr: max by (namespace, cause) (semel_health_causes{cause=~"replicas_offline|replication_failing|reassignment_stalled"}) > 0
           for: 5m
@@ -1988,8 +1996,23 @@ spec:
           labels: {severity: ticket}
           annotations:
             summary: '{{ $value }} work queues are full, and take no new records'
-            description: 'New records wait in their topics, where retention can delete them. For the names: semel cluster health.'
+            description: 'New records wait in their topics. For the names: semel cluster health.'
             runbook: docs/how-to/runbooks.md#semelqueuefull
+        - alert: SemelRetentionHeld
+          expr: max by (namespace) (semel_health_causes{cause="retention_held"}) > 0
+          for: 1h
+          labels: {severity: ticket}
+          annotations:
+            summary: 'Retention waits for a queue or a group that is far behind'
+            description: 'Its topics grow meanwhile. See which reader: semel cluster health.'
+            runbook: docs/how-to/runbooks.md#semelretentionheld
+        - alert: SemelHoldsFillDisk
+          expr: max by (namespace, cause) (semel_health_causes{cause=~"queue_backlog_fills_disk|retention_hold_given_up"}) > 0
+          labels: {severity: page}
+          annotations:
+            summary: 'A disk has no space for the records that readers have not read: {{ $labels.cause }}'
+            description: 'Their topics refuse writes, or a group has lost records. For the names: semel cluster health.'
+            runbook: docs/how-to/runbooks.md#semelholdsfilldisk
         - alert: SemelQueueRecordsLost
           expr: sum by (namespace) (semel_health_causes{cause="queue_records_lost"}) > 0
           labels: {severity: page}
@@ -2423,6 +2446,7 @@ spec:
           args:
             - cluster
             - make-way
+            - --yes
             - --brokers=6
             - --controllers=5
             - --rolling
@@ -2499,6 +2523,7 @@ spec:
           args:
             - cluster
             - settle
+            - --yes
             - --brokers=6
             - --controllers=5
             - --controller-address=semel-controller-{id}.semel-controller.log.svc.cluster.local:9191
@@ -2527,7 +2552,7 @@ spec:
             - {name: scratch, mountPath: /tmp}
       containers:
         - name: topics
-          args: [topic, apply, /etc/semel/topics.json]
+          args: [topic, apply, --yes, /etc/semel/topics.json]
           
           image: registry.example/semel/semel:0.1.0-rc.1
           imagePullPolicy: IfNotPresent

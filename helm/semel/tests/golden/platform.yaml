@@ -322,7 +322,6 @@ data:
     join = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
     data = "/var/lib/semel/controller"
     num-partitions = 1
-    default-replication-factor = 3
     
     [grpc]
     listen = "[::]:9191"
@@ -1465,7 +1464,7 @@ spec:
         app.kubernetes.io/component: controller
       annotations:
         # Without the controllers' addresses: those that run have them in their log.
-        checksum/config: 01b145a2632ba74958490b1708efbeeb40c3b1547f491ad86ad1232a42c357f8
+        checksum/config: 14b66d01cce8de511f8dc54bdc82c9b65282028c1fc7fb71640a68e16885ca6b
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -1649,6 +1648,7 @@ spec:
           args:
             - cluster
             - make-way
+            - --yes
             - --brokers=3
             - --controllers=3
           
@@ -1714,6 +1714,7 @@ spec:
           args:
             - cluster
             - settle
+            - --yes
             - --brokers=3
             - --controllers=3
             - --controller-address=semel-controller-{id}.semel-controller.log.svc.cluster.local:9191

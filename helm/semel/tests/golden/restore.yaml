@@ -276,7 +276,6 @@ data:
     join = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
     data = "/var/lib/semel/controller"
     num-partitions = 1
-    default-replication-factor = 3
     
     [telemetry]
     log-filter = "info"
@@ -1037,7 +1036,7 @@ spec:
         app.kubernetes.io/component: controller
       annotations:
         # Without the controllers' addresses: those that run have them in their log.
-        checksum/config: b9919672e888c74bbc5bb76a6753efab3998f529ba4d80ba5fb0566e4bf6a941
+        checksum/config: 591a301f69fbe11e882a132db12bad17e9eaad47d5384eafe3ba82eb05522b8a
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -1261,6 +1260,7 @@ spec:
           args:
             - cluster
             - make-way
+            - --yes
             - --brokers=3
             - --controllers=3
           
@@ -1329,6 +1329,7 @@ spec:
           args:
             - cluster
             - settle
+            - --yes
             - --brokers=3
             - --controllers=3
             - --controller-address=semel-controller-{id}.semel-controller.log.svc.cluster.local:9191

@@ -427,7 +427,6 @@ data:
     join = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
     data = "/var/lib/semel/controller"
     num-partitions = 1
-    default-replication-factor = 3
     
     [settings]
     "authorizer.class.name" = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
@@ -1707,7 +1706,7 @@ spec:
         app.kubernetes.io/component: controller
       annotations:
         # Without the controllers' addresses: those that run have them in their log.
-        checksum/config: 37a94ee4b22be09f48ad58a9643d1df4d2ce2a1258b9b5c7993779f3f0c5d2b5
+        checksum/config: b731b15a41c26cd1b0c053d08a6297082a81203981a7dd30abb17630469a595c
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -1929,6 +1928,7 @@ spec:
           args:
             - cluster
             - make-way
+            - --yes
             - --brokers=3
             - --controllers=3
           
@@ -2004,6 +2004,7 @@ spec:
           args:
             - cluster
             - settle
+            - --yes
             - --brokers=3
             - --controllers=3
             - --controller-address=semel-controller-{id}.semel-controller.log.svc.cluster.local:9191
@@ -2056,7 +2057,7 @@ spec:
             - {name: node, mountPath: /etc/semel-node, readOnly: true}
             - {name: users, mountPath: /etc/semel, readOnly: true}
         - name: acls
-          args: [acl, apply, /etc/semel/acls.json]
+          args: [acl, apply, --yes, /etc/semel/acls.json]
           
           image: localhost/semel:0.2.0
           imagePullPolicy: IfNotPresent

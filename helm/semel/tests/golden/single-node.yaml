@@ -273,7 +273,6 @@ data:
     join = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191"]
     data = "/var/lib/semel/controller"
     num-partitions = 1
-    default-replication-factor = 1
     
     [telemetry]
     log-filter = "info"
@@ -1043,7 +1042,7 @@ spec:
         app.kubernetes.io/component: controller
       annotations:
         # Without the controllers' addresses: those that run have them in their log.
-        checksum/config: f0a951675bbbbd25b4769de9be49214bf7c3eccb2e69c3a7a8a85d9368c953fc
+        checksum/config: 591a301f69fbe11e882a132db12bad17e9eaad47d5384eafe3ba82eb05522b8a
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -1233,6 +1232,7 @@ spec:
           args:
             - cluster
             - make-way
+            - --yes
             - --brokers=1
             - --controllers=1
           
@@ -1301,6 +1301,7 @@ spec:
           args:
             - cluster
             - settle
+            - --yes
             - --brokers=1
             - --controllers=1
             - --controller-address=semel-controller-{id}.semel-controller.log.svc.cluster.local:9191

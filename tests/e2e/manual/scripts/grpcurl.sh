@@ -10,7 +10,7 @@ done
 printed '"topic": "orders"' '"duplicate": true'
 diff <(semel consume orders -eq) - <<<'2 lamps'
 
-semel topic delete orders
+semel topic delete --yes orders
 run docs/how-to/grpc-messaging/publish.sh
 printed '"topic": "orders"' '"topic": "ledger"'
 await holds ledger customer-7:-80

@@ -11,7 +11,7 @@ stop second
 sed -i '/producer.sendOffsetsToTransaction/i producer.flush(); if (new java.io.File("abort").delete()) throw new CommitFailedException();' Receipts.java
 capture java -m jdk.compiler/com.sun.tools.javac.Main -proc:none -cp "$classes" Receipts.java
 touch abort
-semel topic delete-records receipts --all-partitions --before latest
+semel topic delete-records --yes receipts --all-partitions --before latest
 echo dave:40 | semel produce payments -k :
 java -cp "$classes" Receipts >third.log 2>&1 &
 await holds receipts 'dave:received 40'

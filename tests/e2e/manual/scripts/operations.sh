@@ -13,4 +13,4 @@ run docs/how-to/auto-reassign/turn-it-on-in-an-upgraded-cluster.sh
 run docs/how-to/auto-reassign/pause-it.sh
 printed 'paused' 'idle'
 run docs/how-to/auto-reassign/check-the-result.sh
-printed 'idle' 'repair, drain'
+printed 'idle' 'repair, grow, drain'

@@ -15,15 +15,15 @@ semel topic create orders --replication-factor 3
 echo alice:10 | semel produce orders -k :
 
 run docs/how-to/recovery/lengthen-the-restore-window.sh
-semel topic delete orders
+semel topic delete --yes orders
 run docs/how-to/recovery/a-topic-was-deleted-by-mistake.sh
 printed orders restored
 await holds orders alice:10
-semel topic delete orders
+semel topic delete --yes orders
 semel topic create orders
-capture semel topic restore orders --replace
+capture semel topic restore --yes orders --replace
 printed "semel group reset-offsets" restored
-semel topic purge orders
+semel topic purge --yes orders
 await holds orders alice:10
 
 run docs/reference/backups/back-up-the-metadata.sh

@@ -20,8 +20,8 @@ if capture semel acl explain analyst write --topic orders; then fail "a read-onl
 printed denied
 
 # A deleted user's ACLs and quotas stay, and the command says so.
-capture semel user delete analyst
+capture semel user delete --yes analyst
 printed deleted 'note: the name analyst still has' 'semel acl remove User:analyst --all' 'still has 1 quota'
 capture semel user set intern --password-file billing.txt
-capture semel user delete intern
+capture semel user delete --yes intern
 if grep -q note: "$OUTPUT"; then fail "a user without ACLs and quotas has a note"; fi

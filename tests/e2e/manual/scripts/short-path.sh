@@ -31,7 +31,7 @@ kill_the_application() {
   run docs/how-to/exactly-once-application/3-run-it-and-kill-it-2.sh
   printed shop.receipts-1
   run docs/how-to/exactly-once-application/4-restart-it.sh
-  if capture semel group reset-offsets shop.receipts --topic shop.payments --to earliest; then fail "a group with a member was reset"; fi
+  if capture semel group reset-offsets --yes shop.receipts --topic shop.payments --to earliest; then fail "a group with a member was reset"; fi
   run docs/how-to/exactly-once-application/check-the-result.sh
   printed 'exactly one receipt for each payment'
   await has_lag shop.receipts 0
@@ -231,5 +231,5 @@ on semel-4 'systemctl enable --now semel-controller'
 run docs/how-to/replace-broker/move-the-controller-and-the-coordinators.sh
 printed 'controller 4 is a voter now' 'controller 3 was removed' semel-{1,2,4}:9191
 if grep 'warning: the quorum\|observer' "$OUTPUT"; then fail "the quorum is not whole"; fi
-capture semel cluster remove-controller 4
+capture semel cluster remove-controller --yes 4
 printed 'warning: the quorum has 2 voters left, and tolerates 0 failures instead of 1'

@@ -16,7 +16,7 @@ run docs/how-to/reset-offsets/check-the-result.sh
 diff "$OUTPUT" <(seq 8 10)
 # The other positions in the page's table, each with the lag that it leaves.
 for position in -1h=10 -3=3 latest=0 2020-11-29T21:00Z=10; do
-  capture semel group reset-offsets shipping --topic orders --to "${position%=*}"
+  capture semel group reset-offsets --yes shipping --topic orders --to "${position%=*}"
   has_lag shipping "${position#*=}"
 done
 
@@ -33,18 +33,18 @@ test "$(semel consume purchases --group warehouse -eq)" = desk
 semel topic create prices --set cleanup.policy=compact
 capture semel topic add-partitions prices --total 2
 printed 'warning: prices is compacted'
-capture semel topic apply - <<<'{"name": "prices", "partitions": 3}'
+capture semel topic apply --yes - <<<'{"name": "prices", "partitions": 3}'
 printed 'warning: prices is compacted'
 
 # The only replica loses its log. The election reports the group that would skip new records, and no other.
-capture semel group reset-offsets shipping --topic orders --to 10
-capture semel group reset-offsets audit --topic orders --to 0
+capture semel group reset-offsets --yes shipping --topic orders --to 10
+capture semel group reset-offsets --yes audit --topic orders --to 0
 stop node
 rm -r data/log/orders-0
 serve node semel dev --data data
 needs_election() { semel topic elect-leaders orders --unclean --dry-run | grep 'would elect'; }
 await needs_election
 await has_lag warehouse 0
-capture semel topic elect-leaders orders --unclean
+capture semel topic elect-leaders --yes orders --unclean
 printed 'warning: group shipping has offset 10 in orders-0' 'reset-offsets shipping --topic orders --partition 0 --to 0'
 test "$(grep -c warning "$OUTPUT")" = 1

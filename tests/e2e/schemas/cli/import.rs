@@ -40,13 +40,13 @@ fn a_topic_and_a_rest_api_give_the_same_registry() -> Result<()> {
     );
     first.ok("topic create old", "")?;
     first.ok(r"produce old -k \t --null null", &dump)?;
-    assert_eq!(first.json("schema import --from-topic old", "")?["imported"], 2);
-    assert_eq!(first.json("schema import --from-file -", &dump)?["actions"], json!([]));
-    second.ok(&format!("schema import --from {}", first.registry.url()), "")?;
+    assert_eq!(first.json("schema import --yes --from-topic old", "")?["imported"], 2);
+    assert_eq!(first.json("schema import --yes --from-file -", &dump)?["actions"], json!([]));
+    second.ok(&format!("schema import --yes --from {}", first.registry.url()), "")?;
     let reused = line("SCHEMA", "other", 1, &json!({"id": 90, "schema": "\"bytes\""}));
     for (cli, other) in [(&first, &second), (&second, &first)] {
-        cli.fails("schema import --from-file -", &reused, &["never reused"])?;
-        let again = cli.json(&format!("schema import --from {}", other.registry.url()), "")?;
+        cli.fails("schema import --yes --from-file -", &reused, &["never reused"])?;
+        let again = cli.json(&format!("schema import --yes --from {}", other.registry.url()), "")?;
         assert_eq!(again["actions"], json!([]));
     }
     for Cli { registry, .. } in [&first, &second] {
@@ -69,15 +69,15 @@ fn a_topic_and_a_rest_api_give_the_same_registry() -> Result<()> {
     ]
     .concat();
     let before = first.ok("topic offsets _schemas", "")?;
-    first.fails("schema import --from-file -", &later, &["2 problems", "(id 91)", "'alias'"])?;
+    first.fails("schema import --yes --from-file -", &later, &["2 problems", "(id 91)", "'alias'"])?;
     assert_eq!(first.ok("topic offsets _schemas", "")?, before);
-    first.ok("schema import --from-file - --allow-partial", &later)?;
+    first.ok("schema import --yes --from-file - --allow-partial", &later)?;
     assert_eq!(first.registry.get("/subjects/a/versions")?, json!([2, 3]));
     assert_eq!(first.registry.get("/schemas/ids/92")?["ruleSet"], rules);
     assert_eq!(first.registry.get("/schemas/ids/1?subject=:.eu:a")?["schema"], "\"float\"");
     first.registry.ok("PUT", "/config/:.eu:", &json!({"compatibility": "NONE"}))?;
     let third = Cli::start()?;
-    third.ok(&format!("schema import --from {}", first.registry.url()), "")?;
+    third.ok(&format!("schema import --yes --from {}", first.registry.url()), "")?;
     assert_eq!(third.registry.get("/subjects/:.eu:a/versions/1")?["id"], 1);
     assert_eq!(third.registry.get("/config/:.eu:")?["compatibilityLevel"], "NONE");
     assert_eq!(first.registry.get("/mode/a")?["mode"], "READONLY");
@@ -96,7 +96,7 @@ fn the_plan_knows_deleted_ids_overwritten_ids_and_the_targets_settings() -> Resu
     let version = |(subject, id)| line("SCHEMA", subject, 1, &json!({"id": id, "schema": "\"int\""}));
     let dump = [("a", 1), ("b", 40), ("b", 41)].map(version).concat();
     cli.fails("schema import --from-file - --dry-run", &dump, &["2 problems", "id 40", "never reused"])?;
-    let result = cli.json("schema import --from-file - --allow-partial", &dump)?;
+    let result = cli.json("schema import --yes --from-file - --allow-partial", &dump)?;
     assert!(result["warnings"][0].to_string().contains("subject 'b' stays NONE"), "{result}");
     assert_eq!(cli.registry.get("/subjects")?, json!(["b"]));
     assert_eq!(cli.registry.get("/mode/b")?["mode"], "READONLY");
@@ -113,15 +113,15 @@ fn a_source_needs_only_the_basic_calls() -> Result<()> {
         "/schemas/ids/7?fetchMaxId=true" => (200, json!({"maxId": 12})),
         _ => (404, Value::Null),
     })?;
-    assert_eq!(cli.json(&format!("schema import --from {source}"), "")?["highest_id"], 12);
+    assert_eq!(cli.json(&format!("schema import --yes --from {source}"), "")?["highest_id"], 12);
     assert_eq!(cli.registry.get("/subjects/a/versions/3")?["id"], 7);
     cli.fails(
-        &format!("schema import --registry {source} --from {}", cli.registry.url()),
+        &format!("schema import --yes --registry {source} --from {}", cli.registry.url()),
         "",
         &["is not Semel's"],
     )?;
     cli.fails(
-        &format!("schema import --from {source}/contexts/.dev"),
+        &format!("schema import --yes --from {source}/contexts/.dev"),
         "",
         &["all contexts are copied together"],
     )?;
@@ -136,7 +136,7 @@ fn long_an_import_resumes_after_a_signal_and_a_kill() -> Result<()> {
     fs::write(cli.node.scratch().join("dump"), (1..=300).map(version).collect::<String>())?;
     let count =
         || cli.registry.get("/subjects/a/versions").unwrap_or_default().as_array().map_or(0, Vec::len);
-    let import = "schema import --from-file dump";
+    let import = "schema import --yes --from-file dump";
     for (is_killed, mode) in [(false, "READWRITE"), (true, "IMPORT")] {
         let before = count();
         let mut process =

@@ -13,6 +13,7 @@ use semel_metadata::{
     ClusterImage,
     config::topic::{CLEANUP_POLICY, RETENTION_MS},
     queue::QueuePolicy,
+    version::SAFE_DEFAULTS,
 };
 use semel_model::{Offset, Timestamp};
 use semel_proto::v1::{Error, ErrorCode};
@@ -188,7 +189,9 @@ fn sources_of(owner: &Owner, image: &ClusterImage, policy: &QueuePolicy) -> Vec<
     let mut sources = Vec::new();
     for topic in policy.topics.iter().filter_map(|name| image.topic_by_name(name)) {
         let settings = owner.node().ops.cluster.topic_settings(image, topic);
-        let expires = settings.value(CLEANUP_POLICY).iter().any(|policy| policy == "delete");
+        // Later, retention waits for the queue.
+        let expires = image.metadata_version() < SAFE_DEFAULTS
+            && settings.value(CLEANUP_POLICY).iter().any(|policy| policy == "delete");
         let retention_ms = Some(settings.value(RETENTION_MS)).filter(|millis| expires && *millis >= 0);
         let source = |(partition, _)| SourcePartition {
             topic: topic.name.to_string(),

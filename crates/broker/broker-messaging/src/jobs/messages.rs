@@ -6,7 +6,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use semel_messaging::queue::{JobEntry, JobId, JobState, Lease, Outcome, QueueStatus, Receipt};
 use semel_metadata::queue::{DELAY_MS, LEASE_MS, QueuePolicy, Start};
-use semel_model::{Offset, TopicId};
+use semel_model::Offset;
 use semel_proto::{
     jobs_v1 as jobs,
     v1::{self, Error},
@@ -129,6 +129,7 @@ pub(super) fn merged(policy: &QueuePolicy, asked: &jobs::Policy) -> Result<Queue
         max_running: asked.max_running.unwrap_or(policy.max_running),
         max_unfinished: asked.max_unfinished.unwrap_or(policy.max_unfinished),
         max_unfinished_bytes: asked.max_unfinished_bytes.unwrap_or(policy.max_unfinished_bytes),
+        keys_by_name: policy.keys_by_name,
         creator: policy.creator.clone(),
     };
     merged.validate().map_err(invalid).map(|()| merged)
@@ -179,12 +180,12 @@ pub(super) fn status(status: &QueueStatus, unreadable: Vec<String>) -> jobs::Que
     }
 }
 
-pub(super) fn job(queue: &str, state_topic: TopicId, lease: Lease) -> jobs::Job {
+pub(super) fn job(queue: &str, key_scope: &[u8], lease: Lease) -> jobs::Job {
     let Lease { receipt, topic, partition, offset, attempt, lease_ms, record } = lease;
     let (id, record) = received((topic, partition.partition.get(), offset), Some(record));
     // With the timestamp, as a restored topic may give an offset to another record.
     let numbers = [partition.partition.get().into(), offset.get(), record.timestamp_ms].map(i64::to_be_bytes);
-    let name = [&state_topic.to_bytes()[..], &partition.topic.to_bytes(), numbers.as_flattened()].concat();
+    let name = [key_scope, &partition.topic.to_bytes(), numbers.as_flattened()].concat();
     let [high, low] = [0, 1].map(|seed| XxHash3_64::oneshot_with_seed(seed, &name));
     // As a UUID of version 8, which some payment services insist on.
     let (version, variant) = (0x8000 | high & 0xfff, 0x8000 | low >> 50);

@@ -14,6 +14,7 @@ mod inspect;
 mod messages;
 mod metrics;
 mod owner;
+mod positions;
 mod reader;
 mod recovery;
 mod start;
@@ -42,6 +43,7 @@ use self::{messages::shortened, owner::Owner};
 pub(crate) use self::{
     metrics::QueueMetrics,
     owner::{Owners, own_queues},
+    positions::Positions,
 };
 use crate::{
     call::{Call, response, retry_if},
@@ -268,7 +270,12 @@ impl Jobs {
             .await;
         let current = if mode == Mode::Alter { Some(find(&image, name)?) } else { queue::find(&image, name) }
             .and_then(QueuePolicy::of);
-        let new = QueuePolicy { creator: call.context.principal.to_string(), ..QueuePolicy::default() };
+        let keys_by_name = image.metadata_version() >= semel_metadata::version::SAFE_DEFAULTS;
+        let new = QueuePolicy {
+            creator: call.context.principal.to_string(),
+            keys_by_name,
+            ..QueuePolicy::default()
+        };
         let before = current.as_ref().unwrap_or(&new);
         let policy = messages::merged(before, asked)?;
         before.topics.iter().try_for_each(|topic| rights.require(Operation::Read, Resource::topic(topic)))?;

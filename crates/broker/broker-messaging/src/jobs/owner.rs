@@ -39,6 +39,8 @@ pub(super) struct Owner {
     pub(super) name: String,
     /// Of its state topic.
     pub(super) partition: TopicPartition,
+    /// What sets its jobs' idempotency keys apart from those of other queues.
+    pub(super) key_scope: Vec<u8>,
     pub(super) reader: Arc<Reader>,
     pub(super) metrics: QueueMetrics,
     calls_made: AtomicU64,
@@ -113,7 +115,9 @@ pub(crate) async fn own_queues(node: Arc<Node>, owners: Arc<Owners>, metrics: Qu
         }
         for (id, (name, state)) in led {
             drivers.entry(id).or_insert_with(|| {
+                let policy = QueuePolicy::of(state).unwrap_or_default();
                 let owner = Arc::new(Owner {
+                    key_scope: if policy.keys_by_name { name.into() } else { id.to_bytes().into() },
                     name: name.to_owned(),
                     partition: queue::partition_of(state),
                     reader: reader.clone(),
@@ -123,7 +127,7 @@ pub(crate) async fn own_queues(node: Arc<Node>, owners: Arc<Owners>, metrics: Qu
                     wake: Notify::new(),
                 });
                 owners.by_topic.lock().insert(id, owner.clone());
-                let creator = Principal::User(QueuePolicy::of(state).unwrap_or_default().creator.into());
+                let creator = Principal::User(policy.creator.into());
                 let driver = semel_runtime::critical::task(
                     "queue",
                     driver::run(owner, owners.memory.of(creator.clone())),

@@ -74,10 +74,7 @@ pub(super) async fn receive(
         leases.iter().map(|lease| lease.record.len() as u64).sum(),
     );
     Ok(jobs::ReceiveResponse {
-        jobs: leases
-            .into_iter()
-            .map(|lease| messages::job(&owner.name, owner.partition.topic, lease))
-            .collect(),
+        jobs: leases.into_iter().map(|lease| messages::job(&owner.name, &owner.key_scope, lease)).collect(),
     })
 }
 

@@ -6,7 +6,7 @@
 use std::{collections::VecDeque, pin::pin, sync::Arc, time::Duration};
 
 use prost::Message as _;
-use semel_messaging::start::{ResetError, StartAt, reset};
+use semel_messaging::start::{OutOfRange, StartAt};
 use semel_model::{Offset, TopicPartition};
 use semel_proto::v1::{self, Error, ErrorCode, list_offsets_request::Position};
 use semel_runtime::budget::Permit;
@@ -117,7 +117,7 @@ impl Reader {
         loop {
             let (response, reserved) = match self.fetch_reserved(offset).await {
                 Err(error) if error.error_code() == ErrorCode::OffsetOutOfRange => {
-                    offset = self.in_turn(self.reset(offset)).await?;
+                    offset = self.in_turn(self.begin_again(offset)).await?;
                     continue;
                 }
                 result => result?,
@@ -203,27 +203,33 @@ impl Reader {
         })
     }
 
-    /// Where to go on from an offset that the partition does not have.
-    async fn reset(&self, offset: Offset) -> Result<Offset, Error> {
+    /// Where to go on from an offset that the partition does not have. Only a group without a position can.
+    async fn begin_again(&self, offset: Offset) -> Result<Offset, Error> {
+        if !self.has_fetched
+            && let first = self.first_offset().await?
+            && first > offset
+        {
+            return Ok(first);
+        }
         let (subscription, earliest) =
             (&self.source.member.subscription, self.list_offset(Position::Earliest).await?);
         let (topic, partition) = (subscription.topic_of(self.partition), self.partition.partition.get());
-        let group_id = &subscription.group_id;
-        let next = reset(offset, earliest, self.has_fetched).map_err(|error| match error {
-            ResetError::Truncated => Error::new(
-                ErrorCode::OffsetNotAvailable,
-                format!("{topic}-{partition} was truncated below {offset}"),
-            ),
-            ResetError::BeyondEnd => {
-                let why = format!(
-                    "the offset {offset} of group {group_id:?} is beyond the end of {topic}-{partition}: stop its members, then run \
-                     `semel group reset-offsets GROUP --topic {topic} --partition {partition} --to POSITION`"
-                );
-                Error::new(ErrorCode::OffsetOutOfRange, why)
+        let place = match OutOfRange::of(offset, earliest, self.has_fetched) {
+            OutOfRange::Truncated => {
+                return Err(Error::new(
+                    ErrorCode::OffsetNotAvailable,
+                    format!("{topic}-{partition} was truncated below {offset}"),
+                ));
             }
-        })?;
-        tracing::warn!(group_id, topic, partition, %offset, %earliest, "records were deleted before the group read them");
-        Ok(next)
+            OutOfRange::Deleted => "before the start",
+            OutOfRange::BeyondEnd => "beyond the end",
+        };
+        let why = format!(
+            "the offset {offset} of group {:?} is {place} of {topic}-{partition}: stop its members, then run \
+             `semel group reset-offsets GROUP --topic {topic} --partition {partition} --to POSITION`",
+            subscription.group_id
+        );
+        Err(Error::new(ErrorCode::OffsetOutOfRange, why))
     }
 
     async fn list_offset(&self, position: Position) -> Result<Offset, Error> {

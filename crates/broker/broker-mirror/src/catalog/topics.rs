@@ -12,6 +12,7 @@ use semel_metadata::{
     ClusterImage, Configs,
     config::{Effective, FileOwner, StaticConfigs, resolve_topic},
     mirror::{Mirror, MirrorSpec, SourceTopic},
+    replication::DEFAULT_FACTOR,
 };
 use semel_mirror::catalog::{
     selection::Selection,
@@ -131,7 +132,7 @@ pub(crate) fn unmirrored_topics(node: &Node, mirror: &Mirror) -> Vec<String> {
 /// Of a new copy. Brokers that are down count, or a restart would leave a topic with fewer replicas for good.
 pub(super) fn replication_factor(image: &ClusterImage, spec: &MirrorSpec, topic: &TopicMetadata) -> i32 {
     match spec.replication_factor {
-        0 => topic.replication_factor.min(image.brokers().count() as i32).max(1),
+        0 => topic.replication_factor.max(DEFAULT_FACTOR as i32).min(image.brokers().count() as i32).max(1),
         given => given,
     }
 }

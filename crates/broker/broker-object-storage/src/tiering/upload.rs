@@ -3,7 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use semel_broker_replicas::{Isolation, Markers, Partition, ReadSpec, ServedBy, TierStatus, TieredLog};
+use semel_broker_replicas::{
+    Isolation, Markers, Partition, ReadSpec, ReaderHolds, ServedBy, TierStatus, TieredLog,
+};
 use semel_metadata::{
     config::broker::REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND,
     tier::{TierChange, TierPointer},
@@ -70,8 +72,11 @@ impl Uploads {
             status.clone();
         // In this order, the settings are no older than the metadata that allows deletions.
         let (id, image, settings) = (partition.id, self.node.image(), partition.settings().tier);
+        let hold = ReaderHolds(partition).hold();
         let retention =
-            Retention::new(now, settings.retention_ms, settings.retention_bytes, status.local_bytes);
+            Retention::new(now, settings.retention_ms, settings.retention_bytes, status.local_bytes)
+                .holding(hold);
+        let expired_end = hold.start().map_or(expired_end, |held| held.min(expired_end));
         let leader = LeaderState {
             id,
             leader_epoch,

@@ -86,10 +86,11 @@ fn audit(context: &RequestContext, resource: &Resource) {
 }
 
 impl Admin {
-    /// The entries of a topic with these settings of its own, whether it exists or is about to.
-    pub fn entries_with(&self, _context: &RequestContext, own: &Configs) -> Vec<Entry> {
+    /// The entries of a topic with these settings of its own and this replication factor, whether it exists or is about to.
+    pub fn entries_with(&self, own: &Configs, factor: usize) -> Vec<Entry> {
         let image = self.membership.metadata.image();
-        Entry::all(&resolve_topic(&image, self.membership.id, self.membership.settings.statics(), own))
+        let settings = resolve_topic(&image, self.membership.id, self.membership.settings.statics(), own);
+        Entry::all(&settings.at_factor(&image, factor))
     }
 
     /// The settings in force for a resource. Errors: UNKNOWN_TOPIC_OR_PARTITION, INVALID_REQUEST.
@@ -101,7 +102,7 @@ impl Admin {
     ) -> Result<Vec<Entry>, Failure> {
         self.access.of(context).require(Right::DescribeConfigs, guarded(kind, name))?;
         match kind {
-            ResourceType::Topic => self.topic_config_entries(context, name),
+            ResourceType::Topic => self.topic_config_entries(name),
             ResourceType::Broker => self.broker_config_entries(name),
             ResourceType::Group => Ok(Entry::all(&resolve_group(
                 &self.membership.metadata.image(),
@@ -253,10 +254,10 @@ impl Admin {
         Ok(())
     }
 
-    fn topic_config_entries(&self, context: &RequestContext, name: &str) -> Result<Vec<Entry>, Failure> {
+    fn topic_config_entries(&self, name: &str) -> Result<Vec<Entry>, Failure> {
         let image = self.membership.metadata.image();
         let topic = image.topic_by_name(name).ok_or_else(|| Failure::unknown_topic(name))?;
-        Ok(self.entries_with(context, &topic.configs))
+        Ok(self.entries_with(&topic.configs, topic.replication_factor()))
     }
 
     /// `name`: this broker's id, or empty for what was set for all brokers.

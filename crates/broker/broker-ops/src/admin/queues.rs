@@ -11,6 +11,7 @@ use semel_metadata::{
     config::topic::{MIN_INSYNC_REPLICAS, SEMEL_QUEUE_POLICY},
     min_isr,
     queue::{self, FIXED_SETTINGS, QueuePolicy},
+    replication::DEFAULT_FACTOR,
 };
 use semel_node::controller_client::Repeat;
 use semel_proto::{
@@ -199,12 +200,12 @@ fn check_not_policy(name: &str, value: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A state topic that is as safe as the safest of the queue's topics.
+/// A state topic that is as safe as the safest of the queue's topics, and no less than the defaults.
 fn replicated_like(image: &ClusterImage, policy: &QueuePolicy) -> v1::NewTopic {
     let sources = || policy.topics.iter().filter_map(|name| image.topic_by_name(name));
     let factor =
-        sources().flat_map(Topic::iter).map(|(_, state)| state.replication_factor()).max().unwrap_or(1);
-    let minimum = sources().filter_map(min_isr::of_topic).max();
+        sources().map(Topic::replication_factor).max().filter(|factor| *factor > DEFAULT_FACTOR).unwrap_or(0);
+    let minimum = sources().filter_map(min_isr::of_topic).max().filter(|minimum| *minimum > 1);
     v1::NewTopic {
         partitions: 1,
         replication_factor: factor.try_into().unwrap_or(i32::MAX),

@@ -1,8 +1,9 @@
 //! Deleted topics that can be restored. Forwarded to the controller.
 
-use std::{cmp::Reverse, collections::BTreeSet, time::Duration};
+use std::{cmp::Reverse, collections::BTreeSet, sync::Arc, time::Duration};
 
-use semel_broker_replicas::Failure;
+use futures::future::BoxFuture;
+use semel_broker_replicas::{Failure, Partitions};
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{
     acl::{CLUSTER, Operation, Resource},
@@ -11,9 +12,13 @@ use semel_metadata::{
 use semel_model::{BrokerId, TopicId};
 use semel_node::{access::Denied, controller_client::Repeat};
 use semel_proto::{internal::v1 as internal, metadata::topic_id_bytes, v1};
+use tokio::task::spawn_blocking;
 
 use super::Admin;
 use crate::context::RequestContext;
+
+/// How often it is checked whether a disk needs the space of deleted topics.
+const SPACE_CHECK: Duration = Duration::from_secs(10);
 
 impl Admin {
     /// Errors: TOPIC_DELETION_DISABLED.
@@ -105,6 +110,30 @@ impl Admin {
         context.audit("purge_topic", format_args!("{topic:?}"));
         self.applied(response.metadata_index).await;
         Ok(())
+    }
+
+    /// Purges deleted topics before their time when a disk here needs their space, unless somebody has set that time. Runs until
+    /// it is dropped.
+    pub fn purge_trash_for_space(self: Arc<Self>, partitions: Arc<Partitions>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            loop {
+                tokio::time::sleep(SPACE_CHECK).await;
+                let (image, partitions) = (self.membership.metadata.image(), partitions.clone());
+                if image.trash().len() == 0
+                    || self.membership.settings.now().all.is_given(SEMEL_TOPIC_RESTORE_WINDOW_MS)
+                {
+                    continue;
+                }
+                let in_the_way = spawn_blocking(move || partitions.trash_in_the_way(&image)).await;
+                let Ok(Some(id)) = in_the_way else { continue };
+                tracing::warn!(topic_id = %id, "disk is running out of space, purging a deleted topic early");
+                if let Err(failure) =
+                    self.purge_topic(RequestContext::broker(), &id.to_string(), SPACE_CHECK).await
+                {
+                    tracing::info!(error = failure.message, "cannot purge a deleted topic yet");
+                }
+            }
+        })
     }
 
     /// The id in a request, and what the log calls its topic, if the client may do all of `needs` to it. Whether it is in the trash is

@@ -23,8 +23,8 @@ const PAUSE_PER_PARTITION: Duration = Duration::from_micros(20);
 
 /// The brokers' disks, as they were last asked for.
 #[derive(Clone, Default)]
-pub(super) struct Disks {
-    pub(super) by_broker: Arc<BTreeMap<BrokerId, Disk>>,
+pub(crate) struct Disks {
+    pub(crate) by_broker: Arc<BTreeMap<BrokerId, Disk>>,
     has_replicas: bool,
     asked: Vec<BrokerId>,
     asked_at: Duration,
@@ -47,11 +47,15 @@ impl AutoReassign {
                 let this = self.clone();
                 let Ok((image, watch)) = spawn_blocking(move || this.observe()).await else { return };
                 let policy = Policy::of(&image);
-                if policy.is_enabled && !image.are_auto_moves_paused() {
-                    if image.duty_broker() == Some(self.membership.id) && image.brokers().nth(1).is_some() {
+                if !image.are_auto_moves_paused() {
+                    if (policy.is_enabled || watch.has_growing_topics())
+                        && image.duty_broker() == Some(self.membership.id)
+                        && image.brokers().nth(1).is_some()
+                    {
                         self.move_replicas(&image, &watch).await;
                     }
-                    if self.clock.monotonic() >= directories_due_at
+                    if policy.is_enabled
+                        && self.clock.monotonic() >= directories_due_at
                         && self.log_dirs.partitions.directories().len() > 1
                     {
                         let (this, image) = (self.clone(), image.clone());
@@ -100,7 +104,7 @@ impl AutoReassign {
     }
 
     /// Without the brokers that do not respond `within` that time. They are asked once in an interval.
-    pub(super) async fn cluster_disks(
+    pub(crate) async fn cluster_disks(
         &self,
         image: &ClusterImage,
         with_replicas: bool,

@@ -7,6 +7,7 @@ use semel_kafka_wire::ErrorCode;
 use semel_metadata::{
     CoordinatorKind,
     config::{Effective, broker::*, resolve_broker},
+    replication::DEFAULT_FACTOR,
 };
 use semel_model::MetadataIndex;
 use semel_node::controller_client::Repeat;
@@ -87,14 +88,12 @@ impl Coordinators {
     }
 }
 
-/// With so many replicas, one broker may be lost and the topic still takes writes.
-const REPLICAS: usize = 3;
+/// Kafka's `transaction.state.log.min.isr`.
 const MIN_IN_SYNC: i64 = 2;
 /// The least `segment.bytes` of any topic.
 const SEGMENT_BYTES_MIN: i32 = 1 << 20;
 
-/// As Kafka's brokers create them; but with fewer than three brokers there are fewer replicas, where Kafka refuses, and
-/// the controllers add the others as brokers come.
+/// As Kafka's brokers create them; but with fewer than three brokers, where Kafka refuses, they get their replicas as brokers come.
 fn topic(kind: CoordinatorKind, settings: &Effective, brokers: usize) -> v1::NewTopic {
     let (partitions, replicas, segment_bytes, min_in_sync) = match kind {
         CoordinatorKind::Transaction => (
@@ -111,21 +110,21 @@ fn topic(kind: CoordinatorKind, settings: &Effective, brokers: usize) -> v1::New
         ),
     };
     let asked = settings.is_given(replicas);
-    let replicas = if asked { settings.size(replicas) } else { brokers.clamp(1, REPLICAS) };
+    let replicas = if asked { settings.size(replicas) } else { brokers.clamp(1, DEFAULT_FACTOR) };
     let mut configs = BTreeMap::from([
         ("cleanup.policy".to_owned(), "compact".to_owned()),
         ("compression.type".to_owned(), "producer".to_owned()),
         ("segment.bytes".to_owned(), settings.value(segment_bytes).max(SEGMENT_BYTES_MIN).to_string()),
     ]);
-    // The controllers leave a topic that has this setting as it is: somebody's decision, or complete.
-    if asked || replicas >= REPLICAS {
-        let minimum = min_in_sync.unwrap_or(if replicas >= REPLICAS { MIN_IN_SYNC } else { 1 });
+    // Set for the topic, so that a cluster's `min.insync.replicas` does not apply.
+    if asked || min_in_sync.is_some() || replicas >= DEFAULT_FACTOR {
+        let minimum = min_in_sync.unwrap_or(if replicas >= DEFAULT_FACTOR { MIN_IN_SYNC } else { 1 });
         configs.insert("min.insync.replicas".to_owned(), minimum.to_string());
     }
     v1::NewTopic {
         name: kind.topic().to_owned(),
         partitions: settings.value(partitions),
-        replication_factor: i32::try_from(replicas).unwrap_or(i32::MAX),
+        replication_factor: if asked { i32::try_from(replicas).unwrap_or(i32::MAX) } else { 0 },
         configs,
         assignments: Vec::new(),
     }
@@ -141,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn there_are_three_replicas_as_soon_as_there_are_brokers_for_them() {
+    fn the_controller_chooses_the_replication_factor_unless_it_is_set() {
         let made = |asked: &[(&str, &str)], brokers| {
             let statics: StaticConfigs =
                 asked.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
@@ -151,11 +150,10 @@ mod tests {
         };
         let two = || Some("2".to_owned());
         for (asked, brokers, expected) in [
-            (None, 0, (1, None)),
-            (None, 1, (1, None)),
-            (None, 2, (2, None)),
-            (None, 3, (3, two())),
-            (None, 9, (3, two())),
+            (None, 0, (0, None)),
+            (None, 2, (0, None)),
+            (None, 3, (0, two())),
+            (None, 9, (0, two())),
             (Some("1"), 9, (1, Some("1".to_owned()))),
             (Some("5"), 9, (5, two())),
         ] {

@@ -21,6 +21,7 @@ use semel_broker_replicas::{SLOW_OPERATION, schemas::REGISTRY_UNAVAILABLE};
 use semel_metadata::{
     Broker, ClusterImage, CoordinatorId, CoordinatorKind, Partition,
     health::{HealthSubject, role_name},
+    replication,
 };
 use semel_model::{BrokerId, ControllerId, Timestamp};
 use semel_proto::{
@@ -118,6 +119,7 @@ pub(crate) fn diagnose(facts: &Facts, thresholds: &Thresholds) -> v1::CheckHealt
     facts.image.brokers().for_each(|broker| diagnosis.broker(broker));
     diagnosis.links();
     diagnosis.partitions();
+    diagnosis.unreplicated_topics();
     diagnosis.recoveries();
     CoordinatorKind::ALL.into_iter().for_each(|kind| diagnosis.coordinators(kind));
     diagnosis.queues();
@@ -145,6 +147,13 @@ impl Diagnosis<'_> {
         if affected.as_ref().is_some_and(|affected| affected.count > 0) {
             self.add(kind, subject, message.to_owned(), affected);
         }
+    }
+
+    fn unreplicated_topics(&mut self) {
+        let topics = sample(replication::unreplicated(&self.facts.image), |topic| topic.name.to_string());
+        let message =
+            "topics have one replica although there are several brokers, and are lost with one disk";
+        self.add_if_any(kind::TOPICS_UNREPLICATED, HealthSubject::Cluster, message, Some(topics));
     }
 
     fn controllers(&mut self) -> Vec<v1::ControllerHealth> {
@@ -299,6 +308,19 @@ impl Diagnosis<'_> {
         }
         let message = "partitions that it leads have fewer in-sync replicas than min.insync.replicas, and refuse acks=all";
         self.add_if_any(kind::PARTITIONS_UNDER_MIN_ISR, subject, message, report.under_min_isr.clone());
+        for (kind, finding, faults) in [
+            (kind::RETENTION_HELD, "partitions keep unread records beyond their retention", &report.held),
+            (kind::QUEUE_BACKLOG_FILLS_DISK, "partitions refuse writes", &report.backlogged),
+            (
+                kind::RETENTION_HOLD_GIVEN_UP,
+                "a disk was running out of space, so expired records were deleted before a group read them",
+                &report.given_up,
+            ),
+        ] {
+            if let Some(Faults { partitions, reason }) = faults {
+                self.add(kind, subject, format!("{finding}; {reason}"), partitions.clone());
+            }
+        }
         for directory in &report.directories {
             self.directory(&format!("{subject} {}", directory.path), directory);
         }

@@ -64,6 +64,8 @@ kinds! {
         "bring back the brokers that left the ISR: semel topic describe TOPIC";
     PARTITIONS_UNDER_REPLICATED = "partitions_under_replicated", Warning,
         "bring back the brokers that left the ISR, or wait until they have caught up: semel topic describe TOPIC";
+    TOPICS_UNREPLICATED = "topics_unreplicated", Warning,
+        "add replicas: semel topic alter TOPIC -r 3, or confirm that one is enough with -r 1; topics that grow by themselves are in: semel auto-reassign status";
     REPLICAS_OFFLINE = "replicas_offline", Warning,
         "the broker's log says why; repair its disk, or move the replicas: semel topic reassign";
     REPLICATION_FAILING = "replication_failing", Warning,
@@ -100,6 +102,12 @@ kinds! {
         "redrive or discard its dead jobs, fix what makes its jobs fail, or raise its limit; for details: semel explain queue NAME";
     QUEUE_RECORDS_LOST = "queue_records_lost", Warning,
         "produce the lost records again, and raise the topics' retention or add workers; this is reported for 24 hours; for details: semel explain queue NAME";
+    QUEUE_BACKLOG_FILLS_DISK = "queue_backlog_fills_disk", Critical,
+        "run the queue's workers or grow the volume; to drop the backlog, delete the queue and create it again with --from latest";
+    RETENTION_HELD = "retention_held", Warning,
+        "let the reader catch up; if it is no longer used: semel group delete GROUP, or semel queue delete QUEUE";
+    RETENTION_HOLD_GIVEN_UP = "retention_hold_given_up", Warning,
+        "grow the volume; to let the group go on without those records: semel group reset-offsets GROUP --topic TOPIC --to earliest";
     MIRROR_STOPPED = "mirror_stopped", Warning,
         "to compare the topics again: semel mirror resume NAME; to discard a copy and copy it again: semel topic delete TOPIC";
     MIRROR_FAILING = "mirror_failing", Warning,

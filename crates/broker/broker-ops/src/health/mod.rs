@@ -15,7 +15,7 @@ mod probe;
 mod queues;
 mod recoveries;
 mod replicas;
-mod sample;
+pub(crate) mod sample;
 
 pub use causes::object_storage::StorageFaults;
 pub use dead_letters::LetterFailure;

@@ -35,19 +35,22 @@ use tonic::{
     metadata::{MetadataMap, MetadataValue},
 };
 
-use crate::health::{
-    causes::{
-        Facts, Probed, diagnose,
-        object_storage::{StorageFaults, summarize},
+use crate::{
+    health::{
+        causes::{
+            Facts, Probed, diagnose,
+            object_storage::{StorageFaults, summarize},
+        },
+        dead_letters::{LetterFailure, LetterFailures},
+        disk::{self, Inspector},
+        listeners::AdvertisedListener,
+        logins::ListenerLogins,
+        metadata_lag::MetadataLag,
+        queues::{BY_PROBE, FORWARDED, QueueOutages, overdue_in},
+        replicas::{Fault, FaultKind, of_kind},
+        sample::{LISTED_MAX, sample},
     },
-    dead_letters::{LetterFailure, LetterFailures},
-    disk::{self, Inspector},
-    listeners::AdvertisedListener,
-    logins::ListenerLogins,
-    metadata_lag::MetadataLag,
-    queues::{BY_PROBE, FORWARDED, QueueOutages, overdue_in},
-    replicas::{Fault, FaultKind, of_kind},
-    sample::{LISTED_MAX, sample},
+    holds,
 };
 
 /// How long a node may take to respond.
@@ -456,7 +459,8 @@ impl HealthCheck {
         transactions.truncate(LISTED_MAX);
         let is_under_min_isr = |one: &&Arc<Partition>| {
             led(one.id).is_some_and(|state| {
-                state.isr.len() < one.min_insync_replicas().min(state.replication_factor())
+                let factor = state.replication_factor();
+                state.isr.len() < one.min_insync_replicas().at(factor).min(factor)
             })
         };
         let faults = self.faults();
@@ -479,6 +483,9 @@ impl HealthCheck {
             stalled: of_kind(&faults, FaultKind::Stalled),
             failing_followers: of_kind(&faults, FaultKind::FailingFollower),
             stalled_copies: of_kind(&faults, FaultKind::StalledCopy),
+            held: holds::report::held(&partitions),
+            backlogged: holds::report::backlogged(&partitions),
+            given_up: holds::report::given_up(&partitions),
             object_storage: summarize((self.storage_faults)()),
             metadata_stale: self
                 .metadata_lag

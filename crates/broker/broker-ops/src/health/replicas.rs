@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use semel_broker_replicas::{Partition, ReplicaFaults};
-use semel_metadata::Partition as Assignment;
+use semel_metadata::{Partition as Assignment, min_isr::MinIsr};
 use semel_model::{BrokerId, LeaderEpoch, Offset};
 use semel_proto::internal::v1::probe_broker_response::Faults;
 use tokio::time::Instant;
@@ -50,7 +50,7 @@ pub(crate) struct ReplicaState {
     log_end_offset: Offset,
     /// Of a leader: the in-sync replicas that do not have the record at the high watermark.
     lagging: Vec<BrokerId>,
-    min_insync_replicas: usize,
+    min_insync_replicas: MinIsr,
     /// The reason of its recent failures, and how long they have gone on.
     failure: Option<(String, Duration)>,
 }
@@ -115,8 +115,8 @@ impl ReplicaState {
             return Some((FaultKind::Unserved, reason.clone()));
         }
         // Too small an ISR holds the high watermark too, and is a cause of its own.
-        let can_commit =
-            assignment.isr.len() >= self.min_insync_replicas.min(assignment.replication_factor());
+        let factor = assignment.replication_factor();
+        let can_commit = assignment.isr.len() >= self.min_insync_replicas.at(factor).min(factor);
         let stood = (can_commit && self.high_watermark < self.log_end_offset)
             .then(|| stood_at(self.high_watermark))?;
         (stood >= STALLED).then(|| (FaultKind::Stalled, self.stall(stood)))
@@ -160,7 +160,7 @@ mod tests {
             high_watermark: Offset(10),
             log_end_offset: Offset(10),
             lagging: Vec::new(),
-            min_insync_replicas: 2,
+            min_insync_replicas: MinIsr::Fixed(2),
             failure: None,
         };
         let (start, mut standstill) = (Instant::now(), None);

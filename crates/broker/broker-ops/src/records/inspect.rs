@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use semel_broker_replicas::{Failure, Isolation, Partition, RecordCounter, TieredScanner};
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::acl::{Operation, Resource};
+use semel_metadata::{
+    ClusterImage,
+    acl::{Operation, Resource},
+};
 use semel_model::{Offset, Timestamp};
 use semel_proto::v1::{self, partition_inspection::OpenTransaction};
 
@@ -37,7 +40,7 @@ impl Records {
         let inspected = queries.iter().map(|query| {
             let partition = self.checked(&mut rights, TopicRef::Name(&query.topic), query.partition)?;
             let may_read = || rights.rights.permits(Operation::Read, Resource::topic(&query.topic));
-            Ok((offsets(&partition, may_read)?, partition))
+            Ok((offsets(&self.membership.metadata.image(), &partition, may_read)?, partition))
         });
         let inspected: Vec<Result<(v1::PartitionInspection, Arc<Partition>), Failure>> = inspected.collect();
         let lagging = queries.iter().zip(&inspected).map(|(query, inspected)| {
@@ -79,18 +82,20 @@ impl Records {
 }
 
 fn offsets(
+    image: &ClusterImage,
     partition: &Partition,
     may_read: impl FnOnce() -> bool,
 ) -> Result<v1::PartitionInspection, Failure> {
     partition.leadership()?;
     let watermarks = partition.watermarks();
+    let factor = image.partition(partition.id).map_or(1, |state| state.replication_factor());
     let is_held = watermarks.last_stable_offset < watermarks.high_watermark;
     Ok(v1::PartitionInspection {
         log_start_offset: watermarks.log_start_offset.get(),
         last_stable_offset: watermarks.last_stable_offset.get(),
         high_watermark: watermarks.high_watermark.get(),
         log_end_offset: watermarks.log_end_offset.get(),
-        min_insync_replicas: i32::try_from(partition.min_insync_replicas()).unwrap_or(i32::MAX),
+        min_insync_replicas: i32::try_from(partition.min_insync_replicas().at(factor)).unwrap_or(i32::MAX),
         open_transactions: if is_held && may_read() { open_transactions(partition)? } else { Vec::new() },
         ..Default::default()
     })

@@ -380,6 +380,7 @@ impl Partition {
         let (directory, is_coordinated) = (self.directory(), self.is_coordinated(&to.batch.header));
         if !is_coordinated {
             directory.admit_append()?;
+            super::ReaderHolds(self).admit_append()?;
         }
         let written = directory.appending(is_coordinated, || store.write(to));
         let written = written.map_err(|error| {

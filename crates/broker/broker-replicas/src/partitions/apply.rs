@@ -6,7 +6,7 @@ use std::{
 };
 
 use semel_log::{Known, PartitionName};
-use semel_metadata::{Change, ClusterImage, changes_between, config::broker::SEMEL_JOURNAL_BYTES};
+use semel_metadata::{Change, ClusterImage, changes_between, config::broker::SEMEL_JOURNAL_BYTES, queue};
 use semel_model::{TopicId, TopicPartition};
 use semel_partition::{
     TruncationRules,
@@ -24,6 +24,11 @@ const SMALL_LOG_BYTES: u64 = 16 << 20;
 
 /// A journal takes at most one part in so many of its file system.
 const JOURNAL_SHARE: u64 = 16;
+
+/// What tells whether a queue has changed.
+fn policy<'a>((_, state): (&str, &'a semel_metadata::Topic)) -> (TopicId, Option<&'a std::sync::Arc<str>>) {
+    (state.id, state.configs.get(semel_metadata::config::topic::SEMEL_QUEUE_POLICY.name()))
+}
 
 impl Partitions {
     /// Does what the step from `before` to `after` asks of this broker. Blocks: logs are opened and recovered.
@@ -44,7 +49,7 @@ impl Partitions {
             (restore, history.awaits_inventory(self.me), semel_metadata::retention::awaits_settings(image))
         };
         let is_new_phase = is_first_image || recovery_phase(before) != recovery_phase(after);
-        if is_new_phase {
+        if is_new_phase || before.metadata_version() != after.metadata_version() {
             to_reconfigure.extend(self.all().iter().map(|partition| partition.id.topic));
         }
         let changes = changes_between(before, after);
@@ -55,6 +60,15 @@ impl Partitions {
             }
             _ => None,
         }));
+        if before.metadata_version() != after.metadata_version()
+            || !queue::all(before).map(policy).eq(queue::all(after).map(policy))
+        {
+            let queued = queue::holding(after);
+            let earlier = std::mem::replace(&mut *self.queued.lock(), queued.clone());
+            let changed =
+                earlier.keys().chain(queued.keys()).filter(|name| earlier.get(*name) != queued.get(*name));
+            to_reconfigure.extend(changed.filter_map(|name| Some(after.topic_by_name(name)?.id)));
+        }
         self.store_elections(&changes, after);
         if is_new_phase
             || before.cluster_configs() != after.cluster_configs()

@@ -73,11 +73,12 @@ impl Partitions {
             self.mend_keys(partition, others);
         }
         let decided = partition.tend(|replica, log| {
-            let (role, minimum) = (replica.role(), replica.config().min_insync_replicas);
+            let (role, minimum) =
+                (replica.role(), replica.config().min_insync_replicas.at(state.replication_factor()));
             // A follower in sync would hold the high watermark back while it copies its leader's keys.
             let is_in_the_way = match role {
                 RoleKind::Leader => others > 0,
-                RoleKind::Follower => state.isr.contains(&self.me) && others >= minimum.max(1),
+                RoleKind::Follower => state.isr.contains(&self.me) && others >= minimum,
                 RoleKind::Unassigned | RoleKind::Offline => false,
             };
             has_damaged_keys && is_in_the_way

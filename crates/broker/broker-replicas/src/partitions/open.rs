@@ -23,7 +23,7 @@ const RECOVERY_THREADS: usize = 4;
 
 impl Partitions {
     pub(super) fn settings(&self, image: &ClusterImage, topic: &Topic) -> Arc<TopicSettings> {
-        let mut settings = TopicSettings::new(&self.resolve(image, topic));
+        let mut settings = TopicSettings::new(image, &self.resolve(image, topic));
         settings.partitions = topic.partitions.len();
         // A default reaches also the coordinators' topics.
         if topic.name.is_internal() {
@@ -32,6 +32,12 @@ impl Partitions {
         // A copy deletes what its source has deleted, and no more.
         if image.read_only_phase(topic.id).is_some_and(|phase| phase.precedes_cutover()) {
             (settings.log.retention_ms, settings.log.retention_bytes) = (None, None);
+        }
+        if settings.expires_by_age() {
+            settings.readers.queues =
+                self.queued.lock().get(topic.name.as_str()).cloned().unwrap_or_default();
+        } else {
+            settings.readers.has_groups = false;
         }
         self.batch_bytes_max.fetch_max(settings.log.max_message_bytes as usize, Ordering::Relaxed);
         self.syncs_by_time.fetch_or(settings.durability == Durability::Interval, Ordering::Relaxed);

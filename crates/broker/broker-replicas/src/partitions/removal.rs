@@ -14,6 +14,7 @@ use semel_metadata::{
     ClusterImage, CoordinatorKind, Partition, Topic, history::Restore, planner::auto::Policy,
 };
 use semel_model::{LeaderEpoch, Millis, Offset, PartitionIndex, TopicId, TopicPartition, causes::one_line};
+use semel_partition::holds::is_crowding;
 use semel_store::ClosedLog;
 
 use super::{FoundLog, Partitions};
@@ -140,6 +141,32 @@ impl Partitions {
             }
         }
         Ok(false)
+    }
+
+    /// The deleted topic that takes the most space in a directory which needs that space. Blocks if a directory is nearly full.
+    pub fn trash_in_the_way(&self, image: &ClusterImage) -> Option<TopicId> {
+        /// A deletion that is noticed at once can be undone on any disk.
+        const TRASH_TIME_MIN: Millis = Millis(60_000);
+        let now = self.metadata.expiry_time(self.clock.now())?;
+        self.directories().iter().find_map(|directory| {
+            let space =
+                directory.known_space().filter(|space| is_crowding(u64::MAX, space.free, space.total))?;
+            let mut sizes = BTreeMap::<TopicId, u64>::new();
+            for log in directory.dir.trashed_logs().ok()?.iter().filter(|log| {
+                image
+                    .trashed(log.partition.topic)
+                    .is_some_and(|one| now.since(one.deleted_at) >= TRASH_TIME_MIN)
+            }) {
+                *sizes.entry(log.partition.topic).or_default() +=
+                    directory.dir.trashed_bytes(log).unwrap_or(0);
+            }
+            let is_in_the_way = is_crowding(sizes.values().sum(), space.free, space.total);
+            sizes
+                .into_iter()
+                .max_by_key(|(_, bytes)| *bytes)
+                .map(|(topic, _)| topic)
+                .filter(|_| is_in_the_way)
+        })
     }
 
     /// Deals with the logs of topics that have left the trash without coming back here. Reads the directories.

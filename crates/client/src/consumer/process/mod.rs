@@ -407,7 +407,9 @@ impl Process {
         // Nobody subscribes without a group.
         let group = self.consumer.group_metadata().unwrap_or_else(|| GroupMetadata::from(""));
         let at = &handled.partition;
-        let position = GroupPosition::new(&at.topic, at.partition, handled.last.next());
+        // Past the markers that follow, so that their deletion is not taken for a loss.
+        let next = handled.last.next().max(self.consumer.position(at).unwrap_or(handled.last));
+        let position = GroupPosition::new(&at.topic, at.partition, next);
         let mut transaction = match self.producer.begin().await {
             Ok(transaction) => transaction,
             Err(error) => {

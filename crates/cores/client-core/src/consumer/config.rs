@@ -87,11 +87,13 @@ impl GroupProtocol {
     }
 }
 
-/// Where to begin without a position.
+/// Where to begin without a position, or with one that is not in the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Reset {
-    /// At the oldest record that is there.
+    /// At the oldest record if there is no position. One that is not in the log is an error, as with [`Fail`](Self::Fail).
     #[default]
+    EarliestIfNew,
+    /// At the oldest record that is there, also if that skips deleted records or repeats others.
     Earliest,
     /// After the newest: what was written before is never read.
     Latest,
@@ -103,9 +105,9 @@ pub enum Reset {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Isolation {
     /// All below the high watermark. Kafka's default.
-    #[default]
     ReadUncommitted,
     /// Those below the last stable offset, without aborted ones.
+    #[default]
     ReadCommitted,
 }
 

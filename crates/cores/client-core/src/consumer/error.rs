@@ -37,8 +37,8 @@ pub enum Error {
     },
     /// The records at the position were deleted, and the consumer is not to choose where to go on.
     #[error(
-        "offset {offset} of {partition} is not in the log any more; seek to a valid offset, or configure a reset policy other \
-         than Fail"
+        "offset {offset} of {partition} is not in the log any more; to skip what is gone, seek, or move the group with `semel group \
+         reset-offsets GROUP --topic TOPIC --to earliest`"
     )]
     Gone {
         /// Which.

@@ -265,7 +265,7 @@ impl Consumer {
 
     pub(super) fn reset_place(&self) -> Place {
         match self.config.reset {
-            Reset::Earliest => Place::At(At::Beginning),
+            Reset::EarliestIfNew | Reset::Earliest => Place::At(At::Beginning),
             Reset::Latest => Place::At(At::End),
             Reset::Fail => Place::Unknown,
         }

@@ -7,6 +7,7 @@ use semel_model::{Millis, Offset, Timestamp};
 use super::{
     CommitError, CommitId, Consumer, Partitions, Purpose, Seek, Subscription,
     commits::{Mark, Marks},
+    config::Reset,
     error::Error,
     exchange::{At, Position, Reason, Refused, Request, RequestId, Response, TopicPartition},
     partition::Place,
@@ -392,7 +393,8 @@ impl Consumer {
         of: &TopicPartition,
         answer: Result<Response, Refused>,
     ) {
-        let reset = self.reset_place();
+        let reset =
+            if self.config.reset == Reset::EarliestIfNew { Place::Unknown } else { self.reset_place() };
         let Some(partition) = self.partitions.get_mut(of).filter(|one| one.asking == Some(id)) else {
             return;
         };

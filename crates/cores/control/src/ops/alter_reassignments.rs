@@ -3,7 +3,7 @@
 //! While one moves it has the replicas it shall have, and after them those that go. New replicas catch up and join the ISR
 //! like any follower; the change of the ISR that brings in the last of them ends the move (`election::settled`).
 
-use semel_metadata::{ClusterImage, Partition};
+use semel_metadata::{ClusterImage, Partition, replication::DEFAULT_FACTOR};
 use semel_model::{BrokerId, TopicPartition};
 use semel_rsm::{Ctx, Outcome};
 
@@ -11,7 +11,10 @@ use crate::{
     election::{Draft, settle_one},
     error::Error,
     machine::{Changes, Control, Reply},
-    ops::{all_repeated, alter_partition::AlteredPartitions, find_partition, repeated},
+    ops::{
+        all_repeated, alter_partition::AlteredPartitions, auto_moves::note_chosen_factor, find_partition,
+        repeated,
+    },
 };
 
 /// Partitions to move: each succeeds or fails on its own.
@@ -57,6 +60,9 @@ impl Control {
 fn reassign(changes: &mut Changes<'_>, asked: &Reassignment, any_factor: bool) -> Result<(), Error> {
     let id = asked.partition;
     let (_, current) = find_partition(changes.image(), id)?;
+    let changes_factor = !asked.replicas.is_empty() && asked.replicas.len() != current.replication_factor();
+    // Raising a factor to the default leaves a queue's state free to follow its topics.
+    let is_choice = changes_factor && asked.replicas.len() < DEFAULT_FACTOR.max(current.replication_factor());
     let state = if asked.replicas.is_empty() {
         cancelled(id, current)?
     } else {
@@ -89,6 +95,9 @@ fn reassign(changes: &mut Changes<'_>, asked: &Reassignment, any_factor: bool) -
         moving
     };
     settle_one(changes, id, Draft::of(state));
+    if is_choice {
+        note_chosen_factor(changes, id.topic);
+    }
     Ok(())
 }
 

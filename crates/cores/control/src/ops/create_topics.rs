@@ -5,6 +5,8 @@ use std::sync::Arc;
 use semel_metadata::{
     ConfigResource, CoordinatorKind, PartitionState, Record, Topic,
     config::{broker, validate::canonical_topic, validate_topic_together, validation_turned_off},
+    marks::Mark,
+    replication::{DEFAULT_FACTOR, FactorOrigin, is_own},
 };
 use semel_model::{
     BrokerId, LeaderEpoch, MetadataIndex, PartitionEpoch, PartitionIndex, TopicId, TopicName, TopicPartition,
@@ -123,6 +125,9 @@ impl Control {
         let given =
             configs.iter().map(|(key, value)| (Arc::<str>::from(*key), Arc::<str>::from(value.as_str())));
         super::tiers::check_settings(&self.image, &name, &given.collect())?;
+        let of_cluster = setting(&self.image, broker::DEFAULT_REPLICATION_FACTOR)
+            .or(self.config.default_replication_factor);
+        let chosen = topic.replication_factor.or(of_cluster.filter(|_| !is_own(name.as_str())));
         let placed = if topic.assignments.is_empty() {
             let count = topic
                 .partitions
@@ -131,10 +136,8 @@ impl Control {
             if count < 1 {
                 return Err(Error::InvalidPartitions(format!("{count} partitions: must be at least 1")));
             }
-            let factor = topic
-                .replication_factor
-                .or_else(|| setting(&self.image, broker::DEFAULT_REPLICATION_FACTOR))
-                .unwrap_or(self.config.default_replication_factor);
+            let hosts = self.image.brokers().filter(|one| !self.image.is_drained(one.id)).count();
+            let factor = chosen.unwrap_or(hosts.clamp(1, DEFAULT_FACTOR) as i32);
             if !(1..=i32::from(i16::MAX)).contains(&factor) {
                 return Err(Error::InvalidReplicationFactor(format!(
                     "replication factor {factor}: must be from 1 to {}",
@@ -162,6 +165,11 @@ impl Control {
             replication_factor: placed.first().map_or(0, |r| i32::try_from(r.len()).unwrap_or(i32::MAX)),
         };
         push_partitions(changes, id, 0, placed);
+        if as_size(created.replication_factor) < DEFAULT_FACTOR {
+            let is_chosen = chosen.is_some() || !topic.assignments.is_empty();
+            let origin = if is_chosen { FactorOrigin::Chosen } else { FactorOrigin::Default };
+            changes.push(Record::Mark(Mark::Factor(id, origin)));
+        }
         for (key, value) in configs {
             changes.push(Record::ConfigChange {
                 resource: ConfigResource::Topic(name.clone()),

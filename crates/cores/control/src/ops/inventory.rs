@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use semel_metadata::{
     ClusterImage, ConfigResource, CoordinatorKind, DirectoryId, Partition, Record, RegisterBroker,
+    config::broker,
     history::{Restore, first_awaited},
     recovery::ForcedElections,
     retention::keeps_more,
@@ -21,7 +22,7 @@ use crate::{
     election::{Draft, settle_one},
     error::Error,
     machine::{Changes, Control, Reply},
-    ops::{coordinators::settle_all, create_partitions::note_added},
+    ops::{coordinators::settle_all, create_partitions::note_added, file_settings::setting},
     recovery::unlocated,
 };
 
@@ -134,7 +135,7 @@ fn unknown_directory(broker: BrokerId) -> DirectoryId {
     DirectoryId((u128::MAX - u128::from(broker.0.unsigned_abs())).to_be_bytes())
 }
 
-/// Without partitions, which the logs bring. `grow_internal_topics` gives it its `min.insync.replicas`.
+/// Without partitions, which the logs bring.
 fn create_again(changes: &mut Changes<'_>, kind: CoordinatorKind, id: TopicId) -> Result<(), Error> {
     let (name, image) = (TopicName::new(kind.topic())?, changes.image());
     if image.topic_by_name(kind.topic()).is_some()
@@ -149,6 +150,11 @@ fn create_again(changes: &mut Changes<'_>, kind: CoordinatorKind, id: TopicId) -
     {
         let resource = ConfigResource::Topic(name.clone());
         changes.push(Record::ConfigChange { resource, key: key.into(), value: Some(value.into()) });
+    }
+    let minimum = setting(changes.image(), broker::TRANSACTION_STATE_LOG_MIN_ISR).flatten();
+    if let Some(minimum) = minimum.filter(|_| kind == CoordinatorKind::Transaction) {
+        let (key, value) = (broker::MIN_INSYNC_REPLICAS.name().into(), Some(minimum.to_string().into()));
+        changes.push(Record::ConfigChange { resource: ConfigResource::Topic(name), key, value });
     }
     Ok(())
 }

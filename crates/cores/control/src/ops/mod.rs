@@ -15,7 +15,6 @@ pub mod delete_topics;
 pub mod elect_leaders;
 pub mod file_settings;
 pub mod give_up_replicas;
-pub mod grow_internal_topics;
 pub mod heartbeat;
 pub mod history;
 pub mod inventory;

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use semel_metadata::{
-    Record,
+    ClusterImage, Record,
     feature::{ELIGIBLE_LEADER_REPLICAS, KRAFT_LEVEL, KRAFT_VERSION, METADATA_VERSION, feature},
+    min_isr::MinIsr,
 };
 use semel_model::MetadataIndex;
 use semel_rsm::{Ctx, Outcome};
@@ -69,7 +70,8 @@ impl Control {
             };
             results.push((update.name.clone(), result));
         }
-        if changes.image().feature(ELIGIBLE_LEADER_REPLICAS) != self.image.feature(ELIGIBLE_LEADER_REPLICAS) {
+        let rules = |image: &ClusterImage| (image.feature(ELIGIBLE_LEADER_REPLICAS), MinIsr::unset(image));
+        if rules(changes.image()) != rules(&self.image) {
             reelect_all(&mut changes);
         }
         let index = if request.validate_only { self.image.index() } else { changes.index() };

@@ -4,15 +4,13 @@ use expect_test::expect;
 use semel_control::{
     Error, Reply, Request,
     ops::{
-        create_topics::NewTopic,
-        grow_internal_topics::GrowInternalTopics,
         unregister_broker::UnregisterBroker,
         update_features::{FeatureUpdate, UpdateFeatures},
     },
 };
-use semel_model::{BrokerId, TopicPartition};
+use semel_model::BrokerId;
 
-use super::bench::{Bench, check, named, say};
+use super::bench::{Bench, check, say};
 
 #[test]
 fn a_stopped_broker_is_forgotten() {
@@ -88,37 +86,4 @@ fn features_change_together_or_not_at_all() {
             transaction.version: ok
             group.version=1 metadata.version=32 semel.auto.reassign=1 semel.open.listener.check=1 share.version=2 streams.version=1 transaction.version=1"#]],
     );
-}
-
-#[test]
-fn the_coordinators_topics_grow_with_the_cluster() {
-    const NAME: &str = "__consumer_offsets";
-    let mut bench = Bench::with_brokers(2);
-    bench.create(vec![
-        NewTopic { partitions: Some(3), replication_factor: Some(1), ..named(NAME) },
-        NewTopic {
-            configs: vec![("min.insync.replicas".to_owned(), "1".to_owned())],
-            ..named("__transaction_state")
-        },
-    ]);
-    let grow = |bench: &mut Bench| {
-        let before = bench.index;
-        bench.ask(Request::GrowInternalTopics(GrowInternalTopics)).unwrap();
-        bench.index > before
-    };
-    assert!(!grow(&mut bench), "two brokers");
-    bench.start(3);
-    assert!(grow(&mut bench) && !grow(&mut bench));
-    let topic = bench.image().topic_by_name(NAME).unwrap().clone();
-    for (id, partition) in topic.iter() {
-        assert_eq!((partition.replicas.len(), partition.isr.len()), (3, 1), "{partition:?}");
-        // Its followers catch up.
-        let isr: Vec<i32> = partition.replicas.iter().map(|id| id.0).collect();
-        assert_eq!(bench.isr_of(id, &isr), "ok");
-    }
-    assert!(grow(&mut bench) && !grow(&mut bench));
-    assert_eq!(bench.image().topic_configs(NAME).get("min.insync.replicas").unwrap().as_ref(), "2");
-    // Somebody decided otherwise.
-    let other = bench.first("__transaction_state");
-    assert_eq!(bench.image().partition(TopicPartition { ..other }).unwrap().replicas.len(), 1);
 }

@@ -210,7 +210,14 @@ fn a_minimum_in_files_counts_if_every_replica_has_it() {
         bench
     };
     const NONE_ELIGIBLE: &str = "1 0 [1] of [1, 2, 3]";
-    assert_eq!(with_files(Bench::with_brokers(3), &[1, 2]).whole_state("t"), NONE_ELIGIBLE);
+    let mut lower = Bench::with_brokers(3);
+    record(&mut lower, 3, "1");
+    assert_eq!(with_files(lower, &[1, 2]).whole_state("t"), NONE_ELIGIBLE);
+    assert_eq!(
+        with_files(Bench::with_brokers(3), &[]).whole_state("t"),
+        "1 0 [1] elr [2] of [1, 2, 3]",
+        "the default is 2"
+    );
     // Broker 4 can never lead it.
     let mut bench = with_files(Bench::with_brokers(4), &[1, 2, 3]);
     assert_eq!(bench.whole_state("t"), "1 0 [1] elr [2] of [1, 2, 3]");
@@ -307,6 +314,7 @@ fn an_empty_disk_leads_nothing_before_it_has_reported() {
 fn when_every_disk_stalls_the_last_replica_goes_on_leading() {
     let mut bench = Bench::with_brokers(3);
     bench.topic_on("t", &[1, 2, 3]);
+    bench.set("t", "min.insync.replicas", "1");
     for broker in 1..=3 {
         let request = GiveUpReplicas {
             broker: BrokerId(broker),

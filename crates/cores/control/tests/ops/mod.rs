@@ -141,7 +141,7 @@ fn there_are_no_more_replicas_than_brokers() {
         "#]],
     );
     // A default that is too large is refused where it is used.
-    let mut bench = Bench::with_config(Config { default_replication_factor: 2, ..Config::default() });
+    let mut bench = Bench::with_config(Config { default_replication_factor: Some(2), ..Config::default() });
     bench.start(1);
     assert!(bench.create(vec![named("t")]).contains("InvalidReplicationFactor: "));
 }
@@ -150,6 +150,7 @@ fn there_are_no_more_replicas_than_brokers() {
 fn leaders_move_and_the_last_in_sync_is_kept() {
     let mut bench = Bench::with_brokers(3);
     bench.topic_on("t", &[1, 2, 3]);
+    bench.set("t", "min.insync.replicas", "1");
     let mut told = vec![bench.state("t")];
     for step in [-1, -2, -3, 1, 2, 3] {
         if step < 0 {
@@ -345,7 +346,7 @@ fn a_broker_gets_no_more_replicas_than_it_may_have() {
 #[test]
 fn topics_grow_and_never_shrink() {
     let mut bench = Bench::with_brokers(2);
-    bench.create(vec![NewTopic { partitions: Some(2), ..named("t") }]);
+    bench.create(vec![NewTopic { partitions: Some(2), replication_factor: Some(1), ..named("t") }]);
     let mut ask = |name: &str, count: i32, lists: &[(i32, &[i32])]| {
         let assignments = lists.iter().map(|(partition, list)| assignment(*partition, list)).collect();
         let topics = vec![WiderTopic { name: name.to_owned(), count, assignments }];

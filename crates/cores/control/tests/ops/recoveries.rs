@@ -24,6 +24,7 @@ fn log(completeness: Completeness, epochs: &[(i32, i64)]) -> ReplicaLog {
 fn leaderless(replicas: &[i32]) -> Bench {
     let mut bench = Bench::with_brokers(3);
     bench.topic_on("t", replicas);
+    bench.set("t", "min.insync.replicas", "1");
     replicas.iter().rev().for_each(|id| bench.fence(*id));
     replicas.iter().for_each(|id| drop(bench.heartbeat(*id, |_| {}).unwrap()));
     bench

@@ -3,6 +3,9 @@
 //! What a group has read is kept while it has members that read the topic. After its last member has gone it is kept for
 //! `offsets.retention.minutes`; offsets of a consumer that assigns its partitions itself, and of topics that a living group
 //! no longer reads, for as long after their last commit. A retention that the client gave counts instead.
+//!
+//! A group without its offsets repeats or skips records. So unless somebody has set a retention, offsets outlive it as idle ones,
+//! and go only when the shard has too many of those.
 
 use semel_model::{Millis, Timestamp};
 use semel_rsm::{Ctx, Outcome, TimerOp};
@@ -21,6 +24,9 @@ pub(super) const RECORDS_MAX: usize = 1000;
 /// Before a decision that did not get through everything is followed by the next.
 pub(super) const NEXT_TURN: Millis = Millis(1);
 
+/// Added to the time of an idle group's next look. It then never comes due, and idle groups stay in the order of their age.
+const IDLE: Millis = Millis(1 << 62);
+
 /// From when on an offset's time counts.
 enum Since {
     Commit,
@@ -37,14 +43,37 @@ impl Group {
             if *at > ctx.now || records.len() >= RECORDS_MAX {
                 break;
             }
-            self.expire_group(ctx.now, group_id, &mut records);
+            self.expire_group(ctx.now, group_id, self.config.idle_offsets_max.is_some(), &mut records);
+        }
+        for group_id in self.surplus_idle_groups() {
+            if records.len() >= RECORDS_MAX {
+                break;
+            }
+            tracing::warn!(
+                group_id = group_id.as_str(),
+                "too many idle offsets, deleting those of the group that has been idle longest"
+            );
+            self.expire_group(ctx.now, group_id, false, &mut records);
         }
         let interval = self.config.offsets_retention_check_interval;
         let next = if records.len() < RECORDS_MAX { interval } else { NEXT_TURN };
         Outcome::write(records, Reply::Done).timing(TimerOp::Set(Timer::Expiry, next))
     }
 
-    fn expire_group(&self, now: Timestamp, group_id: &GroupId, records: &mut Vec<Record>) {
+    /// The idle groups that do not fit, the oldest first. The newest always does.
+    fn surplus_idle_groups(&self) -> impl Iterator<Item = &GroupId> {
+        let idle = || self.offsets.due.range((Timestamp(IDLE.0), GroupId::from(""))..);
+        let (limit, mut count) = (self.config.idle_offsets_max.unwrap_or(usize::MAX), 0);
+        let first_surplus = idle().rev().enumerate().find(|(at, (_, group_id))| {
+            count += self.offsets.of_group(group_id).count();
+            *at > 0 && count > limit
+        });
+        let is_surplus =
+            move |one: &&(Timestamp, GroupId)| first_surplus.is_some_and(|(_, newest)| *one <= newest);
+        idle().take_while(is_surplus).map(|(_, group_id)| group_id)
+    }
+
+    fn expire_group(&self, now: Timestamp, group_id: &GroupId, keeps_idle: bool, records: &mut Vec<Record>) {
         let group = self.groups.get(group_id);
         let since = since(group);
         let mut subscription = Subscription::new(group);
@@ -59,13 +88,16 @@ impl Group {
                 Since::Emptied(at) => Some(expiry(offset, at.max(offset.commit_timestamp), retention)),
             };
             let is_expired = expiry.is_some_and(|expiry| expiry <= now) && !self.offsets.is_undecided(key);
-            if is_expired && records.len() < RECORDS_MAX {
+            let is_idle = is_expired && keeps_idle && offset.expire_timestamp.is_none();
+            if is_expired && !is_idle && records.len() < RECORDS_MAX {
                 records.push(Record::Offset { key: key.clone(), offset: None });
                 continue;
             }
             // One that does not expire for now may do so when the group changes: it is looked at now and then.
             let now_and_then = now.plus(self.config.offsets_retention_check_interval);
-            let at = expiry.map_or(now_and_then, |expiry| expiry.max(now.plus(NEXT_TURN)));
+            let at = expiry.map_or(now_and_then, |expiry| {
+                if is_idle { expiry.plus(IDLE) } else { expiry.max(now.plus(NEXT_TURN)) }
+            });
             next = Some(next.map_or(at, |next| next.min(at)));
         }
         let is_left = next.is_some() || self.offsets.undecided_of(group_id).next().is_some();

@@ -13,6 +13,7 @@ use crate::{
 fn check(expected: Expect) {
     let config = Config {
         offsets_retention: Millis::from_secs(60),
+        idle_offsets_max: None,
         offsets_retention_check_interval: Millis::from_secs(1),
         ..Config::default()
     };
@@ -268,7 +269,8 @@ fn every_marker_goes_to_the_log() {
 
 #[test]
 fn what_expires_together_goes_in_batches_that_the_log_takes() {
-    let config = Config { offsets_retention: Millis::from_secs(60), ..Config::default() };
+    let config =
+        Config { offsets_retention: Millis::from_secs(60), idle_offsets_max: None, ..Config::default() };
     let interval = config.offsets_retention_check_interval;
     let mut world = World::new(config);
     world.run("topics t");
@@ -433,4 +435,27 @@ fn other_producers_cannot_make_a_late_marker_end_the_next_transaction() {
 
     (2000..2250).for_each(|other| world.line(&format!("abort-txn {other} e=0 began=9000000")));
     assert!(world.driver.committed_state().offsets.producers.get(semel_model::ProducerId(7)).is_none());
+}
+
+#[test]
+fn unless_a_retention_is_set_offsets_stay_until_there_are_too_many_idle_ones() {
+    use crate::{
+        offsets::commit::Committer,
+        testing::{new_offsets, offset_commit},
+    };
+    let config = Config { idle_offsets_max: Some(2), ..Config::default() };
+    let (retention, interval) = (config.offsets_retention.0, config.offsets_retention_check_interval.0);
+    let mut world = World::new(config);
+    world.run("topics t");
+    for group in ["oldest", "older", "old"] {
+        let committer = Committer { member_id: "".into(), instance_id: None, epoch: -1 };
+        world.ask("admin", Request::Commit(offset_commit(group, committer, new_offsets(&["t-0=1"]))));
+        world.wait(interval);
+    }
+    world.wait(retention + 3 * interval);
+    let listed = world.run("list");
+    assert!(
+        !listed.contains("oldest") && listed.contains("older") && listed.matches("old").count() == 2,
+        "{listed}"
+    );
 }

@@ -1,6 +1,6 @@
 //! What operators see of a queue.
 
-use std::collections::BinaryHeap;
+use std::collections::{BTreeMap, BinaryHeap};
 
 use bytes::Bytes;
 use semel_model::{Offset, Timestamp, TopicPartition};
@@ -61,6 +61,19 @@ pub struct JobEntry {
 }
 
 impl<O> Queue<O> {
+    /// In each partition that it reads, the first offset that this owner or the next one may need. Visits all jobs.
+    pub fn needed_offsets(&self) -> impl Iterator<Item = (TopicPartition, Offset)> {
+        let mut uncopied = BTreeMap::new();
+        for (_, row) in self.table.iter().filter(|(_, row)| row.copy.get().is_none()) {
+            let first = uncopied.entry(row.source).or_insert(row.offset);
+            *first = row.offset.min(*first);
+        }
+        self.sources.all.iter().filter(|(_, source)| source.is_live).map(move |(index, source)| {
+            let unread = source.stored.min(source.cursor.position.offset).max(Offset::ZERO);
+            (source.cursor.partition, uncopied.get(index).map_or(unread, |first| unread.min(Offset(*first))))
+        })
+    }
+
     /// Counts all jobs.
     pub fn status(&self, now: Timestamp) -> QueueStatus {
         let now = now.get();

@@ -21,7 +21,7 @@ pub struct SourcePartition {
     pub partition: TopicPartition,
     /// Where to begin if the queue has no cursor for it. One that was removed goes on there too, unless this is the earliest.
     pub start: Position,
-    /// `retention.ms`, if records expire.
+    /// `retention.ms`, if records expire whether or not the queue has read them.
     pub retention_ms: Option<i64>,
 }
 
@@ -73,6 +73,8 @@ pub(super) struct Sources {
 
 pub(super) struct Source {
     pub(super) cursor: Cursor,
+    /// The offset of the last cursor that was committed. A new owner goes on there.
+    pub(super) stored: Offset,
     /// Whether its topic exists, as far as known.
     pub(super) is_live: bool,
     is_fetching: bool,
@@ -93,6 +95,7 @@ impl Source {
         let (after_page, end) = (cursor.position, cursor.position.offset);
         let page = VecDeque::new();
         Self {
+            stored: cursor.position.offset,
             cursor,
             is_live: false,
             is_fetching: false,

@@ -9,7 +9,7 @@ use semel_model::Offset;
 
 use super::{
     Queue, Reply,
-    format::{Key, Slot, Stored, attachment},
+    format::{Key, Slot, SourceIndex, Stored, attachment},
 };
 
 /// No new work is taken while so many keys wait for the next write.
@@ -47,6 +47,7 @@ pub(super) struct Writing {
     keys: BTreeSet<Key>,
     /// Each with its index in the write, unless its job has finished since.
     attachments: BTreeMap<Key, usize>,
+    cursors: Vec<(SourceIndex, Offset)>,
     replies: Vec<Reply>,
 }
 
@@ -102,17 +103,26 @@ impl<O> Queue<O> {
         let (values, mut start) = (Bytes::from(values), 0);
         let value = |end| values.slice(std::mem::replace(&mut start, end)..end);
         let mut rows: Vec<_> = keys.iter().copied().zip(ends.into_iter().map(value)).collect();
+        let mut cursors = Vec::with_capacity(self.sources.moved.len());
         for index in std::mem::take(&mut self.sources.moved) {
-            rows.push((Key::Cursor(index), self.sources.all[&index].cursor.encode()));
+            let cursor = &self.sources.all[&index].cursor;
+            rows.push((Key::Cursor(index), cursor.encode()));
+            cursors.push((index, cursor.position.offset));
         }
-        self.writing =
-            Some(Writing { keys, attachments: attachments.keys().copied().zip(0..).collect(), replies });
+        self.writing = Some(Writing {
+            keys,
+            attachments: attachments.keys().copied().zip(0..).collect(),
+            cursors,
+            replies,
+        });
         Some(Write { rows, attachments: attachments.into_iter().collect() })
     }
 
     /// Notes that the write is committed, with its attachments at these offsets.
     pub fn written(&mut self, offsets: &[Offset]) {
-        let Writing { attachments, replies, .. } = self.writing.take().expect("a write is under way");
+        let Writing { attachments, cursors, replies, .. } =
+            self.writing.take().expect("a write is under way");
+        cursors.into_iter().for_each(|(index, offset)| self.sources.source(index).stored = offset);
         for (key, index) in attachments {
             let stored = Stored::at(offsets[index]);
             match key {

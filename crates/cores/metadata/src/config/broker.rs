@@ -50,8 +50,8 @@ settings! {
     CONNECTIONS_MAX_REAUTH_MS: i64 = millis("connections.max.reauth.ms", "0").at_least(0).of_node();
     /// Whether a broker transfers partition leadership before it stops.
     CONTROLLED_SHUTDOWN_ENABLE: bool = plain("controlled.shutdown.enable", "true").of_node();
-    /// The default replication factor for new topics.
-    DEFAULT_REPLICATION_FACTOR: i32 = plain("default.replication.factor", "1").within(1, 32_767).decided_by(Controller);
+    /// The replication factor of new topics. If unset, it is 3: with fewer brokers a topic has a replica on each, and gets more as brokers join.
+    DEFAULT_REPLICATION_FACTOR: i32 = plain("default.replication.factor", "3").within(1, 32_767).decided_by(Controller);
     /// Whether topics may be deleted.
     DELETE_TOPIC_ENABLE: bool = plain("delete.topic.enable", "true");
     /// Whether a share group's dead-letter topic is created automatically when it is first needed.
@@ -277,7 +277,7 @@ settings! {
     MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS: i32 = plain("max.incremental.fetch.session.cache.slots", "1000").at_least(0).of_node();
     /// The largest record batch accepted, after compression.
     MESSAGE_MAX_BYTES: i32 = bytes("message.max.bytes", "1048588").at_least(0).live();
-    /// How many replicas must be in sync for acks=all to be accepted.
+    /// How many replicas must be in sync for acks=all to be accepted. If unset, it is 2 for a partition with three or more replicas.
     MIN_INSYNC_REPLICAS: i32 = plain("min.insync.replicas", "1").at_least(1).live();
     /// The node's id.
     NODE_ID: i32 = plain("node.id", "-1").of_node();
@@ -290,7 +290,8 @@ settings! {
     /// How often the group coordinator checks for expired offsets.
     OFFSETS_RETENTION_CHECK_INTERVAL_MS: i64 =
         millis("offsets.retention.check.interval.ms", "600000").at_least(1).decided_by(GroupCoordinator);
-    /// How long committed offsets are kept after their group becomes empty.
+    /// How long committed offsets are kept after their group becomes empty. If unset, they are kept as long as their topic: only
+    /// beyond 10,000 idle offsets in a partition of `__consumer_offsets` are the oldest deleted.
     OFFSETS_RETENTION_MINUTES: i32 = minutes("offsets.retention.minutes", "10080").at_least(1).decided_by(GroupCoordinator);
     /// How many partitions `__consumer_offsets` has.
     OFFSETS_TOPIC_NUM_PARTITIONS: i32 = plain("offsets.topic.num.partitions", "50").at_least(1);
@@ -475,8 +476,9 @@ settings! {
     /// Migrates gRPC to TLS with rolling restarts. In both modes the node accepts TLS and plaintext. Its outgoing connections use
     /// plaintext with `accept`, and TLS with `prefer`. Set it on each node.
     SEMEL_TLS_MODE: String = plain("semel.tls.mode", "required").one_of(&["required", "accept", "prefer"]).of_node();
-    /// How long a deleted topic can be restored. It uses disk space until then. 0 disables restoring.
-    SEMEL_TOPIC_RESTORE_WINDOW_MS: i64 = millis("semel.topic.restore.window.ms", "60000").at_least(0).live();
+    /// How long a deleted topic can be restored. It uses disk space until then; if this is unset, only until a disk needs that space.
+    /// 0 disables restoring.
+    SEMEL_TOPIC_RESTORE_WINDOW_MS: i64 = millis("semel.topic.restore.window.ms", "86400000").at_least(0).live();
     /// Whether to reject a producer's request that arrives on an older connection than the newest one that the producer has used.
     SEMEL_TRANSACTION_GUARD: bool = plain("semel.transaction.guard", "true").decided_by(TransactionCoordinator);
     /// The transaction.version reported to clients. Below 2, clients add partitions to their transactions explicitly.

@@ -28,8 +28,9 @@ settings! {
         .live()
         .or_broker(&[("group.consumer.session.timeout.ms", 1)])
         .decided_by(GroupCoordinator);
-    /// Whether a share group's dead-letter records include the key, value and headers of the original records.
-    ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE: bool = plain("errors.deadletterqueue.copy.record.enable", "false").live();
+    /// Whether a share group's dead-letter records include the key, value and headers of the original records. If unset, they do
+    /// where the user who set the dead-letter topic may read the original.
+    ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE: bool = plain("errors.deadletterqueue.copy.record.enable", "true").live();
     /// The dead-letter topic for records that a share group rejects or that reach the delivery count limit.
     ERRORS_DEADLETTERQUEUE_TOPIC_NAME: String = plain("errors.deadletterqueue.topic.name", UNSET).live();
     /// The user whose ACLs apply when the group's dead-letter records are written. Brokers set it to the user who last changed the
@@ -48,7 +49,7 @@ settings! {
     /// Not supported by Semel: an assignment is always computed within the heartbeat that needs it.
     SHARE_ASSIGNOR_OFFLOAD_ENABLE: bool = plain("share.assignor.offload.enable", "false").live().unsupported();
     /// Where a share group starts reading: earliest, latest, or by_duration:PnDTnHnMnS before now.
-    SHARE_AUTO_OFFSET_RESET: String = plain("share.auto.offset.reset", "latest").live();
+    SHARE_AUTO_OFFSET_RESET: String = plain("share.auto.offset.reset", "earliest").live();
     /// The maximum number of delivery attempts for a record.
     SHARE_DELIVERY_COUNT_LIMIT: i32 =
         plain("share.delivery.count.limit", "5").within(2, 10).live().or_broker(&[("group.share.delivery.count.limit", 1)]);
@@ -60,7 +61,7 @@ settings! {
         .decided_by(GroupCoordinator);
     /// Whether a share group gets records of transactions that are open or were aborted.
     SHARE_ISOLATION_LEVEL: String =
-        plain("share.isolation.level", "read_uncommitted").one_of(&["read_committed", "read_uncommitted"]).live();
+        plain("share.isolation.level", "read_committed").one_of(&["read_committed", "read_uncommitted"]).live();
     /// The maximum number of in-flight records per partition.
     SHARE_PARTITION_MAX_RECORD_LOCKS: i32 = plain("share.partition.max.record.locks", "2000")
         .within(100, 10_000)

@@ -12,7 +12,11 @@ use super::{
     broker_setting, group::GROUP_SETTINGS, kafka_only::KAFKA_ONLY, parse_boolean, split_list,
     topic_setting_of,
 };
-use crate::image::{ClusterImage, Configs};
+use crate::{
+    config::topic::MIN_INSYNC_REPLICAS,
+    image::{ClusterImage, Configs},
+    min_isr::MinIsr,
+};
 
 /// What a node's own file says, by Kafka's names.
 pub type StaticConfigs = BTreeMap<String, String>;
@@ -91,6 +95,19 @@ impl Effective {
     #[must_use]
     pub fn is_given<T>(&self, key: Key<T>) -> bool {
         self.get(key.name()).is_some_and(|entry| entry.source != Source::Default)
+    }
+
+    /// A topic's settings, with the default that depends on its replication factor.
+    #[must_use]
+    pub fn at_factor(mut self, image: &ClusterImage, factor: usize) -> Self {
+        let minimum = MinIsr::of(image, &self).at(factor).to_string();
+        if let Some(entry) =
+            self.entries.get_mut(MIN_INSYNC_REPLICAS.name()).filter(|one| one.source == Source::Default)
+        {
+            entry.synonyms.iter_mut().for_each(|synonym| synonym.value.clone_from(&minimum));
+            entry.value = minimum;
+        }
+        self
     }
 
     /// The node in whose file a setting's value stands, if it comes from a file.

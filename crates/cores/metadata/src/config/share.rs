@@ -29,7 +29,7 @@ impl ShareSettings {
     pub fn of(settings: &Effective) -> Self {
         Self {
             reset: ShareReset::parse(&settings.value(group::SHARE_AUTO_OFFSET_RESET))
-                .unwrap_or(ShareReset::Latest),
+                .unwrap_or(ShareReset::Earliest),
             deliveries: settings.value(group::SHARE_DELIVERY_COUNT_LIMIT).try_into().unwrap_or(i16::MAX),
             reads_committed: settings.value(group::SHARE_ISOLATION_LEVEL) == "read_committed",
             window: settings.value(group::SHARE_PARTITION_MAX_RECORD_LOCKS).into(),

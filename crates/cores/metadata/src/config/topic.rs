@@ -96,7 +96,7 @@ settings! {
     /// The minimum time before a record becomes eligible for compaction.
     MIN_COMPACTION_LAG_MS: i64 =
         millis("min.compaction.lag.ms", "0").at_least(0).live().or_broker(&[("log.cleaner.min.compaction.lag.ms", 1)]);
-    /// How many replicas must be in sync for acks=all to be accepted.
+    /// How many replicas must be in sync for acks=all to be accepted. If unset, it is 2 for a partition with three or more replicas.
     MIN_INSYNC_REPLICAS: i32 = plain("min.insync.replicas", "1").at_least(1).live().or_broker(&[("min.insync.replicas", 1)]);
     /// Has no effect in Semel: it always reserves disk space ahead of the writes.
     PREALLOCATE: bool = plain("preallocate", "false").live().or_broker(&[("log.preallocate", 1)]).no_effect();
@@ -112,7 +112,8 @@ settings! {
     REMOTE_STORAGE_ENABLE: bool = plain("remote.storage.enable", "false").live();
     /// How many bytes a partition keeps; a negative value is no limit.
     RETENTION_BYTES: i64 = bytes("retention.bytes", "-1").live().or_broker(&[("log.retention.bytes", 1)]);
-    /// How long a partition keeps records; -1 is no limit.
+    /// How long a partition keeps records; -1 is no limit. Records that a queue has not read stay. If unset, also in the brokers, the
+    /// time counts from the append, and records that a group has not read stay too.
     RETENTION_MS: i64 = millis("retention.ms", "604800000")
         .at_least(-1)
         .live()

@@ -1,4 +1,4 @@
-//! Automatic reassignment: the next few moves that repair a cluster, keep drained brokers empty, and balance it.
+//! Automatic reassignment: the next few moves that repair a cluster, give topics their replicas, keep drained brokers empty, and balance it.
 //!
 //! Every broker keeps a [`Watch`], so that waiting times survive a change of the planner. The broker on duty calls [`Watch::plan`], and
 //! the controller carries the moves out. A plan counts the moves in progress as done, and no goal undoes another's work, so moves
@@ -14,13 +14,14 @@ use std::{
     time::Duration,
 };
 
-use semel_model::{BrokerEpoch, BrokerId, PartitionEpoch, TopicPartition};
+use semel_model::{BrokerEpoch, BrokerId, PartitionEpoch, TopicId, TopicPartition};
 
 use crate::{
     ClusterImage, Topic,
     config::{FileOwner, Key, Value, broker, resolve::given, topic::SEMEL_AUTO_REASSIGN},
     feature::AUTO_REASSIGN,
     marks::AutoMove,
+    replication::wanted_factor,
     retention::awaits_settings,
 };
 
@@ -160,6 +161,8 @@ pub struct Watch {
     operator_at: Option<Duration>,
     manual_moves: usize,
     auto_moves: Vec<(TopicPartition, AutoMove)>,
+    /// The topics with too few replicas, and how many the brokers allow them to have.
+    growing: Vec<(TopicId, usize)>,
     /// Each broker's number of replicas, and when it last fell.
     counts: BTreeMap<BrokerId, (usize, Option<Duration>)>,
 }
@@ -192,7 +195,13 @@ impl Watch {
                 (image.replica_count(broker.id), self.counts.get(&broker.id).copied().unwrap_or_default());
             (broker.id, (count, if count < before { Some(now) } else { fell_at }))
         });
+        let brokers = image.brokers().filter(|one| !image.is_drained(one.id)).count();
+        let growing = image.topics().filter(|topic| is_opted_in(topic)).filter_map(|topic| {
+            let wanted = wanted_factor(image, topic).min(brokers);
+            (topic.replication_factor() < wanted).then_some((topic.id, wanted))
+        });
         *self = Self {
+            growing: growing.collect(),
             counts: counted.collect(),
             brokers_changed_at: if connected == self.connected { self.brokers_changed_at } else { now },
             operator_at: if has_operator { Some(now) } else { self.operator_at },
@@ -202,6 +211,12 @@ impl Watch {
             connected,
             drained,
         };
+    }
+
+    /// Whether a topic is to get more replicas. It does also where automatic reassignment is off.
+    #[must_use]
+    pub fn has_growing_topics(&self) -> bool {
+        !self.growing.is_empty()
     }
 
     /// Whether a broker has had time to delete the replicas that it lost, so that its disk shows what it holds.
@@ -217,18 +232,22 @@ impl Watch {
     #[must_use]
     pub fn plan(&self, image: &ClusterImage, disks: &BTreeMap<BrokerId, Disk>, now: Duration) -> Plan {
         let policy = Policy::of(image);
-        if !policy.is_enabled || image.are_auto_moves_paused() {
+        let is_paused = image.are_auto_moves_paused();
+        let mut plan = if is_paused || !policy.is_enabled && !self.has_growing_topics() {
+            Plan::default()
+        } else if let Some(obstacle) = self.obstacle(image) {
+            Plan { obstacles: vec![obstacle], ..Plan::default() }
+        } else {
+            goals::plan(self, &policy, image, disks, now)
+        };
+        if is_paused || !policy.is_enabled {
             let due = self.absent().filter(|(_, since)| now >= *since + policy.delay);
-            let obstacles = due.map(|(broker, _)| {
+            plan.obstacles.extend(due.map(|(broker, _)| {
                 let count = image.replica_count(broker);
                 format!("broker {broker} stays unavailable, and its {count} replicas are not being replaced")
-            });
-            return Plan { obstacles: obstacles.collect(), ..Plan::default() };
+            }));
         }
-        match self.obstacle(image) {
-            Some(obstacle) => Plan { obstacles: vec![obstacle], ..Plan::default() },
-            None => goals::plan(self, &policy, image, disks, now),
-        }
+        plan
     }
 
     fn absent(&self) -> impl Iterator<Item = (BrokerId, Duration)> {

@@ -154,7 +154,12 @@ fn value_here(
             // This cluster's default must not make a topic wait for every replica.
             let most = defaults
                 .iter()
-                .map(|here| here.value(MIN_INSYNC_REPLICAS).min(replication_factor - 1))
+                .map(
+                    |here| {
+                        if here.is_given(MIN_INSYNC_REPLICAS) { here.value(MIN_INSYNC_REPLICAS) } else { 2 }
+                    },
+                )
+                .map(|minimum| minimum.min(replication_factor - 1))
                 .chain(value.parse::<i32>().ok())
                 .max();
             Ok(most.unwrap_or(1).min(replication_factor).max(1).to_string())

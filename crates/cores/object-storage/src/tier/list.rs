@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use bytes::Bytes;
 use semel_metadata::tier::TierPointer;
-use semel_model::{LeaderEpoch, Millis, Offset, Timestamp, TopicPartition};
+use semel_model::{LeaderEpoch, Millis, Offset, ReaderHold, Timestamp, TopicPartition};
 
 use crate::tier::{Entry, Kind, Stamp};
 
@@ -18,7 +18,9 @@ pub struct List(pub Vec<Entry>);
 /// What `retention.ms` and `retention.bytes` ask for at one moment.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Retention {
-    expired_before: Option<Timestamp>,
+    /// The time, and the age at which records expire.
+    age: Option<(Timestamp, Millis)>,
+    hold: ReaderHold,
     listed_bytes_min: Option<u64>,
 }
 
@@ -38,9 +40,16 @@ impl Retention {
     #[must_use]
     pub fn new(now: Timestamp, age: Option<Millis>, bytes: Option<u64>, local_bytes: u64) -> Self {
         Self {
-            expired_before: age.map(|age| Timestamp(now.0.saturating_sub(age.0))),
+            age: age.map(|age| (now, age)),
+            hold: ReaderHold::default(),
             listed_bytes_min: bytes.map(|bytes| bytes.saturating_sub(local_bytes)),
         }
+    }
+
+    /// The same, without what readers hold.
+    #[must_use]
+    pub const fn holding(self, hold: ReaderHold) -> Self {
+        Self { hold, ..self }
     }
 }
 
@@ -67,7 +76,11 @@ impl List {
         let (mut count, mut page) = (0, None);
         for entry in &self.0 {
             let can_spare = |bytes| retention.listed_bytes_min.is_some_and(|least| left - bytes >= least);
-            let is_old = retention.expired_before.is_some_and(|before| entry.aged_from < before);
+            // A page is opened for its first object.
+            let end = if entry.kind == Kind::Page { entry.start.next() } else { entry.end };
+            let is_old = retention.age.is_some_and(|(now, age)| {
+                retention.hold.age_limit(end, Some(age)).is_some_and(|age| now.since(entry.aged_from) > age)
+            });
             if !(entry.end <= *start || can_spare(entry.bytes) || is_old && entry.kind == Kind::Batches) {
                 page = (entry.kind == Kind::Page && (is_old || can_spare(1) || entry.start < *start))
                     .then_some(*entry);

@@ -25,7 +25,7 @@ fn fsynced_ends_are_what_counts_under_fsync() {
 #[test]
 fn too_few_in_sync_replicas_stop_the_high_watermark() {
     check(
-        Config { min_insync_replicas: 2, ..os() },
+        Config { min_insync_replicas: semel_metadata::min_isr::MinIsr::Fixed(2), ..os() },
         expect![[r#"
             lead 3 0 isr=1,2,3 of=1,2,3                                                     0 0 0 0
             send - - x2 plain acks=all         0..=1                                        0 0 0 2

@@ -18,6 +18,7 @@ mod kafka;
 mod markers;
 mod members;
 mod metrics;
+mod positions;
 mod role;
 mod settings;
 #[cfg(test)]
@@ -33,7 +34,10 @@ use semel_node::{
     transport::grpc::{LoginVerifier, Server},
 };
 use semel_proto::{
-    internal::v1::group_coordinator_service_server::GroupCoordinatorServiceServer,
+    internal::v1::{
+        group_coordinator_service_server::GroupCoordinatorServiceServer,
+        group_position_service_server::GroupPositionServiceServer,
+    },
     v1::{
         group_inspection_service_server::GroupInspectionServiceServer,
         group_service_server::GroupServiceServer,
@@ -104,6 +108,10 @@ impl Coordinator for GroupCoordinator {
         self.host
             .add_probe_to(server)
             .add_service(calls)
+            .add_service(
+                GroupPositionServiceServer::new(positions::Positions(self.host.clone()))
+                    .max_decoding_message_size(MESSAGE_BYTES_MAX),
+            )
             .add_service(ChargedToCaller(GroupInspectionServiceServer::new(inspection)))
             .add_service(ChargedToCaller(
                 GroupServiceServer::new(Groups::new(self.front.clone(), self.authorizer.clone()))

@@ -32,6 +32,9 @@ pub(crate) fn config_of(settings: &Effective) -> Result<Config, String> {
         offset_metadata_max: settings.size(OFFSET_METADATA_MAX_BYTES),
         unclean_election: None,
         offsets_retention: Millis(i64::from(settings.value(OFFSETS_RETENTION_MINUTES)) * MINUTE),
+        idle_offsets_max: Config::default()
+            .idle_offsets_max
+            .filter(|_| !settings.is_given(OFFSETS_RETENTION_MINUTES)),
         offsets_retention_check_interval: settings.millis(OFFSETS_RETENTION_CHECK_INTERVAL_MS),
         consumer: consumer::Config {
             members: consumers,

@@ -13,6 +13,7 @@ use semel_metadata::{
             SEMEL_DURABILITY, UNCLEAN_LEADER_ELECTION_ENABLE,
         },
     },
+    replication::DEFAULT_FACTOR,
 };
 use semel_model::BrokerId;
 use semel_proto::v1::NewTopic;
@@ -22,14 +23,15 @@ use super::StoreError;
 
 pub(super) fn new_topic(image: &ClusterImage, name: &str, replication_factor: Option<i32>) -> NewTopic {
     let of_offsets = |broker| given(image, FileOwner::Broker(broker), None, OFFSETS_TOPIC_REPLICATION_FACTOR);
-    let replication_factor = replication_factor
-        .or_else(|| image.brokers().find_map(|broker| of_offsets(broker.id)))
-        // Brokers that are down count too, or a restart could leave the topic with too few replicas.
-        .unwrap_or_else(|| image.brokers().count().clamp(1, 3) as i32);
+    let replication_factor =
+        replication_factor.or_else(|| image.brokers().find_map(|broker| of_offsets(broker.id)));
+    // Without a choice the topic grows with the cluster, and then needs two in sync by default.
+    let replicas =
+        replication_factor.map_or(image.brokers().count(), |factor| factor.unsigned_abs() as usize);
+    let minimum = (replicas >= DEFAULT_FACTOR).then_some("2").or(replication_factor.map(|_| "1"));
     let configs = [
         (CLEANUP_POLICY.name(), "compact"),
         (MAX_MESSAGE_BYTES.name(), &(2 * BATCH_BYTES_MAX).to_string()),
-        (MIN_INSYNC_REPLICAS.name(), if replication_factor >= 3 { "2" } else { "1" }),
         (SEGMENT_BYTES.name(), "104857600"),
         (SEMEL_DURABILITY.name(), "fsync"),
         (UNCLEAN_LEADER_ELECTION_ENABLE.name(), "false"),
@@ -37,8 +39,12 @@ pub(super) fn new_topic(image: &ClusterImage, name: &str, replication_factor: Op
     NewTopic {
         name: name.to_owned(),
         partitions: 1,
-        replication_factor,
-        configs: configs.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
+        replication_factor: replication_factor.unwrap_or(0),
+        configs: configs
+            .into_iter()
+            .chain(minimum.map(|count| (MIN_INSYNC_REPLICAS.name(), count)))
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .collect(),
         assignments: Vec::new(),
     }
 }

@@ -136,6 +136,7 @@ pub(super) fn log<D: Disk>(
         truncation,
         log_start_offset,
         cleaned_to: Offset::ZERO,
+        reader_hold: semel_model::ReaderHold::default(),
         durability: Durability {
             flushed_end: end,
             end: DurableEnd { offset: end, place: None },

@@ -233,3 +233,19 @@ fn a_failed_sync_ends_the_log() {
     assert!(append(&mut log, &batch(1, 1, 1)).is_err());
     assert_eq!(log.flushed_end(), Offset(0));
 }
+
+#[test]
+fn a_hold_keeps_old_segments_but_not_too_many_bytes() {
+    let (disk, later) = (disk(1), NOW.plus(Millis(10_000)));
+    let mut log = fresh(&disk, Config { retention_ms: Some(Millis(1000)), ..small() });
+    fill(&mut log, 20);
+    let (all, end) = (bases(&log), log.log_end_offset());
+    let hold = semel_model::ReaderHold { from: Some(Offset(all[1] + 1)), idle_from: None };
+    let held = log.held_by(hold, later, end).unwrap();
+    assert_eq!((held.start, held.end), (Offset(all[1]), end));
+    log.hold_for_readers(hold);
+    log.enforce_retention(later, end, &no_producers).unwrap();
+    assert_eq!(bases(&log), all[1..]);
+    let limits = crate::RetentionLimits { age: None, bytes: Some(0) };
+    assert!(log.expired_segments(later, end, limits).unwrap().active_too);
+}

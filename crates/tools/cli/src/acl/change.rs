@@ -32,7 +32,7 @@ impl Change {
         rule::sort(&mut create);
         let admin = global.connect().await?.admin();
         let mut request = v1::AlterAclsRequest { delete, create, validate_only: dry_run };
-        if !dry_run && io.will_ask() && !request.delete.is_empty() {
+        if !dry_run && io.needs_consent() && !request.delete.is_empty() {
             let preview =
                 admin.alter_acls(v1::AlterAclsRequest { validate_only: true, ..request.clone() }).await?;
             if !preview.deleted.is_empty() {

@@ -8,6 +8,7 @@ use semel_schema::frame::{Frame, SchemaId};
 
 use super::{ConsumeArgs, WRITE_AT};
 use crate::{
+    consume::PartitionKey,
     failure::Failure,
     format::Template,
     global::Global,
@@ -15,7 +16,6 @@ use crate::{
     output::{Io, count},
     part::{Part, Parts},
     registry::RegistryConnector,
-    uncommitted::PartitionKey,
 };
 
 /// The undecodable keys and values that get a warning each.

@@ -33,7 +33,7 @@ pub(super) struct SourceArgs {
     /// Use the TLS and SASL settings of NAME.properties in each broker's semel.mirror.credentials.dir
     #[arg(long, value_name = "NAME")]
     credentials: Option<String>,
-    /// The replication factor of the copies [default: the source's, at most the number of brokers]
+    /// The replication factor of the copies [default: the source's and at least 3, at most the number of brokers]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
     /// Do not copy ACLs

@@ -45,7 +45,7 @@ impl CutoverArgs {
         global: &Global,
         io: &mut Io,
     ) -> Result<(), Failure> {
-        if force && !self.dry_run && io.will_ask() {
+        if force && !self.dry_run && io.needs_consent() {
             let name = find(admin, &self.mirror.name, false).await?.name;
             io.confirm(&[
                 format!("promote the topics of mirror {name} without the records and offsets that are not copied yet"),

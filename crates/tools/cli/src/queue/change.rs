@@ -34,7 +34,7 @@ pub(super) struct Selection {
 }
 
 pub(super) async fn delete(name: &str, admin: &Admin, io: &mut Io) -> Result<(), Failure> {
-    if io.flags.dry_run || io.will_ask() {
+    if io.flags.dry_run || io.needs_consent() {
         let jobs = unfinished(Some(&find(admin, name).await?));
         let actions = [format!("delete queue {name} with {jobs}, and forget which jobs are finished")];
         if io.flags.dry_run {
@@ -65,7 +65,7 @@ pub(super) async fn discard(
     io: &mut Io,
 ) -> Result<(), Failure> {
     let name = &selection.queue.name;
-    if io.flags.dry_run || io.will_ask() {
+    if io.flags.dry_run || io.needs_consent() {
         let actions = match (selection.all, find(admin, name).await?.status) {
             (true, Some(status)) => {
                 vec![format!("discard {} of queue {name}", many(status.dead, "dead job"))]

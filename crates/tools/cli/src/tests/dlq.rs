@@ -124,7 +124,7 @@ async fn dead_letters_are_listed_and_shown() {
 #[tokio::test]
 async fn each_letter_is_put_back_once_whatever_is_chosen() {
     let fake = stage().await;
-    assert_eq!(semel(&fake, "topic alter orders --set retention.ms=-1", "").await.code, 0);
+    assert_eq!(semel(&fake, "topic alter --yes orders --set retention.ms=-1", "").await.code, 0);
     check(
         &fake,
         expect![[r#"

@@ -113,7 +113,8 @@ async fn json_records_may_hold_any_json_and_any_spelling_of_a_time() {
 #[tokio::test]
 async fn a_file_of_topics_is_read_however_it_was_written() {
     let fake = FakeCluster::start(1).await;
-    let apply = async |input: &[u8]| semel_with(&fake.addresses(), &["topic", "apply", "-"], input).await;
+    let apply =
+        async |input: &[u8]| semel_with(&fake.addresses(), &["topic", "apply", "--yes", "-"], input).await;
     let first = "[{\"name\":\"t\",\"partitions\":2,\n\"config\":{\"retention.ms\":3600000}}]\n";
     assert_eq!(apply(first.as_bytes()).await.out, "topic t: created with 2 partitions, 1 replica of each\n");
     let others = [
@@ -137,8 +138,14 @@ fn flags_take_units_lists_and_any_letter_case() {
     for (typed, plain) in [
         ("cluster rebalance --throttle 50MB", "cluster rebalance --throttle 50000000"),
         ("cluster drain 1 --throttle 1GiB/s", "cluster drain 1 --throttle 1073741824"),
-        ("cluster settle --brokers 1 --max-wait 20m", "cluster settle --brokers 1 --patience 1200"),
-        ("cluster make-way --brokers 1 --patience 1h", "cluster make-way --brokers 1 --patience 3600"),
+        (
+            "cluster settle --yes --brokers 1 --max-wait 20m",
+            "cluster settle --yes --brokers 1 --patience 1200",
+        ),
+        (
+            "cluster make-way --yes --brokers 1 --patience 1h",
+            "cluster make-way --yes --brokers 1 --patience 3600",
+        ),
         ("cluster log-dirs -b '1, 2'", "cluster log-dirs -b 1,2"),
         ("topic list --timeout 2m --output JSON", "topic list --timeout 120 --output json"),
         ("topic create t --assign '0 = 1, 2' --dry-run", "topic create t --assign 0=1,2 --validate-only"),
@@ -200,14 +207,14 @@ async fn a_reset_says_what_it_understood() {
         ("5", 0, 5, ""),
         ("9", 0, 9, "warning: offset 9 is outside t-0"),
     ] {
-        let ran = semel(&fake, &format!("group reset-offsets g -t t --to {to}"), "").await;
+        let ran = semel(&fake, &format!("group reset-offsets --yes g -t t --to {to}"), "").await;
         assert!(ran.err.contains(message) && ran.err.is_empty() == message.is_empty(), "{to}: {}", ran.err);
         let committed = cluster.group("g").position("t", PartitionIndex(0)).await.unwrap().unwrap();
         assert_eq!((ran.code, committed.get()), (code, offset), "{to}");
     }
     // As milliseconds the first would delete nothing and the second everything.
     for before in ["@1700000000", "@1700000000000000"] {
-        let ran = semel(&fake, &format!("topic delete-records t -p 0 --before {before}"), "").await;
+        let ran = semel(&fake, &format!("topic delete-records --yes t -p 0 --before {before}"), "").await;
         assert!(ran.code == 1 && ran.err.contains("write --before @2023-11-14T22:13:20.000Z"), "{}", ran.err);
     }
     assert_eq!(semel(&fake, "consume t -e -o -1h -f %o,", "").await.out, "3,4,");

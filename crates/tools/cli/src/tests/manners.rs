@@ -151,6 +151,10 @@ async fn a_user_at_a_terminal_is_asked_before_something_is_lost() {
         ("group reset-offsets g -t t --to end", "reset the offset of group g in t-0 to 10"),
         ("cluster remove-controller 1", "remove controller 1 from the quorum, which leaves 0 voters"),
     ] {
+        let ran = semel(&fake, args, "y\n").await;
+        let refusal =
+            format!("This would:\n  {action}\nsemel: there is no terminal to confirm this at: add --yes\n");
+        assert_eq!((ran.code, ran.err), (1, refusal));
         for answer in ["n\n", "\n", "", "yesterday\n"] {
             let ran = at_terminal(&fake, args, answer).await;
             assert_eq!(
@@ -201,7 +205,7 @@ async fn a_profile_gives_what_no_flag_does() {
     assert_eq!(shown("profile show --output json").await["timeout"], "60s");
     assert!(shown("profile set one --unset timeout --output json").await["timeout"].is_null());
     assert_eq!(run("profile delete one --dry-run").await.out, "would delete profile one\n");
-    assert_eq!(run("profile delete one").await.code, 0);
+    assert_eq!(run("profile delete one --yes").await.code, 0);
     let left = shown("profile list --output json").await;
     assert!(
         left.as_array().unwrap().len() == 1 && left[0]["name"] == "two" && left[0]["in_use"] == false,

@@ -33,7 +33,7 @@ async fn partitions_are_moved_one_by_one() {
             $ semel topic reassign t -p 1 --cancel
             ! semel: t-1: NO_REASSIGNMENT_IN_PROGRESS: nothing is under way
             exit 1
-            $ semel --output json topic reassign t -p 2 --replicas 2
+            $ semel --output json topic reassign --yes t -p 2 --replicas 2
             {
               "cancelled": false,
               "partition": 2,
@@ -300,7 +300,7 @@ async fn a_topic_gets_more_and_fewer_replicas() {
             ! semel: t-0 needs 4 brokers, but only 3 can host it
             !   list the brokers: semel cluster brokers
             exit 1
-            $ semel topic alter t -r 1
+            $ semel topic alter t -r 1 --yes
             topic t has 1 replica of each partition: 3 partitions, 0 B copied
             $ semel topic describe t
             topic t  id AAAAAAAAAAAAAAAAAAAAAQ  3 partitions  ok
@@ -324,10 +324,10 @@ async fn features_and_controllers_change() {
             FEATURE              VERSION  SUPPORTED
             metadata.version          29  25 to 29
             transaction.version        2  0 to 2
-            $ semel cluster features --set transaction.version=1
+            $ semel cluster features --set transaction.version=1 --yes
             ! semel: cannot update the features at BROKER0: INVALID_UPDATE_VERSION: transaction.version can't go to level 1
             exit 1
-            $ semel cluster features --set transaction.version=1 --allow-downgrade
+            $ semel cluster features --set transaction.version=1 --allow-downgrade --yes
             FEATURE              VERSION  SUPPORTED
             metadata.version          29  25 to 29
             transaction.version        1  0 to 2
@@ -351,7 +351,7 @@ async fn features_and_controllers_change() {
             $ semel cluster add-controller 1 127.0.0.1:9191
             ! semel: cannot change the voters at BROKER0: DUPLICATE_VOTER: controller 1 votes already
             exit 1
-            $ semel cluster remove-controller 4
+            $ semel cluster remove-controller 4 --yes
             controller 4 was removed from the quorum: it can be stopped
         "#]])
     .await;
@@ -377,12 +377,12 @@ async fn add_controller_waits_for_another_change_until_its_timeout() {
 fn commands_that_make_no_sense_are_refused() {
     for args in [
         "topic reassign t -p 0",
-        "topic reassign t -p 0 --replicas 1 --cancel",
-        "topic reassign t --replicas 1",
+        "topic reassign --yes t -p 0 --replicas 1 --cancel",
+        "topic reassign --yes t --replicas 1",
         "topic alter t",
-        "topic alter t -r 2 --set a=b",
+        "topic alter --yes t -r 2 --set a=b",
         "cluster features --allow-downgrade",
-        "cluster features --set transaction.version=x",
+        "cluster features --yes --set transaction.version=x",
         "cluster rebalance --at-once 0",
     ] {
         let line = ["semel"].into_iter().chain(args.split_whitespace());
@@ -444,7 +444,7 @@ async fn brokers_come_and_go_by_number() {
     check(
         &fake,
         expect![[r#"
-            $ semel cluster settle --brokers 2
+            $ semel cluster settle --brokers 2 --yes
             brokers unregistered: 2
             settled: 2 brokers and every partition in place
         "#]],
@@ -492,7 +492,7 @@ async fn topics_become_what_a_file_says() {
         &[
             ("topic apply -", first),
             ("topic apply -", first),
-            ("topic apply -", more),
+            ("topic apply --yes -", more),
             ("topic apply -", first),
             ("topic apply -", r#"[{"name": "orders", "partition": 3}]"#),
             ("topic apply no/such/file", ""),
@@ -504,7 +504,7 @@ async fn topics_become_what_a_file_says() {
             $ semel topic apply -
             topic orders: up to date
             topic audit: up to date
-            $ semel topic apply -
+            $ semel topic apply --yes -
             topic orders: 3 partitions instead of 2, 2 replicas of each partition, retention.ms=60000
             ! note: new records of many keys of orders will go to another partition, and can be read before their older ones
             $ semel topic apply -

@@ -142,9 +142,9 @@ fn what_could_mean_too_much_does_not_parse() {
     for words in [
         "acl add alice read",
         "acl add alice read --topic t --host localhost",
-        "acl remove alice",
-        "acl remove alice read --all",
-        "acl remove alice --all --topic t",
+        "acl remove --yes alice",
+        "acl remove --yes alice read --all",
+        "acl remove --yes alice --all --topic t",
         "acl grant alice --topic t",
         "acl grant alice --producer",
         "acl grant alice --producer --consumer --topic t",

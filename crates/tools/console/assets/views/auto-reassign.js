@@ -40,7 +40,7 @@ function moveTable(moves) {
       { title: "Topic", kind: "name", cell: (move) => topicLink(move.topic) },
       { title: "Partition", kind: "number", cell: (move) => move.partition },
       { title: "Goal", cell: (move) => move.goal },
-      { title: "From", kind: "nowrap", cell: (move) => brokerLink(move.from) },
+      { title: "From", kind: "nowrap", cell: (move) => (move.from < 0 ? "–" : brokerLink(move.from)) },
       { title: "To", kind: "nowrap", cell: (move) => brokerLink(move.to) },
     ],
   });

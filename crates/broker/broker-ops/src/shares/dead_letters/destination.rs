@@ -67,9 +67,13 @@ impl DeadLetters {
         })?;
         let group =
             resolve_group(&image, self.membership.id, self.membership.settings.statics(), &shared.group);
-        let (owner, copies) =
-            (owner(&image, &shared.group), group.value(ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE));
+        let owner = owner(&image, &shared.group);
         let rights = self.access.by(&image, &owner);
+        let copies = match group.is_given(ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE) {
+            true => group.value(ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE),
+            // The default must not stop a group whose letters need no such right.
+            false => rights.permits(Operation::Read, Resource::topic(source)),
+        };
         rights.require(Operation::Write, Resource::topic(name))?;
         if copies {
             rights.require(Operation::Read, Resource::topic(source))?;

@@ -6,7 +6,9 @@ use semel_metadata::{
     Configs, Record,
     acl::Acl,
     config::topic::CLEANUP_POLICY,
+    marks::Mark,
     mirror::{MirroredTopic, SourceTopic},
+    replication::FactorOrigin,
 };
 use semel_model::{LeaderEpoch, TopicId, TopicName};
 use semel_rsm::Ctx;
@@ -71,6 +73,11 @@ impl Control {
             assignments: Vec::new(),
         };
         let id = self.create_topic(changes, random, budget, &new)?.id;
+        if changes.image().mirror(mirror).is_some_and(|mirror| mirror.spec.replication_factor == 0)
+            && changes.image().factor_origin(id).is_some()
+        {
+            changes.push(Record::Mark(Mark::Factor(id, FactorOrigin::Default)));
+        }
         let mirrored = MirroredTopic {
             mirror: Some(mirror.into()),
             source_id: topic.id,

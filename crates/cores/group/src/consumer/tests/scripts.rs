@@ -409,8 +409,12 @@ fn large_groups_are_assigned_now_and_then() {
 #[test]
 fn offsets_outlive_the_last_member_by_the_retention_under_any_owner() {
     let (offsets_retention, offsets_retention_check_interval) = (Millis(20_000), Millis(500));
-    let mut shard =
-        Shard::new(Config { offsets_retention, offsets_retention_check_interval, ..Config::default() });
+    let mut shard = Shard::new(Config {
+        offsets_retention,
+        offsets_retention_check_interval,
+        idle_offsets_max: None,
+        ..Config::default()
+    });
     shard.topics(&[("t", 1)]);
     let committer = Committer { member_id: "".into(), instance_id: None, epoch: -1 };
     let commit = offset_commit(GROUP, committer, new_offsets(&["t-0=1"]));
@@ -429,8 +433,12 @@ fn offsets_outlive_the_last_member_by_the_retention_under_any_owner() {
 #[test]
 fn the_progress_of_replays_does_not_expire() {
     let (offsets_retention, offsets_retention_check_interval) = (Millis(1000), Millis(500));
-    let mut shard =
-        Shard::new(Config { offsets_retention, offsets_retention_check_interval, ..Config::default() });
+    let mut shard = Shard::new(Config {
+        offsets_retention,
+        offsets_retention_check_interval,
+        idle_offsets_max: None,
+        ..Config::default()
+    });
     shard.topics(&[("t", 1)]);
     for (group, is_kept) in [("semel-dlq", true), ("t:semel-dlq", true), ("u:semel-dlq", false)] {
         let committer = Committer { member_id: "".into(), instance_id: None, epoch: -1 };

@@ -13,7 +13,7 @@ use crate::{
 
 /// The moves to one broker at a time. Less urgent ones do not count against more urgent ones.
 const MOVES_PER_BROKER: usize = 4;
-/// Repairing and draining fill a disk to this many percent.
+/// Repairing, growing and draining fill a disk to this many percent.
 const URGENT_FILL_PERCENT: u64 = 90;
 
 /// A broker that may get replicas.
@@ -117,9 +117,15 @@ impl<'a> Draft<'a> {
         self.movable.get(&broker).into_iter().flatten().map(|(id, state)| (*id, *state))
     }
 
+    /// Whether a partition may begin to add a replica.
+    pub(super) fn may_grow(&self, id: TopicPartition, state: &Partition) -> bool {
+        let of_leader = state.leader.and_then(|leader| self.movable.get(&leader));
+        !state.is_reassigning() && of_leader.is_some_and(|movable| movable.contains_key(&id))
+    }
+
     /// How many racks a partition is in if `from` is replaced by `to`. Brokers without a rack count as one.
     pub(super) fn racks(&self, state: &Partition, from: BrokerId, to: BrokerId) -> usize {
-        let brokers = state.replicas.iter().map(|id| if *id == from { to } else { *id });
+        let brokers = state.replicas.iter().copied().filter(|id| *id != from).chain([to]);
         brokers.filter_map(|id| Some(self.image.broker(id)?.rack.as_deref())).collect::<BTreeSet<_>>().len()
     }
 
@@ -135,7 +141,7 @@ impl<'a> Draft<'a> {
             return false;
         }
         match goal {
-            Goal::Repair | Goal::Drain => {
+            Goal::Repair | Goal::Grow | Goal::Drain => {
                 host.usage.is_none_or(|usage| usage.has_room(bytes, URGENT_FILL_PERCENT))
             }
             Goal::Rack | Goal::Disk | Goal::Balance => {

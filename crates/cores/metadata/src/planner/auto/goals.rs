@@ -37,12 +37,17 @@ pub(super) fn plan(
             draft.plan.cancel.push(id);
         }
     }
+    if !policy.is_enabled {
+        grow(&mut draft, watch);
+        return draft.plan;
+    }
 
     let mut holders: Vec<BrokerId> = watch.unavailable.keys().map(|(broker, _)| *broker).collect();
     holders.dedup();
     for broker in holders {
         evacuate(&mut draft, Goal::Repair, broker, &|id| is_out_for(broker, id, policy.delay));
     }
+    grow(&mut draft, watch);
     for (broker, since) in watch.absent().filter(|(_, since)| !has_passed(*since, policy.delay)) {
         let left = (since + policy.delay - now).as_secs();
         draft
@@ -77,6 +82,31 @@ pub(super) fn plan(
     let mut told = std::collections::BTreeSet::new();
     draft.plan.obstacles.retain(|obstacle| told.insert(obstacle.clone()));
     draft.plan
+}
+
+/// Adds a replica to each partition that has too few, those with the fewest first.
+fn grow(draft: &mut Draft<'_>, watch: &Watch) {
+    let (image, from, mut due) = (draft.image, BrokerId::NONE, Vec::new());
+    for (topic, wanted) in watch.growing.iter().filter_map(|(id, wanted)| Some((image.topic(*id)?, *wanted)))
+    {
+        due.extend(
+            topic.iter().filter(|(id, state)| state.replicas.len() < wanted && draft.may_grow(*id, state)),
+        );
+    }
+    due.sort_by_key(|(_, state)| state.replicas.len());
+    let mut homeless = 0;
+    for (id, state) in due {
+        match draft.target(id, state, Goal::Grow, from) {
+            Some(to) => _ = draft.begin(id, state, AutoMove { goal: Goal::Grow, from, to }),
+            None => homeless += 1,
+        }
+    }
+    if homeless > 0 {
+        let obstacle = format!(
+            "no broker can take another replica of {homeless} partitions: start or add a broker, or add disk space"
+        );
+        draft.plan.obstacles.push(obstacle);
+    }
 }
 
 /// Takes back the moves after the first `kept`, unless no time is `left` until they may begin.

@@ -112,8 +112,10 @@ impl Cluster {
                     .replicas
                     .iter()
                     .map(|broker| if *broker == moved.from { moved.to } else { *broker });
-                let (adding_replicas, removing_replicas) = ([moved.to].into(), [moved.from].into());
-                let replicas = target.chain([moved.from]).collect();
+                let grows = moved.goal == Goal::Grow;
+                let (adding_replicas, removing_replicas) =
+                    ([moved.to].into(), (!grows).then_some(moved.from).into_iter().collect());
+                let replicas = target.chain([if grows { moved.to } else { moved.from }]).collect();
                 self.assign(PartitionState { replicas, adding_replicas, removing_replicas, ..state });
                 self.apply(Record::Mark(Mark::Move(id, Some(moved))));
                 self.moves.push(moved);
@@ -270,5 +272,24 @@ proptest! {
         prop_assert_eq!(cluster.run(30), 0);
         prop_assert!(spread(&cluster).iter().zip(racks_before).all(|(after, before)| *after >= before));
         prop_assert!(used(&cluster).iter().zip(used_before).all(|(after, before)| *after <= before.max(DISK * 7 / 10)));
+    }
+}
+
+#[test]
+fn only_a_topic_whose_factor_nobody_chose_grows_over_the_racks_and_as_space_allows() {
+    use crate::replication::FactorOrigin;
+    for (origin, size, expected) in [
+        (Some(FactorOrigin::Default), 10, 3),
+        (Some(FactorOrigin::Default), DISK * 95 / 100, 1),
+        (Some(FactorOrigin::Chosen), 10, 1),
+        (None, 10, 1),
+    ] {
+        let mut cluster = Cluster::new(&["a", "a", "b", "c"], &[(vec![1], size)]);
+        cluster.set(ConfigResource::Cluster, "semel.auto.reassign.enable", "false");
+        origin.into_iter().for_each(|origin| cluster.apply(Record::Mark(Mark::Factor(TOPIC, origin))));
+        cluster.run(10);
+        let replicas = &cluster.image.topic(TOPIC).unwrap().partitions[0].replicas;
+        assert_eq!(replicas[..], [1, 3, 4].map(BrokerId)[..expected], "{origin:?}");
+        assert_eq!(cluster.last.obstacles.len(), usize::from(size > 10));
     }
 }

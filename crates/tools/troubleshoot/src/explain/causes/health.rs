@@ -12,7 +12,10 @@ use crate::explain::{
 };
 
 /// Causes that are found from the subject's own partitions, or that block no client.
-const SKIPPED: [&str; 18] = [
+const SKIPPED: [&str; 21] = [
+    "retention_held",
+    "retention_hold_given_up",
+    "topics_unreplicated",
     "queue_not_served",
     "queue_full",
     "queue_records_lost",
