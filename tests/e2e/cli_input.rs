@@ -74,9 +74,9 @@ fn a_new_group_is_announced_and_deletions_are_confirmed_at_a_terminal() -> Resul
     };
     let before = state();
     for words in [
-        &format!("topic apply --yes {}", file.display()),
-        "topic alter --yes t --set retention.ms=1000",
-        "cluster features --yes --set transaction.version=1 --allow-downgrade",
+        &format!("topic apply {}", file.display()),
+        "topic alter t --set retention.ms=1000",
+        "cluster features --set transaction.version=1 --allow-downgrade",
     ] {
         ensure!(!node.semel(&format!("{words} --dry-run"))?.ok()?.is_empty());
         let screen = at_terminal(&node, words, "n")?;

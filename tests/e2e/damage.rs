@@ -90,7 +90,8 @@ fn a_torn_replica_is_filled_again() -> Result<()> {
 /// epoch only, kept different bytes at one offset.
 #[test]
 fn logs_that_parted_again_and_again_agree_in_the_end() -> Result<()> {
-    let mut cluster = three_replicas(&["--set", "unclean.leader.election.enable=true"])?;
+    let mut cluster =
+        three_replicas(&["--set", "unclean.leader.election.enable=true", "--set", "min.insync.replicas=1"])?;
     ensure!(produce(&cluster, 0, &record("all"))?.code == code::NONE);
     cluster.kill_broker(1)?;
     cluster.kill_broker(2)?;

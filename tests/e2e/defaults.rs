@@ -134,12 +134,22 @@ fn a_team_that_is_away_misses_nothing_and_an_abandoned_group_holds_nothing_for_e
         ensure!(semel(server, &format!("consume {topic} -g {group} -c 4"))? == lines(0..4));
     }
 
+    semel(server, "topic create wide -p 2")?;
+    store_numbers(kafka, "wide", 0..1)?;
+    semel(server, "consume wide -g team -c 1")?;
+    let late = Batch::of(clock::unix_ms(), &[(None, Some(b"late"))]);
+    ensure!(Conn::open(kafka)?.produce("wide", 1, &late.encode())?.code == code::NONE);
+
     restart_after(&mut node, 21 * DAY_MS)?;
     await_empty(server, "unread")?;
     await_empty(server, "chosen")?;
     wait::for_text("retention_held", LIMIT, || health(server))?;
     ensure!(semel(server, "consume orders -g team -c 6")? == lines(4..10));
     await_empty(server, "orders")?;
+    ensure!(
+        semel(server, "consume wide -g team -e")? == "late\n",
+        "the group had no offset in that partition"
+    );
     wait::for_text("for group gone", LIMIT, || health(server))?;
 
     restart_after(&mut node, 31 * DAY_MS)?;
@@ -176,6 +186,8 @@ fn a_record_with_an_old_timestamp_is_kept_for_seven_days_from_its_append() -> Re
         }
         ensure!(semel(server, "consume backfill -eq")? == "old\n");
     }
+    let refused = node.semel("topic alter backfill --set retention.ms=30d")?;
+    ensure!(refused.code == Some(1) && refused.stderr.contains("older than 30 d"), "{refused:?}");
     // A restart must not make the records young again.
     let segment = node.partition_dir("backfill", 0)?.join("00000000000000000000.log");
     let appended_at = segment.metadata()?.modified()?;

@@ -17,7 +17,9 @@ const LIMIT: Duration = Duration::from_secs(60);
 #[test]
 fn an_empty_disk_does_not_empty_the_others() -> Result<()> {
     let mut cluster = Cluster::of(1, 3, &[])?;
-    cluster.semel(30, &["topic", "create", "t", "--assign", "0=1,2,3"])?.ok()?;
+    cluster
+        .semel(30, &["topic", "create", "t", "--assign", "0=1,2,3", "--set", "min.insync.replicas=1"])?
+        .ok()?;
     cluster.await_in_sync("t", 3)?;
     let load = set::Load::start(&cluster.addresses(), "t", 1);
     load.await_more(100, LIMIT)?;

@@ -102,7 +102,12 @@ impl Cli {
     fn follow(&self, finding: &Value, index: usize) -> Result<String> {
         let line =
             finding["commands"][index].as_str().with_context(|| format!("command {index} of {finding}"))?;
-        self.shell(line)?.ok().context(line.to_owned())
+        let is_destructive = ["reset-offsets ", "discard ", "abort ", "delete ", "--unclean"]
+            .iter()
+            .any(|word| line.contains(word));
+        let line =
+            if is_destructive { line.replacen(" --server ", " --yes --server ", 1) } else { line.to_owned() };
+        self.shell(&line)?.ok().context(line)
     }
 }
 

@@ -50,7 +50,17 @@ fn a_leader_that_dies_under_load_takes_nothing_with_it() -> Result<()> {
 #[test]
 fn one_replica_in_sync_is_enough() -> Result<()> {
     let mut cluster = Cluster::of(1, 3, &[])?;
-    let create = ["topic", "create", "t", "--partitions", "3", "--replication-factor", "3"];
+    let create = [
+        "topic",
+        "create",
+        "t",
+        "--partitions",
+        "3",
+        "--replication-factor",
+        "3",
+        "--set",
+        "min.insync.replicas=1",
+    ];
     cluster.semel(30, &create)?.ok()?;
     let load = set::Load::start(&cluster.addresses(), "t", 3);
     for survivor in 0..3 {

@@ -19,7 +19,7 @@ const SHARDS: [(&str, &str); 2] =
     [("offsets.topic.num.partitions", "2"), ("transaction.state.log.num.partitions", "2")];
 
 /// The runbook's commands for the topic `TOPIC`, whose records are three days old.
-const RETENTION: &[&str] = &["topic alter --yes TOPIC --set retention.ms=1d"];
+const RETENTION: &[&str] = &["topic alter TOPIC --set retention.ms=1d --yes"];
 const DELETE_RECORDS: &[&str] = &["topic delete-records TOPIC --all-partitions --before -1d --yes"];
 const PURGE: &[&str] = &["topic delete TOPIC --yes", "topic purge TOPIC --yes"];
 

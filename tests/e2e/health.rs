@@ -363,7 +363,7 @@ fn logs_that_are_damaged_or_set_aside() -> Result<()> {
         put_back,
     )?;
     damage()?;
-    let advice = "topic delete-records --yes TOPIC --partition N --before OFFSET";
+    let advice = "topic delete-records TOPIC --partition N --before OFFSET";
     let give_up = |_: &Value| cli.text("topic delete-records --yes t --partition 0 --before 1").map(drop);
     rehearse("logs_damaged", &cli, advice, || reads(cli.0, "t --format %o\\n", "1\n2\n"), give_up)?;
     cluster.stop()

@@ -17,7 +17,22 @@ const LIMIT: Duration = Duration::from_secs(60);
 #[test]
 fn the_last_replica_has_all_that_was_acknowledged() -> Result<()> {
     let mut cluster = Cluster::of(1, 3, &[])?;
-    cluster.semel(30, &["topic", "create", "t", "--partitions", "1", "--replication-factor", "3"])?.ok()?;
+    cluster
+        .semel(
+            30,
+            &[
+                "topic",
+                "create",
+                "t",
+                "--partitions",
+                "1",
+                "--replication-factor",
+                "3",
+                "--set",
+                "min.insync.replicas=1",
+            ],
+        )?
+        .ok()?;
     let (mut written, producer) = (0_i64, Conn::open(cluster.kafka())?.init_producer_id()?);
     let mut write = |cluster: &Cluster, count: i64| -> Result<()> {
         for _ in 0..count {

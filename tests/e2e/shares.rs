@@ -168,6 +168,7 @@ fn a_partition_that_is_added_is_read_from_its_start() -> Result<()> {
     Conn::open(node.kafka())?.create_topic("t", 1, &[])?;
     let mut client = Client::open(node.kafka())?;
     write(&mut client, 2)?;
+    client.set_configs(32, GROUP, &[("share.auto.offset.reset", "latest")])?;
     let mut a = Worker::join("a", node.kafka())?;
     ensure!(a.ask(&[], 9)?.acquired_records.is_empty());
     let topics =

@@ -51,7 +51,7 @@ def disaster(mirror: Mirror) -> None:
     source.kill()
 
     forced.refusal("cutover", "--quiet-for=200ms", "--wait=0")
-    evidence = forced.run("cutover", "--force")["evidence"]
+    evidence = forced.run("cutover", "--force", "--yes")["evidence"]
     assert evidence["forced"] and any("transaction" in warning for warning in evidence["warnings"]), evidence
     for partition in (0, 1):
         raw.produce(target, orders, ["second"], partition)

@@ -60,8 +60,14 @@ pub(crate) fn unpack(archive: &Path, site: &Site) -> Result<()> {
 }
 
 pub(crate) fn compare(found: &Lines, expected: &Lines) -> Result<()> {
+    // An outbox's receipts get more replicas meanwhile, behind the first.
+    let stable = |line: &String| match line.starts_with("outbox.receipts-0: replicas ") {
+        true => line.split([',', ']']).next().unwrap_or_default().to_owned(),
+        false => line.clone(),
+    };
+    let [found, expected] = [found, expected].map(|lines| lines.iter().map(stable).collect::<Lines>());
     let (lost, new): (Vec<_>, Vec<_>) =
-        (expected.difference(found).collect(), found.difference(expected).collect());
+        (expected.difference(&found).collect(), found.difference(&expected).collect());
     ensure!(
         lost.is_empty() && new.is_empty(),
         "stored, and not found: {lost:#?}\nfound, and not stored: {new:#?}"

@@ -162,7 +162,7 @@ const TOUR_WITHOUT_A_BROKER: &[&str] = &[
     "cluster health",
     "explain topic keyed",
     "topic elect-leaders keyed --unclean --dry-run",
-    "topic reassign one -p 0 --replicas 3",
+    "topic reassign one -p 0 --replicas 3 --yes",
     "topic reassignments",
     "cluster remove-controller 3",
     "cluster unregister 3 --force --yes",
@@ -209,7 +209,7 @@ fn json_names_metrics_and_routes_are_still_there() -> Result<()> {
     still_offered("metrics.txt", &served).and(complete)?;
 
     // So that there is something to explain, wherever it was placed.
-    cluster.semel(60, &["topic", "reassign", "keyed", "-p", "0", "--replicas", "3"])?.ok()?;
+    cluster.semel(60, &["topic", "reassign", "keyed", "-p", "0", "--replicas", "3", "--yes"])?.ok()?;
     wait::until("the move", LIMIT, || {
         Ok((cluster.partitions("keyed")?[0]["replicas"] == serde_json::json!([3])).then_some(()))
     })?;

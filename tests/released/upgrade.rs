@@ -180,7 +180,7 @@ fn roll(
     raise(cluster)?;
     side_work.map_or(Ok(()), |work| work.finish(cluster))?;
     for verb in ["delete", "restore"] {
-        cluster.semel(30, &["topic", verb, "after-0-b1"])?.ok()?;
+        cluster.semel(30, &["topic", verb, "--yes", "after-0-b1"])?.ok()?;
     }
     transactions.await_more(10, LIMIT)?;
     let (written, transacted) = (writers.finish()?, transactions.finish()?);

@@ -62,7 +62,7 @@ def replace_topic(work: Workload) -> None:
     recreate_topic(work)
     earlier = work.deleted[-1]
     withdraw(work)
-    restore(work, earlier, "--replace")
+    restore(work, earlier, "--replace", "--yes")
     work.check()
     # These commits must not take along the records of the producers' earlier transactions.
     for producer in work.active:

@@ -96,7 +96,7 @@ fn runbook(kind: &str) -> Result<String> {
 pub(crate) fn run_printed(server: SocketAddr, cause: &Value) -> Result<String> {
     let command = cause["remedy"].as_str().and_then(|remedy| remedy.rsplit_once(": semel "));
     let command = command.context("a command in the remedy")?.1;
-    let consent = if command.contains("--unclean") { " --yes" } else { "" };
+    let consent = if command.contains("--unclean") || command.contains(" delete ") { " --yes" } else { "" };
     Cli(server, String::new()).text(&format!("{command}{consent}"))
 }
 

@@ -172,6 +172,7 @@ fn join_groups(admin: &mut Client) -> Result<()> {
         consumer.member_epoch = response.member_epoch;
         Ok(response.assignment.filter(|assignment| !assignment.topic_partitions.is_empty()))
     })?;
+    admin.set_configs(32, "sharers", &[("share.auto.offset.reset", "latest")])?;
     let mut sharer = m::ShareGroupHeartbeatRequest {
         group_id: "sharers".into(),
         member_id: member(),

@@ -21,7 +21,7 @@ enum Job {
 /// Gives the job something to do, and waits until it is done.
 fn await_run(node: &Node, job: Job) -> Result<()> {
     match job {
-        Job::Retention => node.topic(&[])?.await_retention(),
+        Job::Retention => node.topic(&[("retention.ms", "604800000")])?.await_retention(),
         Job::ProducerExpiry => {
             let mut topic = node.topic(&[])?;
             append_idempotent(&mut topic)?;

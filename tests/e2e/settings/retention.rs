@@ -9,6 +9,8 @@ use super::cases::{all, becomes, each, same};
 use super::node::{BROKER, Configs, DAY, HOUR, LONG_MAX, MINUTE, Node, TOPIC, Topic, sized};
 
 const OFTEN: &str = "log.retention.check.interval.ms=50";
+/// With a time that is set, a record is as old as its timestamp.
+const BY_TIMESTAMP: &str = "log.retention.hours=168";
 /// Batches of different ages get a segment each.
 const SEGMENT_EACH: Configs<'_> = &[("segment.ms", "1")];
 
@@ -99,7 +101,7 @@ fn a_size_limit_of_zero_keeps_nothing() -> Result<()> {
 
 #[test]
 fn the_cleanup_policy_decides_on_deletion_and_on_keys() -> Result<()> {
-    let node = Node::start(&[OFTEN])?;
+    let node = Node::start(&[OFTEN, BY_TIMESTAMP])?;
     let mut witness = Witness::on(&node)?;
     let cases = [
         ("delete", (1, E::None)),
@@ -115,7 +117,7 @@ fn the_cleanup_policy_decides_on_deletion_and_on_keys() -> Result<()> {
 
 #[test]
 fn the_files_of_deleted_segments_stay_for_the_delay() -> Result<()> {
-    let node = Node::start(&[OFTEN])?;
+    let node = Node::start(&[OFTEN, BY_TIMESTAMP])?;
     let mut witness = Witness::on(&node)?;
     let names = ["file.delete.delay.ms", "log.segment.delete.delay.ms"];
     node.expect(names, &[], &[("0", 0), ("3600000", 1)], |topic| {

@@ -101,7 +101,10 @@ fn a_share_group_begins_and_ends_where_its_settings_say() -> Result<()> {
     });
 
     // Records are written until one arrives, as nothing tells when the group has fixed its start.
-    let mut worker = Worker::join(&node, &[("share.auto.offset.reset", "latest")])?;
+    let mut worker = Worker::join(
+        &node,
+        &[("share.auto.offset.reset", "latest"), ("share.isolation.level", "read_uncommitted")],
+    )?;
     let first = wait::until("a new record", wire::LIMIT, || {
         topic.append_aged(&[0])?;
         Ok(worker.poll(1)?.first().copied())

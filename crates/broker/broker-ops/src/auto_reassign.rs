@@ -78,7 +78,7 @@ impl AutoReassign {
         let Plan { obstacles, mut countdowns, begin, .. } =
             watch.plan(&image, &disks, self.clock.monotonic());
         if !begin.is_empty() && image.auto_moves().next().is_none() {
-            countdowns.push("the next moves are about to begin".to_owned());
+            countdowns.push(semel_metadata::planner::auto::ABOUT_TO_BEGIN.to_owned());
         }
         let moves = image.auto_moves().filter_map(|(id, moved)| {
             let (topic, goal) = (image.topic(id.topic)?.name.to_string(), moved.goal.name().to_owned());

@@ -1,7 +1,6 @@
 //! Retention waits for readers. This loop finds out where they are, and keeps their holds from filling a disk.
 
 mod lookup;
-pub(crate) mod report;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

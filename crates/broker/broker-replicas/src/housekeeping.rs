@@ -283,14 +283,11 @@ fn enforce_retention(
     if directory.is_full() && holds.cost().bytes > 0 {
         holds.give_up_groups();
     }
-    // What leaves a tiered topic's disk is still in the object store.
-    let hold = if partition.settings().tier.mode == TierMode::default() {
-        holds.hold()
-    } else {
-        ReaderHold::default()
-    };
+    // While a topic is uploaded, what leaves its disk is still in the object store.
+    let hold = (partition.settings().tier.mode != TierMode::Copying).then(|| holds.hold());
     let outcome = partition.tend(|replica, log| {
-        log.hold_for_readers(hold);
+        // A follower deletes only what its leader has.
+        log.hold_for_readers(hold.filter(|_| replica.role() != RoleKind::Follower).unwrap_or_default());
         let bound = match replica.role() {
             // What its leader has deleted, and no more: a consumer that the leader sends here must find its place.
             RoleKind::Follower => replica.log_start_offset(),

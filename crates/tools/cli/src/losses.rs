@@ -1,6 +1,6 @@
 //! The changes that lose records, replicas or backups, and so need a confirmation.
 
-use semel_client::{Cluster, Resource, v1};
+use semel_client::{At, Cluster, Isolation, OffsetQuery, PartitionIndex, Resource, Timestamp, v1};
 use semel_metadata::config::broker::SEMEL_BACKUP_RETENTION_MS;
 
 use crate::{failure::Failure, flags::setting_number, moves, output::span};
@@ -39,7 +39,39 @@ pub(crate) async fn retention_losses(
         loses
             .then(|| format!("change {name} of topic {topic} from {now} to {value}, which may delete {what}"))
     };
-    Ok(changes.iter().filter_map(loss).collect())
+    let mut losses: Vec<String> = changes.iter().filter_map(loss).collect();
+    // The default keeps older records for groups that have not read them, and a time that is set does not.
+    let is_default = |entry: &v1::describe_configs_response::Entry| {
+        entry.source() == v1::describe_configs_response::Source::Default
+    };
+    let time = changes
+        .iter()
+        .find(|(name, _)| name.eq_ignore_ascii_case("retention.ms"))
+        .and_then(|(_, value)| *value);
+    if let Some(ms) = time.and_then(|value| setting_number("retention.ms", value)).filter(|ms| *ms >= 0)
+        && losses.is_empty()
+        && entries.iter().any(|entry| entry.name == "retention.ms" && is_default(entry))
+        && has_records_before(cluster, topic, Timestamp(cluster.now().get().saturating_sub(ms).max(0)))
+            .await?
+    {
+        losses.push(format!(
+            "set retention.ms of topic {topic}, which deletes its records that are older than {}",
+            span(ms)
+        ));
+    }
+    Ok(losses)
+}
+
+async fn has_records_before(cluster: &Cluster, topic: &str, time: Timestamp) -> Result<bool, Failure> {
+    for partition in cluster.admin().describe_topic(topic).await?.partitions {
+        let (partition, isolation) = (PartitionIndex(partition.partition), Isolation::ReadUncommitted);
+        let log = cluster.offsets(topic, partition, isolation).await?;
+        let query = OffsetQuery { topic: topic.to_owned(), partition, at: At::Time(time) };
+        if cluster.find_offset(&query, isolation).await?.offset.unwrap_or(log.end) > log.start {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// The change of the cluster's settings by which cuts would expire sooner.

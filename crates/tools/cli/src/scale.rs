@@ -170,10 +170,15 @@ pub(crate) async fn settle(args: SettleArgs, global: &Global, io: &mut Io) -> Re
         staying.retain(|id| *id < args.size.brokers);
         drained::mark(&cluster, &[], &staying).await?;
     }
+    // Topics may be growing onto the new brokers, and a plan made now would be refused.
+    let is_moving = admin.describe_auto_reassign().await.is_ok_and(|auto| {
+        !auto.moves.is_empty()
+            || auto.reasons.iter().any(|reason| reason == semel_metadata::planner::auto::ABOUT_TO_BEGIN)
+    });
     let loads = moves::layout(&cluster).await?.loads();
     let replicas = || loads.iter().filter(|(id, _)| **id < args.size.brokers).map(|(_, load)| load.replicas);
     let is_uneven = replicas().any(|count| count == 0) && replicas().any(|count| count > 1);
-    if is_uneven && !args.no_rebalance {
+    if is_uneven && !is_moving && !args.no_rebalance {
         balance::rebalance(&cluster, args.pace, io).await?;
     }
     if args.upgrade {

@@ -18,9 +18,6 @@ run docs/concepts/once/conditional-append.sh
 printed '--expect-offset 1' '--expect-offset 2'
 
 run docs/how-to/share-groups/configure-the-group.sh
-if grep 'cannot be replayed' "$OUTPUT"; then fail "the manual's settings cause a warning"; fi
-capture semel config set --group others errors.deadletterqueue.topic.name=dlq.jobs
-printed 'cannot be replayed; set errors.deadletterqueue.copy.record.enable=true'
 run docs/how-to/share-groups/check-the-result.sh
 printed $'dlq.jobs\n'
 

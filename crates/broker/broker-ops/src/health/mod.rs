@@ -6,6 +6,7 @@
 mod causes;
 mod dead_letters;
 mod disk;
+mod holds;
 mod kind;
 mod listeners;
 mod logins;
@@ -15,7 +16,7 @@ mod probe;
 mod queues;
 mod recoveries;
 mod replicas;
-pub(crate) mod sample;
+mod sample;
 
 pub use causes::object_storage::StorageFaults;
 pub use dead_letters::LetterFailure;

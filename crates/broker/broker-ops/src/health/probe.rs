@@ -35,22 +35,19 @@ use tonic::{
     metadata::{MetadataMap, MetadataValue},
 };
 
-use crate::{
-    health::{
-        causes::{
-            Facts, Probed, diagnose,
-            object_storage::{StorageFaults, summarize},
-        },
-        dead_letters::{LetterFailure, LetterFailures},
-        disk::{self, Inspector},
-        listeners::AdvertisedListener,
-        logins::ListenerLogins,
-        metadata_lag::MetadataLag,
-        queues::{BY_PROBE, FORWARDED, QueueOutages, overdue_in},
-        replicas::{Fault, FaultKind, of_kind},
-        sample::{LISTED_MAX, sample},
+use crate::health::{
+    causes::{
+        Facts, Probed, diagnose,
+        object_storage::{StorageFaults, summarize},
     },
-    holds,
+    dead_letters::{LetterFailure, LetterFailures},
+    disk::{self, Inspector},
+    listeners::AdvertisedListener,
+    logins::ListenerLogins,
+    metadata_lag::MetadataLag,
+    queues::{BY_PROBE, FORWARDED, QueueOutages, overdue_in},
+    replicas::{Fault, FaultKind, of_kind},
+    sample::{LISTED_MAX, sample},
 };
 
 /// How long a node may take to respond.
@@ -483,9 +480,9 @@ impl HealthCheck {
             stalled: of_kind(&faults, FaultKind::Stalled),
             failing_followers: of_kind(&faults, FaultKind::FailingFollower),
             stalled_copies: of_kind(&faults, FaultKind::StalledCopy),
-            held: holds::report::held(&partitions),
-            backlogged: holds::report::backlogged(&partitions),
-            given_up: holds::report::given_up(&partitions),
+            held: super::holds::held(&partitions),
+            backlogged: super::holds::backlogged(&partitions),
+            given_up: super::holds::given_up(&partitions),
             object_storage: summarize((self.storage_faults)()),
             metadata_stale: self
                 .metadata_lag

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use semel_kafka_wire::ErrorCode;
+use semel_log::RetentionLimits;
 use semel_model::{Offset, OffsetRange, ReaderHold, Timestamp};
 use semel_partition::holds::{GroupPositions, Positions};
 
@@ -64,23 +65,29 @@ impl ReaderHolds<'_> {
         self.0.holds.refused_for.store(None);
     }
 
-    /// Works out what the holds cost at `now`. Blocks. A tiered topic's holds take no disk space.
+    /// Works out what the holds cost at `now`. Blocks. Records in the object store take no disk space.
     pub fn measure(&self, now: Timestamp) -> HoldCost {
         let (settings, positions) = (self.0.settings(), self.0.holds.known.lock().positions.clone());
-        let (readers, is_local) = (&settings.readers, settings.tier.mode == TierMode::default());
+        let (readers, tier) = (&settings.readers, settings.tier);
         let hold = readers.hold(&positions);
-        let measured = hold.start().filter(|_| is_local).and_then(|position| {
-            self.0.tend(|replica, log| {
-                let mut held = |hold| {
-                    let range = log.held_by(hold, now, replica.high_watermark()).ok()?;
-                    let bytes = (range.start < range.end)
-                        .then(|| log.bytes_from(range.start).saturating_sub(log.bytes_from(range.end)))?;
-                    Some((range, bytes))
+        let measured = hold.start().and_then(|position| {
+            self.0.with_store(|store| {
+                let log_start = store.log.log_start_offset();
+                let mut held = |hold: ReaderHold| {
+                    let range = if tier.mode == TierMode::Copying {
+                        let limits = RetentionLimits { age: tier.retention_ms, bytes: tier.retention_bytes };
+                        let start = hold.start()?.max(log_start).max(store.replica.tier.end());
+                        OffsetRange { start, end: store.expired_in_both_tiers(now, limits).ok()? }
+                    } else {
+                        store.log.held_by(hold, now, store.replica.high_watermark()).ok()?
+                    };
+                    let bytes =
+                        || store.log.bytes_from(range.start).saturating_sub(store.log.bytes_from(range.end));
+                    (range.start < range.end).then(|| (range, bytes()))
                 };
                 let (range, bytes) = held(hold)?;
                 let queue_bytes = held(readers.hold_of_queues(&positions)).map_or(0, |(_, bytes)| bytes);
-                let unread =
-                    Some(OffsetRange { start: position.max(log.log_start_offset()), end: range.end });
+                let unread = Some(OffsetRange { start: position.max(log_start), end: range.end });
                 Some(HoldCost { bytes, queue_bytes, unread, reader: None })
             })?
         });

@@ -60,15 +60,14 @@ impl Control {
 fn reassign(changes: &mut Changes<'_>, asked: &Reassignment, any_factor: bool) -> Result<(), Error> {
     let id = asked.partition;
     let (_, current) = find_partition(changes.image(), id)?;
-    let changes_factor = !asked.replicas.is_empty() && asked.replicas.len() != current.replication_factor();
+    let factor = current.replicas.iter().filter(|broker| !current.removing_replicas.contains(broker)).count();
     // Raising a factor to the default leaves a queue's state free to follow its topics.
-    let is_choice = changes_factor && asked.replicas.len() < DEFAULT_FACTOR.max(current.replication_factor());
+    let is_choice =
+        (1..DEFAULT_FACTOR.max(factor)).contains(&asked.replicas.len()) && asked.replicas.len() != factor;
     let state = if asked.replicas.is_empty() {
         cancelled(id, current)?
     } else {
         check(changes.image(), asked)?;
-        let staying = current.replicas.iter().filter(|broker| !current.removing_replicas.contains(broker));
-        let factor = staying.count();
         if !any_factor && asked.replicas.len() != factor {
             return Err(Error::InvalidReplicationFactor(format!(
                 "{id} has {factor} replicas, and the request does not allow changing the replication factor to {}",

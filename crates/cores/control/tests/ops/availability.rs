@@ -199,3 +199,25 @@ fn an_automatic_move_applies_only_as_planned_and_can_be_taken_back() {
     assert_eq!((&state.replicas[..], state.is_reassigning()), (&[1, 2, 3].map(BrokerId)[..], false));
     assert_eq!(bench.image().auto_moves().count(), 0);
 }
+
+#[test]
+fn a_topic_grows_until_somebody_changes_its_factor() {
+    use semel_control::ops::alter_reassignments::{AlterPartitionReassignments, Reassignment};
+    use semel_metadata::replication::FactorOrigin;
+    let mut bench = Bench::with_brokers(1);
+    bench.create(vec![super::bench::named("t")]);
+    (2..=3).for_each(|id| _ = bench.start(id));
+    let id = bench.first("t");
+    let epoch = bench.image().partition(id).unwrap().partition_epoch;
+    let moved = AutoMove { goal: Goal::Grow, from: BrokerId::NONE, to: BrokerId(2) };
+    change(&mut bench, &ChangeAutoMoves { begin: vec![(id, epoch, moved)], ..Default::default() });
+    assert_eq!(bench.image().auto_move(id), Some(moved));
+    // The first is a drain of broker 1.
+    for (replicas, origin) in [(&[3, 2][..], FactorOrigin::Default), (&[3], FactorOrigin::Chosen)] {
+        let partitions =
+            vec![Reassignment { partition: id, replicas: replicas.iter().copied().map(BrokerId).collect() }];
+        let request = AlterPartitionReassignments { partitions, allow_replication_factor_change: true };
+        assert_eq!(bench.partitions(semel_control::Request::AlterPartitionReassignments(request)), "ok");
+        assert_eq!(bench.image().factor_origin(id.topic), Some(origin));
+    }
+}

@@ -8,7 +8,7 @@ mod inspect;
 pub mod joining;
 pub mod order;
 mod producers;
-mod readers;
+pub mod readers;
 #[cfg(test)]
 mod tests;
 mod topics;

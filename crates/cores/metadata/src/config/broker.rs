@@ -290,8 +290,8 @@ settings! {
     /// How often the group coordinator checks for expired offsets.
     OFFSETS_RETENTION_CHECK_INTERVAL_MS: i64 =
         millis("offsets.retention.check.interval.ms", "600000").at_least(1).decided_by(GroupCoordinator);
-    /// How long committed offsets are kept after their group becomes empty. If unset, they are kept as long as their topic: only
-    /// beyond 10,000 idle offsets in a partition of `__consumer_offsets` are the oldest deleted.
+    /// How long committed offsets are kept after their group becomes empty. If unset, they are kept as long as their topic, but
+    /// the longest idle ones go when those beyond 7 days take a quarter of the budget `group_stored_bytes`.
     OFFSETS_RETENTION_MINUTES: i32 = minutes("offsets.retention.minutes", "10080").at_least(1).decided_by(GroupCoordinator);
     /// How many partitions `__consumer_offsets` has.
     OFFSETS_TOPIC_NUM_PARTITIONS: i32 = plain("offsets.topic.num.partitions", "50").at_least(1);

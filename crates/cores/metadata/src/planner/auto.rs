@@ -28,6 +28,9 @@ use crate::{
 /// Balancing fills a disk to this many points below `semel.auto.reassign.disk.percent`, so that it is not relieved soon after.
 const FILL_MARGIN: u64 = 10;
 
+/// The countdown of a plan whose moves have yet to reach the controller.
+pub const ABOUT_TO_BEGIN: &str = "the next moves are about to begin";
+
 /// The settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Policy {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
-use semel_group::{Group, GroupId, GroupRole};
+use semel_group::{Group, GroupId, GroupRole, offsets::readers::Reader};
 use semel_model::{Offset, Timestamp, TopicPartition};
 use semel_proto::internal::v1::{
     LowestPositionsRequest, LowestPositionsResponse, PartitionOffset,
@@ -41,11 +41,17 @@ impl GroupPositionService for Positions {
 fn lowest(shards: &[Group], log_starts: &BTreeMap<TopicPartition, Offset>, now: Timestamp) -> Vec<Position> {
     let mut lowest = BTreeMap::<(TopicPartition, bool), (Offset, GroupId)>::new();
     for shard in shards {
-        shard.each_reader(now, |group_id, id, offset, is_live| {
-            // An idle group that has lost its next record holds no others.
-            if log_starts.get(&id).is_some_and(|start| is_live || offset >= *start)
-                && lowest.get(&(id, is_live)).is_none_or(|(other, _)| offset < *other)
-            {
+        shard.each_reader(now, |group_id, id, reader| {
+            let Some(&start) = log_starts.get(&id) else { return };
+            let (offset, is_live) = match reader {
+                Reader::Live(offset) => (offset, true),
+                // It has lost its next record, and holds no others.
+                Reader::Idle(offset) if offset < start => return,
+                Reader::Idle(offset) => (offset, false),
+                // It may have begun at the end, so its hold is the bounded one.
+                Reader::Unstarted => (start, false),
+            };
+            if lowest.get(&(id, is_live)).is_none_or(|(other, _)| offset < *other) {
                 lowest.insert((id, is_live), (offset, group_id.clone()));
             }
         });

@@ -7,6 +7,11 @@ use semel_group::{
 use semel_metadata::config::{Effective, Key, broker::*};
 use semel_model::Millis;
 
+/// With their groups, the idle offsets of all shards take about a quarter of the budget `group_stored_bytes`.
+fn idle_offsets_max(settings: &Effective) -> usize {
+    semel_runtime::budget::buffer_bytes() / 1024 / settings.size(OFFSETS_TOPIC_NUM_PARTITIONS).max(1)
+}
+
 /// Errors: a sentence with the setting's name.
 pub(crate) fn config_of(settings: &Effective) -> Result<Config, String> {
     const MINUTE: i64 = 60_000;
@@ -32,9 +37,7 @@ pub(crate) fn config_of(settings: &Effective) -> Result<Config, String> {
         offset_metadata_max: settings.size(OFFSET_METADATA_MAX_BYTES),
         unclean_election: None,
         offsets_retention: Millis(i64::from(settings.value(OFFSETS_RETENTION_MINUTES)) * MINUTE),
-        idle_offsets_max: Config::default()
-            .idle_offsets_max
-            .filter(|_| !settings.is_given(OFFSETS_RETENTION_MINUTES)),
+        idle_offsets_max: (!settings.is_given(OFFSETS_RETENTION_MINUTES)).then(|| idle_offsets_max(settings)),
         offsets_retention_check_interval: settings.millis(OFFSETS_RETENTION_CHECK_INTERVAL_MS),
         consumer: consumer::Config {
             members: consumers,
@@ -144,7 +147,12 @@ mod tests {
 
     #[test]
     fn kafkas_names_are_read_and_bad_values_named() {
-        assert_eq!(read("log.retention.hours", "7"), Ok(Config::default()));
+        let unset = read("log.retention.hours", "7").unwrap();
+        assert!(
+            unset.idle_offsets_max.is_some()
+                && read("offsets.retention.minutes", "10080").unwrap().idle_offsets_max.is_none()
+        );
+        assert_eq!(unset, Config { idle_offsets_max: unset.idle_offsets_max, ..Config::default() });
         assert_eq!(read("offsets.retention.minutes", "2").unwrap().offsets_retention, Millis::from_secs(120));
         assert_eq!(
             read("group.consumer.migration.policy", "DISABLED").unwrap().consumer.migration,

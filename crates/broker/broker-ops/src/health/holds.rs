@@ -1,4 +1,4 @@
-//! The holds, for a health check.
+//! What retention holds for readers, for a health check.
 
 use std::sync::Arc;
 
