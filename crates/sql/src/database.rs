@@ -33,9 +33,17 @@ pub async fn create_tables<DB: Database>(pool: &Pool<DB>) -> Result<(), Error> {
 }
 
 pub(crate) async fn create_missing<DB: Database>(pool: &TimedPool<DB>) -> sqlx::Result<()> {
+    // Made after those of a sink and the outbox itself.
+    create_unless(pool, "SELECT one FROM semel_outbox_relay").await
+}
+
+/// Makes the tables that are missing, unless the query `probe` finds its own.
+pub(crate) async fn create_unless<DB: Database>(
+    pool: &TimedPool<DB>,
+    probe: &'static str,
+) -> sqlx::Result<()> {
     const SCHEMA: &str = include_str!("schema.sql");
-    // The last one that is made.
-    match pool.query("SELECT one FROM semel_outbox_relay", &[]).await {
+    match pool.query(probe, &[]).await {
         Err(sqlx::Error::Database(_)) => {}
         found => return found.map(drop),
     }

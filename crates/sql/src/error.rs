@@ -137,11 +137,28 @@ pub enum Error {
     /// A batch is sealed, and the topic that says whether it was sent has been deleted, emptied or replaced.
     #[error(
         "the topic {receipts} was deleted, emptied or replaced, so the rows of semel_outbox that have a batch may have been sent already: \
-         delete those that are in their topics, and then run UPDATE semel_outbox_relay SET batch = NULL"
+         delete those that are in their topics, and then run UPDATE semel_outbox_relay SET batch = NULL; DELETE FROM semel_outbox_progress"
     )]
     OutboxReceiptsLost {
         /// The topic.
         receipts: String,
+    },
+    /// The log has a later batch than the database knows of.
+    #[error(
+        "the database has gone back, by a restore or a failover, so rows of semel_outbox may have been sent already: delete those that \
+         are in their topics, and then run UPDATE semel_outbox_relay SET batch = NULL; DELETE FROM semel_outbox_progress"
+    )]
+    OutboxBehindLog,
+    /// The database has deleted batches of which the log has no receipt.
+    #[error(
+        "{receipts} lacks the last {batches} batches that were sent. If the cluster was restored, their rows are lost: insert them into \
+         semel_outbox again. Then run UPDATE semel_outbox_relay SET batch = NULL; DELETE FROM semel_outbox_progress"
+    )]
+    OutboxAheadOfLog {
+        /// The topic.
+        receipts: String,
+        /// How many are missing.
+        batches: i64,
     },
 }
 

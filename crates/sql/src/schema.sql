@@ -44,3 +44,9 @@ CREATE TABLE IF NOT EXISTS semel_outbox_relay (
     outbox_id TEXT NOT NULL,
     batch     TEXT
 );
+
+-- One row: the number of the last batch that was sent and deleted. It shows when the database or the cluster has gone back.
+CREATE TABLE IF NOT EXISTS semel_outbox_progress (
+    one  BIGINT PRIMARY KEY CHECK (one = 1),
+    sent BIGINT NOT NULL
+);

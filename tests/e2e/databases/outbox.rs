@@ -115,6 +115,13 @@ fn rows_count_when_they_are_committed(stage: &mut Stage) -> Result<()> {
     Ok(())
 }
 
+/// As the errors say.
+fn resume(stage: &mut Stage) -> Result<()> {
+    stage.sql("UPDATE semel_outbox_relay SET batch = NULL")?;
+    stage.sql("DELETE FROM semel_outbox_progress")?;
+    stage.semel(&DRAIN)?.ok().map(drop)
+}
+
 fn lost_receipts_send_no_row_twice(stage: &mut Stage) -> Result<()> {
     let losses: [&[&str]; 3] = [
         &[
@@ -134,10 +141,27 @@ fn lost_receipts_send_no_row_twice(stage: &mut Stage) -> Result<()> {
             stage.refuses(&DRAIN, "may have been sent already")?;
         }
         stage.sql("DELETE FROM semel_outbox WHERE batch IS NOT NULL")?;
-        stage.sql("UPDATE semel_outbox_relay SET batch = NULL")?;
-        stage.semel(&DRAIN)?.ok()?;
+        resume(stage)?;
     }
     assert_eq!(stage.numbers("out")?, [0, 1, 2]);
+
+    // The database is as it was before its last batch.
+    stage.enqueue(3..4)?;
+    stage.semel(&DRAIN)?.ok()?;
+    stage.enqueue(3..4)?;
+    stage.sql("UPDATE semel_outbox_progress SET sent = sent - 1")?;
+    for _ in 0..2 {
+        stage.refuses(&DRAIN, "the database has gone back")?;
+    }
+    stage.sql("DELETE FROM semel_outbox")?;
+    stage.enqueue(4..5)?;
+    resume(stage)?;
+    // The log lacks two batches.
+    stage.sql("UPDATE semel_outbox_progress SET sent = sent + 2")?;
+    stage.enqueue(5..6)?;
+    stage.refuses(&DRAIN, "lacks the last 2 batches")?;
+    resume(stage)?;
+    assert_eq!(stage.numbers("out")?, [0, 1, 2, 3, 4, 5]);
     Ok(())
 }
 

@@ -8,6 +8,8 @@
 //!
 //! Rows are sealed, and not read behind a cursor, because ids are given before their transactions commit: a cursor would pass a
 //! row that nobody can see yet, and never come back to it.
+//!
+//! Batches are numbered, so a relay sees when either side has gone back, and stops.
 
 mod receipts;
 mod table;
@@ -23,7 +25,7 @@ pub use self::table::enqueue;
 pub(crate) use self::table::enqueue_in;
 use crate::{
     DEFAULT_TIMEOUT, Database, Error,
-    database::create_missing,
+    database::{create_missing, create_unless},
     session::{RETRY, TimedPool},
 };
 
@@ -118,7 +120,7 @@ impl<DB: Database> OutboxRelay<DB> {
     /// database ends after [`DEFAULT_TIMEOUT`].
     ///
     /// Errors: [`Error::OutboxNamedOtherwise`], [`Error::OutboxNameTaken`], [`Error::OutboxTopicInUse`],
-    /// [`Error::OutboxReceiptsLost`], and the database's and the cluster's.
+    /// [`Error::OutboxReceiptsLost`], [`Error::OutboxAheadOfLog`], and the database's and the cluster's.
     ///
     /// ```no_run
     /// # async fn example(cluster: semel_client::Cluster, pool: sqlx::SqlitePool) -> Result<(), semel_sql::Error> {
@@ -148,6 +150,7 @@ impl<DB: Database> OutboxRelay<DB> {
     ) -> Result<Self, Error> {
         let pool = TimedPool::new(pool, timeout)?;
         create_missing(&pool).await?;
+        create_unless(&pool, table::PROGRESS).await?;
         let id_if_so_named =
             |(name, id)| if name == config.name { Ok(id) } else { Err(Error::OutboxNamedOtherwise { name }) };
         let known = table::identity(&pool).await?.map(id_if_so_named).transpose()?;
@@ -171,6 +174,18 @@ impl<DB: Database> OutboxRelay<DB> {
         let producer = cluster.transactional(&config.name, config.transaction.clone()).await?;
         // Only now can nobody else add a receipt.
         let sent = last_sent(cluster, &receipts, Some(&outbox_id), Isolation::ReadUncommitted).await?;
+        let in_log = sent.as_deref().map_or(0, table::number_of);
+        let in_database = table::progress(&pool, in_log).await?;
+        // A relay that has started since may have gone on: only a second look at the log is as new as the database's answer.
+        if in_database > in_log {
+            let last = last_sent(cluster, &receipts, Some(&outbox_id), Isolation::ReadUncommitted).await?;
+            if in_database > last.as_deref().map_or(0, table::number_of) {
+                return Err(Error::OutboxAheadOfLog {
+                    batches: in_database - in_log,
+                    receipts: receipts.topic,
+                });
+            }
+        }
         Ok(Self { pool, config, outbox_id, receipts, topic_id, producer, sent, committing: None })
     }
 
@@ -192,7 +207,7 @@ impl<DB: Database> OutboxRelay<DB> {
 
     /// Sends until the outbox is empty; how many rows it took out.
     ///
-    /// Errors: [`Error::OutboxRow`], [`Error::OutboxRefused`], [`Error::Stalled`]; [`TransactionError::Fenced`] after a takeover.
+    /// Errors: [`Error::OutboxRow`], [`Error::OutboxRefused`], [`Error::OutboxBehindLog`], [`Error::Stalled`]; [`TransactionError::Fenced`] after a takeover.
     ///
     /// ```no_run
     /// # async fn example(mut relay: semel_sql::OutboxRelay<sqlx::Postgres>) -> Result<(), semel_sql::Error> {
@@ -225,6 +240,10 @@ impl<DB: Database> OutboxRelay<DB> {
         };
         tracing::trace!(step = "sealed");
         while self.sent.as_ref() != Some(&batch) {
+            let in_log = self.sent.as_deref().map_or(0, table::number_of);
+            if in_log > 0 && table::number_of(&batch) <= in_log {
+                return Err(Error::OutboxBehindLog);
+            }
             let entries = table::entries(&self.pool, &batch).await?;
             self.send(&batch, &entries).await?;
             self.sent = self.committing.take();

@@ -16,6 +16,8 @@ use crate::{
 /// Nothing but statements happens in these transactions.
 const IDLE: Duration = Duration::from_secs(10);
 
+pub(super) const PROGRESS: &str = "SELECT sent FROM semel_outbox_progress";
+
 const INSERT: &str = "INSERT INTO semel_outbox (topic, partition_index, record_key, record_value, headers, timestamp_ms) \
                       VALUES ($1, $2, $3, $4, $5, $6)";
 
@@ -126,10 +128,23 @@ pub(super) async fn christen<DB: Database>(
     identity(pool).await?.ok_or(sqlx::Error::RowNotFound)
 }
 
+/// The number in a batch's name; 0 for one of a release that did not count them.
+pub(super) fn number_of(batch: &str) -> i64 {
+    batch.split_once('#').and_then(|(number, _)| number.parse().ok()).unwrap_or(0)
+}
+
+/// The number of the last batch that was deleted. An outbox that has none takes `in_log`.
+pub(super) async fn progress<DB: Database>(pool: &TimedPool<DB>, in_log: i64) -> sqlx::Result<i64> {
+    let sql = "INSERT INTO semel_outbox_progress (one, sent) VALUES (1, $1) ON CONFLICT DO NOTHING";
+    pool.query_retrying(sql, &[in_log.into()]).await?;
+    let row = pool.query_retrying(PROGRESS, &[]).await?.pop().ok_or(sqlx::Error::RowNotFound)?;
+    required(DB::number(&row, 0))
+}
+
 /// The batch that is sealed; if none is, the oldest `rows_max` rows become one. `None`: the outbox is empty.
 ///
-/// A batch is named at random and not counted: after a restore a number would come again, and new rows pass for sent. The name ends
-/// in the id of the topic that gets its receipt.
+/// A batch's name is `NUMBER#UUID@TOPIC_ID`, with the id of the topic that gets its receipt. A number alone would come again after a
+/// restore, and new rows pass for sent.
 pub(super) async fn seal<DB: Database>(
     pool: &TimedPool<DB>,
     rows_max: u32,
@@ -146,14 +161,15 @@ pub(super) async fn seal<DB: Database>(
     if session.autocommit(probe, &[]).await?.is_empty() {
         return Ok(None);
     }
-    let new = format!("{}@{topic_id}", RealEntropy.uuid());
+    let unique = format!("#{}@{topic_id}", RealEntropy.uuid());
     let mut work = pool.begin_durable(idle(pool)).await?;
-    let sql = "UPDATE semel_outbox_relay SET batch = COALESCE(batch, $1) RETURNING batch";
-    let row = work.rows(sql, &[new.as_str().into()]).await?.pop().ok_or(sqlx::Error::RowNotFound)?;
+    let sql = "UPDATE semel_outbox_relay \
+               SET batch = COALESCE(batch, CAST(COALESCE((SELECT sent FROM semel_outbox_progress), 0) + 1 AS TEXT) || $1) RETURNING batch";
+    let row = work.rows(sql, &[unique.as_str().into()]).await?.pop().ok_or(sqlx::Error::RowNotFound)?;
     let batch = required(DB::text(&row, 0))?;
-    if batch == new {
+    if batch.ends_with(&unique) {
         let sql = "UPDATE semel_outbox SET batch = $1 WHERE id IN (SELECT id FROM semel_outbox ORDER BY id LIMIT $2)";
-        work.rows(sql, &[new.as_str().into(), i64::from(rows_max).into()]).await?;
+        work.rows(sql, &[batch.as_str().into(), i64::from(rows_max).into()]).await?;
     }
     tracing::trace!(step = "sealing");
     work.commit().await?;
@@ -186,8 +202,15 @@ pub(super) async fn delete<DB: Database>(
     batch: &str,
 ) -> sqlx::Result<(Session<DB>, usize)> {
     let mut work = pool.begin(idle(pool)).await?;
-    let batch = [batch.into()];
-    work.rows("UPDATE semel_outbox_relay SET batch = NULL WHERE batch = $1", &batch).await?;
+    let (number, batch) = ([number_of(batch).into()], [batch.into()]);
+    // After a failover or a restore, the batch may be unknown here. Its rows are not, and must not pass for new.
+    if !work
+        .rows("UPDATE semel_outbox_relay SET batch = NULL WHERE batch = $1 RETURNING one", &batch)
+        .await?
+        .is_empty()
+    {
+        work.rows("UPDATE semel_outbox_progress SET sent = $1 WHERE sent < $1", &number).await?;
+    }
     let rows = work.rows("DELETE FROM semel_outbox WHERE batch = $1 RETURNING id", &batch).await?.len();
     Ok((work, rows))
 }
