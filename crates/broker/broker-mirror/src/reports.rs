@@ -93,6 +93,7 @@ pub(crate) fn encode((id, report): (TopicPartition, Report)) -> pb::Partition {
         log_end_offset: log_end.0,
         progress: Some(report.progress.into()),
         confirmed_ms_ago: report.confirmed_ago.map(|ago| ago.as_millis() as u64 + 1),
+        silence_left_ms: report.silence_left.as_millis() as u64,
         error: report.error.unwrap_or_default(),
         open_transactions: open.iter().map(|open| (open.producer_id.0, open.first_offset.0)).collect(),
     }
@@ -117,6 +118,7 @@ fn decode(sent: pb::Partition) -> Option<(TopicPartition, Report)> {
         },
         progress: sent.progress?.into(),
         confirmed_ago: sent.confirmed_ms_ago.map(Duration::from_millis),
+        silence_left: Duration::from_millis(sent.silence_left_ms),
         error: Some(sent.error).filter(|error| !error.is_empty()),
     };
     Some((

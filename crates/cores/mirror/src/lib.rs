@@ -17,6 +17,7 @@ pub mod cutover;
 mod fault;
 mod log;
 mod partition;
+mod pauses;
 pub mod proof;
 #[cfg(test)]
 mod tests;

@@ -9,6 +9,7 @@ use crate::{
     Fault, Local, Next, Read, Step, Ticket, Write,
     comparer::{Comparer, Rules},
     copier::Copier,
+    pauses::Pauses,
     writer::Writer,
 };
 
@@ -46,6 +47,8 @@ pub struct Report {
     pub progress: Progress,
     /// How long ago the request was sent that last showed that both logs end alike.
     pub confirmed_ago: Option<Duration>,
+    /// How much longer the source must be silent for its producers to count as stopped.
+    pub silence_left: Duration,
     /// Why the last attempt failed.
     pub error: Option<String>,
 }
@@ -61,6 +64,7 @@ pub struct PartitionMirror {
     comparer: Comparer,
     source_epoch: Option<LeaderEpoch>,
     source_end: Option<(Offset, Timestamp)>,
+    pauses: Pauses,
     skipped: i64,
     /// What an earlier leader may have skipped after the checkpoint, where that would leave stale values in the source.
     maybe_skipped: i64,
@@ -100,6 +104,7 @@ impl PartitionMirror {
             ),
             source_epoch: None,
             source_end: stored.source_end,
+            pauses: Pauses::default(),
             skipped: stored.skipped,
             maybe_skipped: if is_back && topic.is_compacted {
                 local.bounds.start.since(stored.compared)
@@ -177,6 +182,7 @@ impl PartitionMirror {
                 source_end: self.source_end,
                 skipped: self.skipped.max(self.maybe_skipped),
             },
+            silence_left: self.pauses.silence_left(now),
             confirmed_ago: confirmed.map(|(_, at)| now.saturating_sub(at)),
             error: self
                 .diverged
@@ -228,6 +234,7 @@ impl PartitionMirror {
             self.copier.needs_last_batch(local).then(|| read_local(local.log_end.plus(-1))).transpose()?;
         let (source, last) = (read.bounds, last.as_ref().and_then(|last| last.batches.first()));
         (self.source_end, self.throttled_since) = (Some((source.end, now.wall)), None);
+        self.pauses.note(source.end, now.monotonic);
         let step = self.copier.fetched(local, last, read, topic.is_compacted, now.monotonic)?;
         if std::mem::take(&mut self.copier.outdates_comparison) {
             self.comparer.restart();

@@ -99,6 +99,10 @@ async fn prove_and_move(
             _ => {}
         }
     };
+    // A rollback closes the logs here, so a slow producer gets an error.
+    if request.quiet.is_none() && !request.rollback {
+        check_silence(&shell.image(), &proven)?;
+    }
     none_of("groups' offsets to be stable", &groups.unstable)?;
     let starts = shell.source_starts(&shell.image()).await?;
     let mut warnings = proof::compare_starts(&shell.image(), &proven, &starts)?;
@@ -145,6 +149,14 @@ async fn prove_and_move(
         advance(shell, revision, MirrorChange::Complete(positions, evidence.clone())).await?;
     }
     Ok(evidence)
+}
+
+/// Errors: a partition's producers have paused before, and may be doing so again.
+fn check_silence(image: &ClusterImage, observed: &Observation) -> Result<(), Error> {
+    let slow = observed.reports.iter().filter(|(_, report)| !report.silence_left.is_zero());
+    let names = slow.filter_map(|(id, _)| Some(format!("{}-{}", image.topic(id.topic)?.name, id.partition)));
+    let what = "producers to be silent for three times their longest pause, at most 15 minutes (if they have stopped, add --quiet-for 2s)";
+    none_of(what, &names.collect::<Vec<_>>())
 }
 
 /// Returns the groups as they are now. A transaction that has written nothing yet would still get its markers after the move.

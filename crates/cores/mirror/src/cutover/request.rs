@@ -20,7 +20,7 @@ pub struct Request {
     pub dry_run: bool,
     /// Promote the topics without the source, and abort their open transactions.
     pub force: bool,
-    /// For how long no end offset and no group offset may move: 2 s by default, and at most 60 s.
+    /// For how long no end offset and no group offset may move, at most 60 s. By default 2 s, and longer after pauses of the source's producers.
     pub quiet: Option<Duration>,
 }
 

@@ -29,7 +29,7 @@ pub(super) struct CutoverArgs {
     /// Run the checks and print the evidence, but do not move the topics
     #[arg(long)]
     dry_run: bool,
-    /// How long end offsets and group offsets must stay unchanged, at most 60s [default: 2s]
+    /// How long end offsets and group offsets must stay unchanged, at most 60s [default: 2s; a cutover also waits for three times the producers' longest pause]
     #[arg(long, value_name = "DURATION", value_parser = quiet_ms)]
     quiet_for: Option<u32>,
     /// Start no new attempt after this time, and exit with 1 [default: no limit; 30s with --dry-run]

@@ -1,0 +1,51 @@
+//! The pauses between the writes to a source partition. They tell a slow producer from one that has stopped.
+
+use std::time::Duration;
+
+use semel_model::Offset;
+
+/// Producers have stopped when they have been silent for so many times their longest pause.
+const PAUSES: u32 = 3;
+/// So that a quiet night does not make the cutover wait for a day.
+const SILENCE_MAX: Duration = Duration::from_secs(15 * 60);
+
+/// What one leader has seen of the source's end. Times are of the monotonic clock.
+#[derive(Debug, Default)]
+pub(crate) struct Pauses {
+    /// The highest end, and when it was first seen.
+    last: Option<(Offset, Duration)>,
+    longest: Duration,
+}
+
+impl Pauses {
+    pub(crate) fn note(&mut self, end: Offset, now: Duration) {
+        match self.last {
+            Some((known, _)) if end <= known => return,
+            Some((_, since)) => self.longest = self.longest.max(now.saturating_sub(since)),
+            None => {}
+        }
+        self.last = Some((end, now));
+    }
+
+    /// How much longer the source must be silent for its producers to count as stopped.
+    pub(crate) fn silence_left(&self, now: Duration) -> Duration {
+        let needed = self.longest.saturating_mul(PAUSES).min(SILENCE_MAX);
+        self.last.map_or(Duration::ZERO, |(_, since)| (since + needed).saturating_sub(now))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn silence_lasts_three_times_the_longest_pause_within_a_bound() {
+        let mut pauses = Pauses::default();
+        for (end, second, left) in
+            [(7, 0, 0), (7, 4, 0), (8, 5, 15), (9, 6, 15), (9, 16, 5), (9, 22, 0), (10, 9000, 900)]
+        {
+            pauses.note(Offset(end), Duration::from_secs(second));
+            assert_eq!(pauses.silence_left(Duration::from_secs(second)).as_secs(), left, "at {second}");
+        }
+    }
+}
