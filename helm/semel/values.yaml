@@ -207,7 +207,7 @@ restore:
   clusterId: ""
   cut: null
   # --offset-gap and --keep-retention of `semel backup restore`.
-  offsetGap: 0
+  offsetGap: 1000000000
   keepRetention: false
   # Of all restored topics. With 0, each keeps its own, up to the number of brokers. Set 3 if you restore fewer than three brokers onto
   # three or more, or minInSyncReplicas rejects writes while a broker restarts.

@@ -38,7 +38,7 @@ class Site(Cluster):
 
     def restore(self, lost: Site) -> dict[str, Any]:
         brokers = ",".join(str(node.number) for node in self.brokers)
-        return lost.backup("restore", f"--to={self.data}", f"--brokers={brokers}", "--controllers=1")
+        return lost.backup("restore", f"--to={self.data}", f"--brokers={brokers}", "--controllers=1", "--offset-gap=0")
 
     def start(self) -> None:
         super().start()

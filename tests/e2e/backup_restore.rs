@@ -74,7 +74,8 @@ impl Store {
     pub(crate) fn replace(&self, node: &mut Dev, flags: &str) -> Result<Value> {
         node.kill()?;
         fs::remove_dir_all(node.data())?;
-        let report = self.json(&format!("restore --to {} {flags}", node.data().display()))?;
+        let gap = if flags.contains("--offset-gap") { "" } else { "--offset-gap 0" };
+        let report = self.json(&format!("restore --to {} {gap} {flags}", node.data().display()))?;
         node.launch()?;
         Ok(report)
     }
@@ -184,7 +185,6 @@ fn the_newest_acls_are_restored() -> Result<()> {
     ensure!(
         semel(at, "acl list", "")?.contains("shop") && report["notes"].to_string().contains("full access")
     );
-    ensure!(report["notes"].to_string().contains("--offset-gap"), "{report}");
     Ok(())
 }
 
@@ -211,7 +211,6 @@ fn open_transactions_are_aborted_and_groups_continue_behind_the_gap() -> Result<
     store.next_cut()?;
 
     let report = store.replace(&mut node, "--offset-gap 3000000000")?;
-    ensure!(!report["notes"].to_string().contains("--offset-gap"), "{report}");
     assert_eq!(report["aborted_transactions"], 1);
     assert_eq!(report["first_aborted_offsets"], serde_json::json!({"t-0": 2}));
     let mut client = Client::open(node.kafka())?;
@@ -292,8 +291,9 @@ fn no_cut_expires_by_the_settings_of_recovered_metadata() -> Result<()> {
     let store = Store::new()?;
     let url = store.url();
     let mut cluster = Cluster::start_with(1, &[("semel.object.store.url", &url)])?;
-    let set =
-        |cluster: &Cluster, values: &[&str]| cluster.semel(30, &[&["config", "set"], values].concat())?.ok();
+    let set = |cluster: &Cluster, values: &[&str]| {
+        cluster.semel(30, &[&["config", "set", "--yes"], values].concat())?.ok()
+    };
     set(&cluster, &["semel.backup.retention.ms=1"])?;
     let old = cluster.path("old.log");
     fs::copy(cluster.path("c1/raft.log"), &old)?;

@@ -325,7 +325,7 @@ fn rules_are_added_explained_replaced_and_removed() -> Result<()> {
         ensure!(said.code == Some(1) && access["allowed"] == false, "{access}");
         let fix =
             access["fix"].as_str().and_then(|fix| fix.strip_prefix("semel ")?.split(" --server").next());
-        secured.admin(fix.context("a command that mends it")?)?;
+        secured.admin(&fix.context("a command that mends it")?.replace("acl remove", "acl remove --yes"))?;
         explain()?.ok().map(drop)
     };
     fix()?;

@@ -264,3 +264,52 @@ fn groups_and_deleted_topics_give_up_the_space_that_a_disk_needs() -> Result<()>
     wait::for_text("read-0: group slow", LIMIT, || health(server))?;
     node.stop()
 }
+
+#[test]
+fn a_cluster_creates_no_topic_for_a_client_and_a_new_topic_outranks_its_namesake() -> Result<()> {
+    let cluster = Cluster::of(1, 1, &FEW_SHARDS)?;
+    let server = cluster.grpc_of(0);
+    let metadata = semel_kafka_wire::messages::MetadataRequest {
+        topics: Some(vec![semel_kafka_wire::messages::metadata::MetadataRequestTopic {
+            name: Some("ordrs".into()),
+            ..Default::default()
+        }]),
+        allow_auto_topic_creation: true,
+        ..Default::default()
+    };
+    semel_tests::typed::Client::open(cluster.kafka())?.ask(9, metadata)?;
+    let epoch = || anyhow::Ok(cluster.partitions("orders")?[0]["leader_epoch"].as_i64());
+    semel(server, "topic create orders")?;
+    ensure!(!semel(server, "topic list")?.contains("ordrs"));
+    let before = epoch()?;
+    semel(server, "topic delete orders --yes")?;
+    semel(server, "topic create orders")?;
+    ensure!(epoch()? > before, "librdkafka would keep the old topic's leader");
+    store_numbers(cluster.kafka(), "orders", 0..3)?;
+    ensure!(semel(server, "consume orders -eq")? == lines(0..3));
+    Ok(())
+}
+
+#[test]
+fn a_cutover_waits_out_the_pauses_of_a_slow_producer() -> Result<()> {
+    let (source, node) = (Dev::start_with(&QUICK)?, Dev::start_with(&QUICK)?);
+    let server = node.addresses().grpc;
+    source.semel("topic create orders")?.ok()?;
+    store_numbers(source.kafka(), "orders", 0..1)?;
+    semel(server, &format!("mirror create m --from {} --topics orders", source.kafka()))?;
+    let await_copy = |count| {
+        wait::until("the copy", LIMIT, || {
+            Ok(semel(server, "consume orders -eq").is_ok_and(|read| read == lines(0..count)).then_some(()))
+        })
+    };
+    await_copy(1)?;
+    // Each of these takes the quiet time of 2 s, and together they are the producer's pause.
+    for _ in 0..2 {
+        semel(server, "mirror cutover m --dry-run")?;
+    }
+    store_numbers(source.kafka(), "orders", 1..2)?;
+    await_copy(2)?;
+    let early = node.semel("mirror cutover m --wait 0")?;
+    ensure!(early.code == Some(1) && early.stderr.contains("longest pause"), "{early:?}");
+    semel(server, "mirror cutover m --quiet-for 100ms").map(drop)
+}

@@ -7,6 +7,7 @@ mod bounds;
 mod conditional;
 mod holes;
 mod leaders;
+mod placing;
 mod retries;
 pub(crate) mod writer;
 
@@ -29,7 +30,7 @@ fn start() -> Result<Dev> {
     let node = Dev::start()?;
     let mut conn = Conn::open(node.kafka())?;
     conn.create_topic("keyed", 1, &[KEYS_ON])?;
-    conn.create_topic("plain", 1, &[])?;
+    conn.create_topic("plain", 1, &[("semel.idempotency.keys", "false")])?;
     Ok(node)
 }
 

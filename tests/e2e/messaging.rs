@@ -42,7 +42,7 @@ fn publish_places_records_stores_keys_once_and_refuses_by_name() -> Result<()> {
     let node = Dev::start_with(&[&FEW_SHARDS[..], &["--set=transaction.max.timeout.ms=10000"]].concat())?;
     let stubs = Stubs::new(node.addresses().grpc, None)?;
     stubs.create("orders", (4, 1), &[KEYS])?;
-    stubs.create("plain", (1, 1), &[("max.message.bytes", "4096")])?;
+    stubs.create("plain", (1, 1), &[("max.message.bytes", "4096"), ("semel.idempotency.keys", "false")])?;
 
     let by_key = PublishRecord { key_text: Some("customer-7".into()), ..keyed("orders", "a") };
     let named = PublishRecord { partition: Some(3), ..keyed("orders", "c") };
@@ -201,6 +201,7 @@ fn a_copied_key_does_not_act_in_outputs_and_an_offset_beyond_the_end_stops_a_gro
     let outputs =
         [record("out", "a"), record("out", "a"), record("out", "b"), keyed("out", "c"), record("plain", "d")];
     stream.ack(&stream.records[0], outputs.map(copy).into());
+    let keyed_header = stream.records[0].headers.clone();
     stream.close()?;
     let mut reader = stubs
         .subscribe(Subscription { topics: vec!["out".into(), "plain".into()], ..subscription("r", "") })?;
@@ -219,8 +220,13 @@ fn a_copied_key_does_not_act_in_outputs_and_an_offset_beyond_the_end_stops_a_gro
     let error =
         refusal(stubs.publish(vec![record("plain", "x"), empty("out")], false), Code::InvalidArgument)?;
     ensure!(error.reason == "IDEMPOTENCY_KEY_INVALID" && error.record_indexes == [1], "{error:?}");
-    stubs.publish(vec![empty("plain")], false)?;
-    ensure!(stubs.values("plain", 1)? == ["d", "e"]);
+    stubs.create("off", (1, 1), &[("semel.idempotency.keys", "false")])?;
+    stubs.publish(vec![empty("off")], false)?;
+    ensure!(stubs.values("plain", 1)? == ["d"] && stubs.values("off", 1)? == ["e"]);
+    // With nothing set, the header of a published record is its key.
+    let named = PublishRecord { headers: keyed_header, ..record("plain", "f") };
+    let results = stubs.publish(vec![named.clone(), named], false)?;
+    ensure!(!results[0].duplicate && results[1].duplicate, "{results:?}");
     let error = refusal(stubs.publish(vec![PublishRecord::default(); 10_001], false), Code::InvalidArgument)?;
     ensure!(error.message.contains("10000 records"), "{error:?}");
 

@@ -242,7 +242,7 @@ fn produce_takes_keys_in_four_ways(stage: &Stage) -> Result<()> {
         ensure!(read.lines().count() == 6, "{flags}: {read}");
     }
     stage.create("plain", 1, false)?;
-    stage.expect_failure("produce plain --idempotency-key one", "a\n", "--set semel.idempotency.keys=true")
+    stage.expect_failure("produce plain --idempotency-key one", "a\n", "--unset semel.idempotency.keys")
 }
 
 fn produce_appends_on_a_condition(stage: &Stage) -> Result<()> {

@@ -284,17 +284,7 @@ fn semel_writes_each_letter_once_through_kills_of_brokers_and_the_coordinator() 
     let leader = cluster.leader_of("t", 0)?;
     let other = (leader + 1) % 3;
     let (assignment, enabled) = (format!("0={}", other + 1), format!("{}=true", ENABLED.0));
-    let create = [
-        "topic",
-        "create",
-        DLQ,
-        "--assign",
-        &assignment,
-        "--set",
-        &enabled,
-        "--set",
-        "semel.idempotency.keys=true",
-    ];
+    let create = ["topic", "create", DLQ, "--assign", &assignment, "--set", &enabled];
     cluster.semel(30, &create)?.ok()?;
     ensure!(cluster.leader_of(DLQ, 0)? == other);
     let mut client = Client::open(cluster.kafka_of(leader))?;

@@ -25,7 +25,7 @@ def check(found: Cluster) -> None:
         return got if len(set(got)) >= len(ORDERS) else None
 
     address = f"{found.get('service', 'semel')['spec']['clusterIP']}:9190"
-    semel("topic", "create", "orders", "--set=semel.idempotency.keys=true")
+    semel("topic", "create", "orders")
     semel("topic", "create", "invoices")
     with subprocess.Popen(example("bill", "orders", "invoices"), stderr=subprocess.DEVNULL, start_new_session=True) as billing:
         try:

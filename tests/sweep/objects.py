@@ -110,7 +110,7 @@ class ObjectTrial(Trial):
     def refusal(self, action: str, cut: int) -> str:
         """What `semel backup ACTION` prints if it fails."""
         target = self.cluster.folder / "restored"
-        flags = [f"--to={target}"] if action == "restore" else []
+        flags = [f"--to={target}", "--offset-gap=0"] if action == "restore" else []
         done = self.cluster.run("backup", action, f"--from={self.bucket.as_uri()}", f"--cut={cut}", *flags)
         shutil.rmtree(target, ignore_errors=True)
         if done.returncode not in (0, 1):

@@ -16,7 +16,7 @@ from .queues import dev, raises
 def run(folder: Path, programs: Path) -> None:
     retries()
     with dev(folder, programs) as (node, client):
-        node.semel("topic", "create", "t", "--partitions=1", "--set=semel.idempotency.keys=true")
+        node.semel("topic", "create", "t", "--partitions=1")
         client.publish("t", {"a": "é"}, key="k", headers={"h": "1", "null": None})
         client.publish_many([semel.Record("t", value) for value in (b"\xff", "text", None, 0, b"")], atomic=True)
         assert [client.publish("t", 1, idempotency_key="once").duplicate for _ in range(2)] == [False, True]

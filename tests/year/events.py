@@ -106,7 +106,7 @@ class Year:
         copy.nodes[0].environment |= site.clock.environment
         if not site.backup("verify")["intact"]:
             raise CheckError("the newest cut is not intact")
-        site.backup("restore", f"--to={copy.nodes[0].data}", f"--new-store={store.as_uri()}")
+        site.backup("restore", f"--to={copy.nodes[0].data}", f"--new-store={store.as_uri()}", "--offset-gap=0")
         with copy:
             for team in self.teams:
                 team.check({"bootstrap.servers": copy.bootstrap})

@@ -14,6 +14,7 @@ use tonic::metadata::MetadataValue;
 use crate::{
     Cluster, Error, NewRecord, Refusal,
     error::{Failed, Safety},
+    idempotency::key_of,
 };
 
 /// Appends to one partition on the condition that nobody else has meanwhile. Of all writers that name one offset, one wins.
@@ -135,10 +136,28 @@ impl Appender {
             return Err(Error::NoSuchPartition { topic, partition, count }.into());
         }
         let append = (expected, records.to_vec());
-        match self.attempt(&append, batch.clone()).await {
+        let has_keys = records.iter().any(|record| key_of(&record.headers).is_some());
+        match self.append(&append, &batch, has_keys || self.keeps_duplicates).await {
+            // The keys still show a retry, by the records that stand at the expected offset.
+            Err(AppendError::Other(error))
+                if error.refusal() == Some(Refusal::KeysOff) && !self.keeps_duplicates =>
+            {
+                self.append(&append, &batch, false).await
+            }
+            result => result,
+        }
+    }
+
+    async fn append(
+        &mut self,
+        append: &(Offset, Vec<NewRecord>),
+        batch: &Batch,
+        gives_keys: bool,
+    ) -> Result<AppendedBatch, AppendError> {
+        match self.attempt(append, batch.clone(), gives_keys).await {
             // The broker has forgotten the producer, or gave no sequence to an append that it knew by its keys.
             Err(AppendError::Other(error)) if is_out_of_sequence(&error) && !error.is_uncertain() => {
-                self.attempt(&append, batch).await
+                self.attempt(append, batch.clone(), gives_keys).await
             }
             result => result,
         }
@@ -169,6 +188,7 @@ impl Appender {
         &mut self,
         append: &(Offset, Vec<NewRecord>),
         batch: Batch,
+        gives_keys: bool,
     ) -> Result<AppendedBatch, AppendError> {
         let Numbered { identity, sequence, is_retry } = self.number(append).await?;
         let (expected, count) = (append.0, batch.header.record_count);
@@ -177,7 +197,7 @@ impl Appender {
             partition: self.partition.get(),
             payload: Some(Payload::Batch(batch.with_producer(identity.id, identity.epoch, sequence).bytes)),
             expected_offset: Some(expected.get()),
-            require_idempotency_keys: self.keeps_duplicates,
+            require_idempotency_keys: gives_keys,
             ..v1::ProduceRequest::default()
         };
         let (cluster, in_doubt) = (&self.cluster, &AtomicBool::new(is_retry));

@@ -46,7 +46,7 @@ const UNCHECKED_MAX_AGE: Duration = Duration::from_secs(1);
 
 /// Prepares records that were read from a log for being written again.
 ///
-/// A topic that checks keys would take such a record for a duplicate, or refuse it, although its writer means a new one. So its
+/// A topic with `semel.idempotency.keys=true` would take such a record for a duplicate, or refuse it, although its writer means a new one. So its
 /// key goes there as `semel.original.idempotency-key`; likewise if the client may not describe the topic's settings. For other
 /// topics the header stays as it is.
 ///
@@ -90,7 +90,7 @@ impl Forwarder {
     /// ```
     pub async fn prepare<'a>(&self, mut record: ProducerRecord<'a>) -> Result<ProducerRecord<'a>, Error> {
         for name in ACTING {
-            let is_it = |header: &Header| header.key == name.as_bytes();
+            let is_it = |header: &Header| header.key.eq_ignore_ascii_case(name.as_bytes());
             if record.headers.iter().any(is_it)
                 && (name != IDEMPOTENCY_KEY || self.checks(record.topic).await?)
             {

@@ -90,9 +90,7 @@ initContainers:
       - {{ print "--name=" $values.restore.name | toJson }}
       - {{ print "--cluster-id=" $values.restore.clusterId | toJson }}
       - --cut={{ int64 $values.restore.cut }}
-      {{- with $values.restore.offsetGap }}
-      - --offset-gap={{ int64 . }}
-      {{- end }}
+      - --offset-gap={{ int64 $values.restore.offsetGap }}
       {{- with $values.restore.replicationFactor }}
       - --replication-factor={{ int . }}
       {{- end }}

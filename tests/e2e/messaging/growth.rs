@@ -59,7 +59,9 @@ fn a_repeat_finds_its_key_after_partitions_were_added() -> Result<()> {
     let of_kafka =
         Batch::with_headers(clock::unix_ms(), &[((None, None), vec![("idempotency-key", Some(b"k"))])]);
     assert_eq!(Client::open(node.kafka())?.produce_batch(9, None, "t", 0, &of_kafka)?.0, ErrorCode::None);
-    assert_eq!([grow(&node, 9)?, grow(&node, 9)?], [ErrorCode::PolicyViolation, ErrorCode::None]);
+    assert_eq!(grow(&node, 9)?, ErrorCode::None);
+    assert_eq!(Client::open(node.kafka())?.produce_batch(9, None, "t", 8, &of_kafka)?.0, ErrorCode::None);
+    assert_eq!(stubs.values("t", 9)?.len(), 121);
     Ok(())
 }
 

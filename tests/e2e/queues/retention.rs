@@ -43,9 +43,11 @@ fn jobs_outlive_their_topics_retention_without_a_worker() -> Result<()> {
 fn a_job_keeps_its_idempotency_key_when_its_queue_is_made_again() -> Result<()> {
     let (node, stubs) = start(&[])?;
     publish(&stubs, "in", 0..1)?;
-    let key_in = |name| anyhow::Ok(Queue::create(&stubs, name, reading("in"))?.next()?.idempotency_key);
+    let from_earliest = || Policy { skip_existing: Some(false), ..reading("in") };
+    let key_in = |name| anyhow::Ok(Queue::create(&stubs, name, from_earliest())?.next()?.idempotency_key);
     let first = key_in("q")?;
     node.semel("queue delete q --yes")?.ok()?;
+    ensure!(node.semel("queue create q --topic in")?.stderr.contains("say where to start"));
     ensure!(key_in("q")? == first && key_in("other")? != first);
     Ok(())
 }

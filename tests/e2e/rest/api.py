@@ -7,13 +7,14 @@ from concurrent.futures import ThreadPoolExecutor
 
 from confluent_kafka import Producer
 
-from .harness import KEYS, Api, dev, until
+from .harness import KEYS, Api, dev, last_offset, until
 
 node = dev({})
 api = Api(node.address("rest"))
 node.cli(f"topic create once conditional pending {KEYS}")
 node.cli(f"topic create wide -p 3 {KEYS}")
-node.cli("topic create plain live")
+node.cli("topic create live")
+node.cli("topic create plain --set semel.idempotency.keys=false")
 node.cli("topic create typed --set semel.value.schema.validation=payload")
 
 
@@ -117,14 +118,15 @@ def bad_requests_store_nothing() -> None:
 
 def reads_wait_resume_and_end() -> None:
     stream = api.events("live/records?offset=latest")
-    assert next(stream) == {"": "keep-alive", "id": "-1"}
+    idle = next(stream)
+    assert (idle[""], last_offset(idle)) == ("keep-alive", -1)
     with ThreadPoolExecutor() as pool:
         polled, started = pool.submit(values, "live/records?wait_ms=50000"), time.monotonic()
         assert values("live/records?wait_ms=200") == [] and time.monotonic() - started > 0.19
         api.post("live/batches", [{"value": "a\n\nb"}, {"value": "c"}])
         assert polled.result(20) == ["a\n\nb", "c"]
     assert next(json.loads(event["data"])["value"] for event in stream if "data" in event) == "a\n\nb"
-    assert [event["id"] for event in api.events("live/records?offset=latest&limit=1", Last_Event_ID="0")] == ["1"]
+    assert [last_offset(event) for event in api.events("live/records?offset=latest&limit=1", Last_Event_ID="0")] == [1]
     node.cli("topic delete live --yes")
     assert json.loads(list(stream)[-1]["data"])["status"] == 404
     unfinished = api.open("GET", "once/records", Accept="text/event-stream")

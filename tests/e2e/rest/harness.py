@@ -103,3 +103,8 @@ class Api:
         elif isinstance(value, list):
             for element in value:
                 self.conform(element, schema["items"])
+
+
+def last_offset(event: dict[str, str]) -> int:
+    """Of an event of one partition."""
+    return int(event["id"].split(":")[1])

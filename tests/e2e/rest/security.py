@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from tests.rig.net import HOST
 
-from .harness import KEYS, WORK, Api, dev, until
+from .harness import KEYS, WORK, Api, dev, last_offset, until
 
 
 def openssl(command: str, data: bytes = b"") -> bytes:
@@ -82,7 +82,7 @@ for method, path in ("post", "/v1/queues/billing/receive"), ("get", "/v1/queues/
 assert bob.get("/v1/queues") == {"queues": []} and Api(address, trust).get("/v1/queues", 401)
 
 streams = [reader.events(RECORDS) for reader in (with_token("dave", 4), bob, carol)]
-assert all(next(stream)["id"] == "0" for stream in streams)
+assert all(last_offset(next(stream)) == 0 for stream in streams)
 operator("user delete bob --yes")
 operator("acl remove CN=carol --all --yes")
 assert [last_status(stream) for stream in streams] == [401, 401, 403]

@@ -80,9 +80,9 @@ def a_delivery_without_its_key_is_refused() -> None:
     api.post("github/batches", [{"value": "x", "idempotency_key": "k"}])
     api.post("github/batches", [{"value": "x"}, {"value": "y"}], Idempotency_Key="b")
 
-    node.cli(f"topic create unchecked --set {KEY}=json:/id")
+    node.cli(f"topic create unchecked --set semel.idempotency.keys=false --set {KEY}=json:/id")
     problem = api.post("unchecked/records", BODY.encode(), 400)
-    assert problem["code"] == "IDEMPOTENCY_KEYS_OFF" and KEY in problem["detail"] and "semel.idempotency.keys=true" in problem["detail"]
+    assert problem["code"] == "IDEMPOTENCY_KEYS_OFF" and KEY in problem["detail"] and "semel.idempotency.keys=false" in problem["detail"]
     for setting in f"{HEADERS}=Authorization", f"{HEADERS}=*", f"{KEY}=header:X-Gitlab-Token", f"{KEY}=id":
         assert node.run("topic", "create", "refused", "--set", setting).returncode != 0, setting
 

@@ -3,7 +3,7 @@ import json
 from collections.abc import Iterator
 from itertools import islice
 
-from .harness import Api, dev, until
+from .harness import Api, dev, last_offset, until
 
 PAGE = "https://app.example"
 node = dev({}, "--no-console", f"--rest-allowed-origins=http://localhost:3000,{PAGE}")
@@ -59,13 +59,13 @@ def added_partitions_are_read_from_their_start() -> None:
     node.cli("topic create growing -p 1")
     publish("growing", 0)
     whole, single = api.events("growing/records"), api.events("growing/records?partition=0")
-    assert next(whole)["id"] == next(single)["id"] == "0"
+    assert last_offset(next(whole)) == last_offset(next(single)) == 0
     for count in 2, 3:
         node.cli(f"topic add-partitions growing --total {count}")
         until("the partition", lambda: api.get("growing")["partitions"] == count)  # noqa: B023
         publish("growing", count - 1, 0)
         assert places(records(whole, 2)) == [(0, count - 1), (count - 1, 0)]
-    assert [event["id"] for event in records(single, 2)] == ["1", "2"]
+    assert [last_offset(event) for event in records(single, 2)] == [1, 2]
     assert places(records(api.events("growing/records?offset=latest", Last_Event_ID="0"), 4)) == [(0, 1), (0, 2), (1, 0), (2, 0)]
 
 
@@ -85,6 +85,10 @@ def a_stream_says_why_it_cannot_resume() -> None:
     node.cli("topic create brief -p 1")
     assert problem(api.events("brief/records", Last_Event_ID=start))["code"] == "INCONSISTENT_TOPIC_ID"
     assert next(api.events("brief/records?partition=all"))["id"].endswith(".0")
+    of_one_partition = next(api.events("brief/records"))["id"]
+    node.cli("topic delete brief --yes")
+    node.cli("topic create brief -p 1")
+    assert problem(api.events("brief/records", Last_Event_ID=of_one_partition))["code"] == "INCONSISTENT_TOPIC_ID"
 
     node.cli("topic create huge -p 257")
     assert api.get("huge/records", 400, Accept="text/event-stream")["code"] == "TOO_MANY_PARTITIONS"

@@ -16,7 +16,7 @@ from confluent_kafka import Consumer, TopicPartition
 
 from tests.rig.shapes import Separate
 
-from .harness import KEYS, Api, Servers, until
+from .harness import KEYS, Api, Servers, last_offset, until
 
 KILLS, SENDERS = int(sys.argv[2]), 6
 acknowledged: dict[str, tuple[int, int]] = {}
@@ -77,7 +77,7 @@ consumer = Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": "count"
                      "enable.auto.commit": False, "isolation.level": "read_committed", "reconnect.backoff.max.ms": 200})
 # The first two kills spare this broker, and move some of its streams to other leaders.
 streams = [apis[2].events(f"hooks/records?partition={partition}") for partition in range(3 if KILLS <= 2 else 0)]
-assert all(next(stream)["id"] == "-1" for stream in streams)
+assert all(last_offset(next(stream)) == -1 for stream in streams)
 whole = apis[2].events("hooks/records")
 assert KILLS > 2 or next(whole)["event"] == "position"
 with ThreadPoolExecutor(SENDERS) as pool:
@@ -99,7 +99,7 @@ stored = [record for partition in range(3) for record in read_with_kafka(partiti
 print(f"{KILLS} kills: {len(acknowledged)} records acknowledged, {len(stored)} stored; attempts: {dict(Counter(outcomes))}")
 assert sorted(stored) == sorted(acknowledged.items()), set(stored) ^ set(acknowledged.items())
 for partition, stream in enumerate(streams):
-    offsets = (int(event["id"]) for event in stream if "data" in event)
+    offsets = (last_offset(event) for event in stream if "data" in event)
     assert all(next(offsets) == offset for _, (of, offset) in stored if of == partition)
 records = (json.loads(event["data"]) for event in whole if "data" in event and "event" not in event)
 streamed = ((record["value"], (record["partition"], record["offset"])) for record in records if record["value"] != "end")

@@ -73,17 +73,14 @@ fn semel_warns_of_idempotency_keys_whose_retry_may_go_to_another_partition() -> 
     process.stop()?;
     let log = process.tail();
     let lines: Vec<_> = log.lines().filter(|line| line.contains("to another partition than")).collect();
-    assert!(
-        matches!(&lines[..], [one, other] if one.contains("misplaced") && other.contains("unkeyed")),
-        "{lines:?}"
-    );
+    assert!(matches!(&lines[..], [one] if one.contains("misplaced")), "{lines:?}");
     Ok(())
 }
 
 #[test]
-fn semel_takes_a_header_for_an_idempotency_key_only_in_lower_case() -> Result<()> {
+fn semel_produce_takes_its_header_for_an_idempotency_key_in_any_letter_case() -> Result<()> {
     let mut node = Dev::start()?;
-    node.semel("topic create t -p 6 --set semel.idempotency.keys=true")?.ok()?;
+    node.semel("topic create t -p 6")?.ok()?;
     let file = node.scratch().join("line");
     std::fs::write(&file, "v\n")?;
     let produce =
@@ -91,19 +88,7 @@ fn semel_takes_a_header_for_an_idempotency_key_only_in_lower_case() -> Result<()
     produce("idempotency-key=k")?.ok()?;
     node.semel("topic add-partitions t --total 7")?.ok()?;
     produce("idempotency-key=k")?.ok()?;
+    produce("Idempotency-Key=k")?.ok()?;
     assert_eq!(node.semel("consume t -eq")?.ok()?.lines().count(), 1);
-
-    assert!(produce("Idempotency-Key=k")?.stderr.contains("an ordinary header"));
-    let record = ((None, Some(&b"v"[..])), vec![("Idempotency-Key", Some(&b"k"[..]))]);
-    Client::open(node.kafka())?.produce_batch(
-        9,
-        None,
-        "t",
-        0,
-        &Batch::with_headers(clock::unix_ms(), &[record]),
-    )?;
-    let process = node.process()?;
-    process.stop()?;
-    assert!(process.tail().contains("with capital letters"));
-    Ok(())
+    node.stop()
 }

@@ -84,6 +84,13 @@ impl Batch {
         self.with_header(header)
     }
 
+    /// The batch with [given keys](crate::Attributes::has_given_keys). Copies the bytes if they are shared.
+    #[must_use]
+    pub fn with_given_keys(self) -> Self {
+        let header = BatchHeader { attributes: self.header.attributes.with_given_keys(), ..self.header };
+        self.with_header(header)
+    }
+
     /// The batch as `id` sends it in `epoch`, its first record numbered `base_sequence`. Copies the bytes if they are
     /// shared; the records are not read again.
     #[must_use]

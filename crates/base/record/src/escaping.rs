@@ -2,7 +2,7 @@
 
 use crate::{
     RecordHeader,
-    idempotency::{EXPECTED_OFFSET, IDEMPOTENCY_KEY},
+    idempotency::{EXPECTED_OFFSET, IDEMPOTENCY_KEY, is_key_name},
 };
 
 /// The headers that a broker acts on.
@@ -35,7 +35,7 @@ fn acts_without_prefixes(mut name: &[u8]) -> bool {
     while let Some(rest) = name.strip_prefix(ORIGINAL.as_bytes()) {
         name = rest;
     }
-    ACTING.iter().any(|acting| name == acting.as_bytes())
+    is_key_name(name) || name == EXPECTED_OFFSET.as_bytes()
 }
 
 #[cfg(test)]

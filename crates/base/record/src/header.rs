@@ -49,9 +49,11 @@ pub enum TimestampType {
 /// The attribute bits of a batch.
 ///
 /// ```text
-///  15…7      6               5        4              3               2…0
-///  unused    delete horizon  control  transactional  timestamp type  codec
+///  15      14          13…7    6               5        4              3               2…0
+///  unused  given keys  unused  delete horizon  control  transactional  timestamp type  codec
 /// ```
+///
+/// Bit 14 is Semel's own. Kafka's clients read only the low byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Attributes(pub i16);
 
@@ -61,6 +63,7 @@ impl Attributes {
     const TRANSACTIONAL: i16 = 1 << 4;
     const CONTROL: i16 = 1 << 5;
     const DELETE_HORIZON: i16 = 1 << 6;
+    const GIVEN_KEYS: i16 = 1 << 14;
 
     /// Of a plain batch compressed with `codec`.
     #[must_use]
@@ -101,7 +104,13 @@ impl Attributes {
         self.0 & Self::DELETE_HORIZON != 0
     }
 
-    /// The bits that no version of the format gives a meaning.
+    /// Whether its records' headers `idempotency-key` were given as keys, and are not just data. Only a leader sets this.
+    #[must_use]
+    pub const fn has_given_keys(self) -> bool {
+        self.0 & Self::GIVEN_KEYS != 0
+    }
+
+    /// The bits to which Kafka's format gives no meaning.
     #[must_use]
     pub const fn unused_bits(self) -> i16 {
         self.0
@@ -114,6 +123,10 @@ impl Attributes {
 
     pub(crate) const fn with_append_time(self) -> Self {
         Self(self.0 | Self::APPEND_TIME)
+    }
+
+    pub(crate) const fn with_given_keys(self) -> Self {
+        Self(self.0 | Self::GIVEN_KEYS)
     }
 
     pub(crate) const fn with_transactional(self) -> Self {

@@ -22,6 +22,13 @@ pub const EXPECTED_OFFSET: &str = "semel-expected-offset";
 /// The longest idempotency key in bytes, inclusive. The shortest has one byte.
 pub const KEY_BYTES_MAX: usize = 256;
 
+/// Whether this is the name [`IDEMPOTENCY_KEY`] in any letter case, as in HTTP.
+#[inline]
+#[must_use]
+pub fn is_key_name(name: &[u8]) -> bool {
+    name.eq_ignore_ascii_case(IDEMPOTENCY_KEY.as_bytes())
+}
+
 /// A record that has an idempotency key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyedRecord {
@@ -75,10 +82,16 @@ pub enum HeaderError {
 }
 
 impl<'a> RecordView<'a> {
-    /// Its idempotency key, if it has that header.
+    /// Its idempotency key, if it has that header. Beside one in lower case, a header with capitals is data.
     #[inline]
     pub fn idempotency_key(&self) -> Result<Option<&'a [u8]>, HeaderError> {
-        match self.header(IDEMPOTENCY_KEY) {
+        let mut found = self.header(is_key_name);
+        if found.0 > 1
+            && let exact @ (1, _) = self.header(|name| name == IDEMPOTENCY_KEY.as_bytes())
+        {
+            found = exact;
+        }
+        match found {
             (0, _) => Ok(None),
             (1, None | Some([])) => Err(HeaderError::EmptyKey),
             (1, Some(key)) if key.len() > KEY_BYTES_MAX => Err(HeaderError::KeyTooLong(key.len())),
@@ -90,18 +103,20 @@ impl<'a> RecordView<'a> {
     /// The offset at which it must land, if it has that header.
     #[inline]
     pub fn expected_offset(&self) -> Result<Option<Offset>, HeaderError> {
-        let (count @ 1.., value) = self.header(EXPECTED_OFFSET) else { return Ok(None) };
+        let (count @ 1.., value) = self.header(|name| name == EXPECTED_OFFSET.as_bytes()) else {
+            return Ok(None);
+        };
         let digits = value.filter(|text| count == 1 && text.iter().all(u8::is_ascii_digit));
         let offset = digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
         offset.map(|offset| Some(Offset(offset))).ok_or(HeaderError::BadOffset)
     }
 
-    /// How many headers have this name, and the value of the last. Inlined, so that the name is a constant.
+    /// How many headers have such a name, and the value of the last. Inlined, so that the name is a constant.
     #[inline(always)]
-    fn header(&self, name: &'static str) -> (usize, Option<&'a [u8]>) {
+    fn header(&self, is_wanted: impl Fn(&[u8]) -> bool) -> (usize, Option<&'a [u8]>) {
         let mut found = (0, None);
         for (key, value) in self.headers() {
-            if key == name.as_bytes() {
+            if is_wanted(key) {
                 found = (found.0 + 1, value);
             }
         }
@@ -142,6 +157,8 @@ pub struct Inspected {
     pub batch: Batch,
     /// Its records with idempotency keys, in order; `None` if they were not looked for.
     pub keys: Option<Vec<KeyedRecord>>,
+    /// Whether one of those has no record key, so that its producer may choose another partition next time.
+    pub has_unplaced_key: bool,
     /// Where it may land.
     pub placement: Placement,
     /// The first 1,000 records with a header that is refused, by their place. The batch may be stored only if there is none.
@@ -174,7 +191,7 @@ pub fn inspect_visiting(
         compressed => compressed,
     };
     let mut keys = with_keys.then(Digests::default);
-    let (mut placement, mut invalid) = (Placement::Anywhere, Vec::new());
+    let (mut placement, mut invalid, mut has_unplaced_key) = (Placement::Anywhere, Vec::new(), false);
     let mut read_headers = |view: &RecordView<'_>| {
         if let Some(offset) = view.expected_offset()? {
             placement = placement.and(offset, view.offset_delta);
@@ -183,6 +200,7 @@ pub fn inspect_visiting(
             && let Some(key) = view.idempotency_key()?
         {
             keys.push(view, key);
+            has_unplaced_key |= view.key.is_none();
         }
         Ok(())
     };
@@ -201,7 +219,7 @@ pub fn inspect_visiting(
             return Err(BatchError::TooLarge { size: batch.size_in_bytes(), max: limits.message_bytes_max });
         }
     }
-    Ok(Inspected { batch, keys: keys.map(Digests::finish), placement, invalid })
+    Ok(Inspected { batch, keys: keys.map(Digests::finish), has_unplaced_key, placement, invalid })
 }
 
 impl Batch {
@@ -316,6 +334,22 @@ mod tests {
         assert_eq!(checked.keys, Some(stored));
         let unchecked = inspect(sent.clone(), false);
         assert_eq!((unchecked.batch, unchecked.keys, unchecked.invalid), (sent, None, Vec::new()));
+    }
+
+    #[test]
+    fn a_key_is_found_in_any_letter_case_and_lower_case_wins() {
+        let (capitals, exact) = (("Idempotency-Key", Some("a")), (IDEMPOTENCY_KEY, Some("b")));
+        let found = inspect(batch(Codec::None, &[&[capitals], &[exact, capitals], &[capitals; 2]]), true);
+        let keys: Vec<_> = found.keys.unwrap().iter().map(|record| record.key).collect();
+        assert_eq!(keys, [key_digest(b"a"), key_digest(b"b")]);
+        assert_eq!(found.invalid, [(2, HeaderError::RepeatedKey)]);
+    }
+
+    #[test]
+    fn a_producer_cannot_say_that_its_keys_were_given() {
+        let sent = batch(Codec::None, &[&[(IDEMPOTENCY_KEY, Some("a"))]]).with_given_keys();
+        let found = inspect_produced(sent.bytes, &Limits::default(), Compressed::Trusted, true);
+        assert!(matches!(found, Err(BatchError::ReservedAttributes { .. })));
     }
 
     #[test]

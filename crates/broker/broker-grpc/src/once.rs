@@ -82,14 +82,15 @@ impl OnceService for OnceApi {
         Ok(Response::new(pb::SkipHolesResponse { offsets }))
     }
 
-    async fn take_key_warning(
+    async fn find_originals(
         &self,
-        request: Request<pb::TakeKeyWarningRequest>,
-    ) -> Result<Response<pb::TakeKeyWarningResponse>, Status> {
-        let topic = partition_id(&request.get_ref().topic_id, 0)?.topic;
-        Ok(Response::new(pb::TakeKeyWarningResponse {
-            is_due: self.gate.get()?.records.take_key_warning(topic),
-        }))
+        request: Request<pb::FindOriginalsRequest>,
+    ) -> Result<Response<pb::FindOriginalsResponse>, Status> {
+        let request = request.into_inner();
+        let ids = request.partitions.iter().map(|index| partition_id(&request.topic_id, *index));
+        let ids = ids.collect::<Result<Vec<_>, Status>>()?;
+        let keys = request.keys.as_chunks().0.iter().copied().map(u128::from_be_bytes).collect();
+        Ok(Response::new(self.gate.get()?.records.tell_originals(&ids, keys).await?))
     }
 }
 );

@@ -99,6 +99,9 @@ async fn append_in_turn(
     grant: Option<Grant>,
     keeps_duplicates: bool,
 ) -> Result<Pending, Failure> {
+    if request.require_idempotency_keys {
+        gate.get()?.records.prepare_for_keys(context, &request.topic, request.partition).await?;
+    }
     if let Some(_permit) = CLIENT_THREADS.try_acquire(|| context.into()) {
         return append(gate, context, request, grant, keeps_duplicates);
     }

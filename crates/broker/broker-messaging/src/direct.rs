@@ -92,7 +92,7 @@ impl DirectCall {
             let [key, headers] = [SEMEL_HTTP_IDEMPOTENCY_KEY, SEMEL_HTTP_HEADERS]
                 .map(|setting| topic.configs.get(setting.name()).cloned().unwrap_or_default());
             let checks_keys =
-                !key.is_empty() && self.call.node.ops.cluster.checks_idempotency_keys(image, topic);
+                !key.is_empty() && self.call.node.ops.cluster.key_check(image, topic).accepts_keys();
             WebhookSettings { key, headers, checks_keys }
         };
         self.find(topic, Operation::Write, settings).await

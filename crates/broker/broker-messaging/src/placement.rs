@@ -9,6 +9,7 @@ use semel_env::{Clock as _, Entropy as _, RealEntropy};
 use semel_metadata::{
     ClusterImage, Topic,
     acl::{Operation, Resource},
+    keys::KeyCheck,
 };
 use semel_model::{PartitionIndex, Timestamp, TopicName, TopicPartition};
 use semel_proto::{
@@ -18,7 +19,7 @@ use semel_proto::{
 };
 use semel_record::{
     RecordHeader,
-    idempotency::{HeaderError, IDEMPOTENCY_KEY, KEY_BYTES_MAX},
+    idempotency::{HeaderError, IDEMPOTENCY_KEY, KEY_BYTES_MAX, is_key_name},
 };
 use tokio::time::Instant;
 
@@ -110,13 +111,26 @@ pub(crate) async fn place(
     let mut sticky = BTreeMap::new();
     let mut partitions = BTreeMap::new();
     let mut checking = BTreeMap::new();
+    let keyed =
+        records.iter().filter(|record| record.is_idempotent && matches!(record.purpose, Purpose::Output));
+    let with_keyed_outputs: BTreeSet<_> =
+        keyed.filter_map(|record| Some(image.topic_by_name(&record.topic)?.id)).collect();
     for record in &mut records {
         let topic =
             record.topic_in(&image).map_err(|error| refuse(call, &record.topic, record.index, error))?;
-        let checks_keys = || call.node.ops.cluster.checks_idempotency_keys(&image, topic);
-        let has_key_header = !record.is_idempotent && record.headers.iter().any(is_key);
-        if has_key_header && *checking.entry(topic.id).or_insert_with(checks_keys) {
-            record.settle_key_header().map_err(|error| refuse(call, &record.topic, record.index, error))?;
+        if !record.is_idempotent && record.headers.iter().any(is_key) {
+            let check =
+                *checking.entry(topic.id).or_insert_with(|| call.node.ops.cluster.key_check(&image, topic));
+            // An output's header stays as it is, unless a leader would take it for a key.
+            let acts = match record.purpose {
+                Purpose::Publish => check.accepts_keys(),
+                Purpose::Output => check == KeyCheck::All || with_keyed_outputs.contains(&topic.id),
+            };
+            if acts {
+                record
+                    .settle_key_header()
+                    .map_err(|error| refuse(call, &record.topic, record.index, error))?;
+            }
         }
     }
     let earlier = image;
@@ -237,7 +251,10 @@ impl NewRecord {
             _ if keys.next().is_some() => HeaderError::RepeatedKey,
             Some(0) => HeaderError::EmptyKey,
             Some(length) if length > KEY_BYTES_MAX => HeaderError::KeyTooLong(length),
-            _ => return Ok(()),
+            length => {
+                self.is_idempotent = length.is_some();
+                return Ok(());
+            }
         };
         Err(refusal(reason::IDEMPOTENCY_KEY_INVALID, &error.to_string()))
     }
@@ -267,7 +284,7 @@ impl NewRecord {
 }
 
 fn is_key(header: &RecordHeader) -> bool {
-    header.key == IDEMPOTENCY_KEY
+    is_key_name(&header.key)
 }
 
 fn set_keys_aside(headers: &mut [RecordHeader]) {

@@ -50,7 +50,7 @@ pub(crate) async fn look_up(
     let image = call.node.image();
     let topic = image
         .topic(first.partition.topic)
-        .filter(|topic| call.node.ops.cluster.checks_idempotency_keys(&image, topic));
+        .filter(|topic| call.node.ops.cluster.key_check(&image, topic).accepts_keys());
     let partitions: Vec<_> = topic.into_iter().flat_map(|topic| topic.iter()).map(|(id, _)| id).collect();
     let mut lookups = stream::iter(partitions)
         .map(|id| async move { retry(deadline, || find(call, id, digests)).await.map(|found| (id, found)) })

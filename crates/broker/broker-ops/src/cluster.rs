@@ -5,8 +5,9 @@ use std::sync::Arc;
 use semel_broker_replicas::membership::Membership;
 use semel_metadata::{
     ClusterImage, Partition, Topic,
-    config::{Effective, broker::SEMEL_TRANSACTION_VERSION, resolve_topic, topic::SEMEL_IDEMPOTENCY_KEYS},
+    config::{Effective, broker::SEMEL_TRANSACTION_VERSION, resolve_topic},
     feature::{TRANSACTION_VERSION, feature},
+    keys::KeyCheck,
 };
 use semel_model::{BrokerId, MetadataIndex, TopicPartition};
 use tokio::sync::watch;
@@ -43,10 +44,10 @@ impl Cluster {
         self.membership.metadata.follow()
     }
 
-    /// Whether the leaders of a topic act on the header `idempotency-key`.
+    /// Which idempotency keys the leaders of a topic check.
     #[must_use]
-    pub fn checks_idempotency_keys(&self, image: &ClusterImage, topic: &Topic) -> bool {
-        self.topic_settings(image, topic).value(SEMEL_IDEMPOTENCY_KEYS)
+    pub fn key_check(&self, image: &ClusterImage, topic: &Topic) -> KeyCheck {
+        KeyCheck::of(image, topic, &self.topic_settings(image, topic))
     }
 
     /// A topic's settings, with this broker's defaults.

@@ -76,13 +76,7 @@ impl Operations {
         let log_dirs =
             Arc::new(LogDirAdmin { access: access.clone(), partitions: partitions.clone(), relocations });
         let auto_reassign = crate::AutoReassign::new(membership.clone(), log_dirs.clone(), clock.clone());
-        let admin = Arc::new(Admin::new(
-            membership.clone(),
-            access.clone(),
-            quotas.clone(),
-            records.peers.clone(),
-            auto_reassign,
-        ));
+        let admin = Arc::new(Admin::new(membership.clone(), access.clone(), quotas.clone(), auto_reassign));
         let dead_letters = DeadLetters::new(
             membership.clone(),
             access.clone(),

@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures::future::join_all;
 use semel_broker_replicas::{Failure, membership::Membership};
 use semel_kafka_wire::ErrorCode;
 use semel_model::BrokerId;
@@ -42,16 +41,6 @@ impl Peers {
             .await
             .map_err(|_| failed("no response before the timeout"))?;
         response.map(Response::into_inner).map_err(|status| failed(status.message()))
-    }
-
-    /// The answers of the brokers that run and answer soon.
-    pub(crate) async fn ask_all<T, F>(&self, call: impl Fn(Client) -> F) -> Vec<T>
-    where
-        F: Future<Output = Result<Response<T>, Status>>,
-    {
-        let image = self.membership.metadata.image();
-        let calls: Vec<_> = image.alive_brokers().map(|one| self.ask(one.id, BRIEF, &call)).collect();
-        join_all(calls).await.into_iter().flatten().collect()
     }
 
     fn client(&self, broker: BrokerId) -> Option<Client> {

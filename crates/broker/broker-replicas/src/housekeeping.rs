@@ -10,7 +10,7 @@ use std::{
 
 use semel_log::RetentionError;
 use semel_metadata::config::broker::*;
-use semel_model::{Millis, ReaderHold, Timestamp, TopicPartition, causes::one_line};
+use semel_model::{Millis, Timestamp, TopicPartition, causes::one_line};
 use semel_partition::RoleKind;
 use semel_runtime::critical;
 

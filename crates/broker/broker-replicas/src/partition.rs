@@ -25,6 +25,7 @@ mod readable;
 mod relocated;
 mod replicated;
 mod retrying;
+mod sibling_keys;
 mod tiered;
 mod tiered_scans;
 mod unchecked_keys;
@@ -72,6 +73,7 @@ pub use self::{
     offsets::{Found, Position},
     readable::{ReadableRecords, RecordCounter},
     replicated::Resync,
+    sibling_keys::{SiblingKeys, Siblings},
     tiered::{TierCatchUp, TierStatus, TieredLog, TieredPartition, TieredReads},
     tiered_scans::TieredScanner,
     verified::Integrity,
@@ -144,6 +146,7 @@ struct State {
     tiered_scans: tiered_scans::TieredScans,
     reserved: admission::Reserved,
     moved_keys: moved_keys::MovedKeys,
+    announced: sibling_keys::Announced,
     /// Whether a leader has told of producers that are in no snapshot yet.
     has_unstored_producers: bool,
     catch_up: tiered::CatchUpState,
@@ -197,6 +200,7 @@ impl Partition {
                 tiered_scans: tiered_scans::TieredScans::default(),
                 reserved: admission::Reserved::default(),
                 moved_keys: moved_keys::MovedKeys::new(),
+                announced: sibling_keys::Announced::default(),
                 recent: verified::RecentAppends::new(store.log.log_end_offset(), clock.monotonic()),
                 starts: deleted::DurableStarts::new(store.log.log_start_offset()),
                 store,

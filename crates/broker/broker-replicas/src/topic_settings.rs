@@ -2,8 +2,9 @@
 //! topic's partitions.
 
 use semel_metadata::{
-    ClusterImage,
+    ClusterImage, Topic,
     config::{Effective, Key, ThrottledReplicas, topic::*},
+    keys::KeyCheck,
     min_isr::MinIsr,
 };
 use semel_model::{Millis, Timestamp, TopicPartition};
@@ -33,8 +34,12 @@ pub struct TopicSettings {
     pub(crate) schemas: Option<SchemaRules>,
     /// `message.timestamp.type=LogAppendTime`.
     pub append_time: bool,
-    /// `semel.idempotency.window.ms`, if the topic checks idempotency keys.
+    /// Which idempotency keys it checks.
+    pub keys: KeyCheck,
+    /// `semel.idempotency.window.ms`, if the topic keeps idempotency keys.
     pub idempotency_window: Option<Millis>,
+    /// Whether a Kafka client's keys are looked up in other partitions, which brokers of the previous release cannot answer.
+    pub asks_siblings: bool,
     /// The topic's number of partitions.
     pub(crate) partitions: usize,
     timestamp_before_max: Millis,
@@ -52,7 +57,8 @@ pub struct TopicSettings {
 }
 
 impl TopicSettings {
-    pub(crate) fn new(image: &ClusterImage, effective: &Effective) -> Self {
+    pub(crate) fn new(image: &ClusterImage, topic: &Topic, effective: &Effective) -> Self {
+        let keys = KeyCheck::of(image, topic, effective);
         let limit = |key| Some(effective.value::<i64>(key)).filter(|value| *value >= 0);
         let size = |key: Key<i32>| effective.value(key).max(0).unsigned_abs();
         let policy = effective.value(CLEANUP_POLICY);
@@ -64,7 +70,7 @@ impl TopicSettings {
         let schemas = SchemaRules::of(effective);
         let mut settings = Self {
             tier: TierSettings::default(),
-            partitions: 1,
+            partitions: topic.partitions.len(),
             readers: Readers::default(),
             log: semel_log::Config {
                 segment_bytes: size(SEGMENT_BYTES)
@@ -85,6 +91,7 @@ impl TopicSettings {
                 min_cleanable_dirty_ratio: effective.value(MIN_CLEANABLE_DIRTY_RATIO),
                 file_delete_delay_ms: effective.millis(FILE_DELETE_DELAY_MS),
                 max_message_bytes: size(MAX_MESSAGE_BYTES),
+                given_keys_only: keys == KeyCheck::Given,
                 ..defaults
             },
             jitter_max: effective.millis(SEGMENT_JITTER_MS),
@@ -115,9 +122,10 @@ impl TopicSettings {
             ),
             schemas,
             append_time: effective.value(MESSAGE_TIMESTAMP_TYPE) == "LogAppendTime",
-            idempotency_window: effective
-                .value(SEMEL_IDEMPOTENCY_KEYS)
-                .then(|| effective.millis(SEMEL_IDEMPOTENCY_WINDOW_MS)),
+            keys,
+            asks_siblings: keys == KeyCheck::All
+                && image.metadata_version() >= semel_metadata::version::SAFE_DEFAULTS,
+            idempotency_window: keys.keeps_keys().then(|| effective.millis(SEMEL_IDEMPOTENCY_WINDOW_MS)),
             timestamp_before_max: effective.millis(MESSAGE_TIMESTAMP_BEFORE_MAX_MS),
             timestamp_after_max: effective.millis(MESSAGE_TIMESTAMP_AFTER_MAX_MS),
             flush_messages: effective.value(FLUSH_MESSAGES).max(1),

@@ -27,10 +27,6 @@ mod undelivered;
 
 use std::{sync::Arc, time::Duration};
 
-use semel_client_core::producer::Identity;
-use semel_model::{ProducerEpoch, ProducerId};
-use semel_proto::v1;
-
 pub use config::{Acks, ProducerConfig};
 pub use failure_log::{Doubtful, FailureLog, FailureLogError, Replayed};
 pub(crate) use inner::Inner;
@@ -38,6 +34,9 @@ use inner::{Keys, Placement};
 pub use interceptor::{Delivery, Interceptor};
 pub use receipt::{Appended, Confirmation, Receipt};
 pub use record::{Header, NewRecord, ProducerRecord};
+use semel_client_core::producer::Identity;
+use semel_model::{ProducerEpoch, ProducerId};
+use semel_proto::v1;
 #[cfg(feature = "json")]
 pub use typed::Json;
 pub use typed::{Raw, Serializer, Typed};
@@ -179,7 +178,7 @@ impl Producer {
     ///
     /// Unless the record or a custom rule names a partition, it is placed by the hash of its record key, or of the idempotency key if
     /// it has none. The receipt fails with [`Refusal::KeyReused`](crate::Refusal::KeyReused) if the key is stored with another record
-    /// key or value, and with [`Refusal::KeysOff`](crate::Refusal::KeysOff) if the topic does not check keys. Other records go on.
+    /// key or value, and with [`Refusal::KeysOff`](crate::Refusal::KeysOff) if the topic has keys turned off. Other records go on.
     ///
     /// Errors: as [`send`](Self::send), [`Refusal::KeyInvalid`](crate::Refusal::KeyInvalid), and UNSUPPORTED_VERSION below
     /// `metadata.version` 29.

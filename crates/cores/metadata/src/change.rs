@@ -94,6 +94,7 @@ pub fn changes_between(old: &ClusterImage, new: &ClusterImage) -> Vec<Change> {
         });
     }
     changed_mirror_roles(old, new, &mut later);
+    changed_key_checks(old, new, &mut later);
     changes.append(&mut later);
     for item in old.broker_configs.diff(&new.broker_configs) {
         let (DiffItem::Add(id, _) | DiffItem::Update { new: (id, _), .. } | DiffItem::Remove(id, _)) = item;
@@ -124,6 +125,18 @@ fn changed_mirror_roles(old: &ClusterImage, new: &ClusterImage, changes: &mut Ve
         let untold = after.iter().filter(|(id, state)| before.partition(id.partition) == Some(*state));
         changes.extend(untold.map(|(id, _)| Change::Partition(id)));
         changes.extend((before.configs == after.configs).then_some(Change::TopicConfigs(after.id)));
+    }
+}
+
+/// A topic's first given key begins its index.
+fn changed_key_checks(old: &ClusterImage, new: &ClusterImage, changes: &mut Vec<Change>) {
+    for item in old.marks.given_keys.diff(&new.marks.given_keys) {
+        if let imbl::ordset::DiffItem::Add(id) = item
+            && old.topic(*id).and(new.topic(*id)).is_some()
+            && !changes.contains(&Change::TopicConfigs(*id))
+        {
+            changes.push(Change::TopicConfigs(*id));
+        }
     }
 }
 

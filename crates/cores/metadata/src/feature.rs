@@ -26,6 +26,8 @@ pub const TRANSACTION_VERSION: &str = "transaction.version";
 pub const OPEN_LISTENER_CHECK: &str = "semel.open.listener.check";
 /// Whether replicas are reassigned automatically where no setting says so. Only a new cluster gets it, as [`OPEN_LISTENER_CHECK`].
 pub const AUTO_REASSIGN: &str = "semel.auto.reassign";
+/// Whether clients create no topics by using them, where no setting says so. Only a cluster that began empty gets it.
+pub const EXPLICIT_TOPICS: &str = "semel.explicit.topics";
 
 /// A feature that this version of Semel knows.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -538,6 +538,7 @@ impl ClusterImage {
                 self.end_recoveries_of(*id);
                 self.mirrors.topics.remove(id);
                 self.marks.factors.remove(id);
+                self.marks.given_keys.remove(id);
             }
             Record::TopicTrashed { id, deleted_at, until } => {
                 let topic = self.take_topic(*id).map(Arc::unwrap_or_clone);

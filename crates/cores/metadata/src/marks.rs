@@ -1,4 +1,4 @@
-//! What the controller notes about nodes and reassignments: broken links, drained brokers, and its automatic moves.
+//! What the controller notes about nodes and topics: broken links, drained brokers, its automatic moves, and the use of keys.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -24,6 +24,8 @@ pub enum Mark {
     Paused(bool),
     /// Why a topic has few replicas. It goes with the topic.
     Factor(TopicId, FactorOrigin),
+    /// A topic was given an [idempotency key](crate::keys). It goes with the topic.
+    GivenKeys(TopicId),
 }
 
 /// A node's broken links.
@@ -96,6 +98,7 @@ pub(crate) struct Marks {
     given_up: OrdMap<TopicPartition, LeaderEpoch>,
     is_paused: bool,
     pub(crate) factors: OrdMap<TopicId, FactorOrigin>,
+    pub(crate) given_keys: OrdSet<TopicId>,
 }
 
 impl Marks {
@@ -113,6 +116,7 @@ impl Marks {
             Mark::GivenUp(id, None) => _ = self.given_up.remove(&id),
             Mark::Paused(is_set) => self.is_paused = is_set,
             Mark::Factor(id, origin) => _ = self.factors.insert(id, origin),
+            Mark::GivenKeys(id) => _ = self.given_keys.insert(id),
         }
     }
 
@@ -125,6 +129,7 @@ impl Marks {
             .chain(self.given_up.iter().map(|(id, epoch)| Mark::GivenUp(*id, Some(*epoch))))
             .chain(self.is_paused.then_some(Mark::Paused(true)))
             .chain(self.factors.iter().map(|(id, origin)| Mark::Factor(*id, *origin)))
+            .chain(self.given_keys.iter().copied().map(Mark::GivenKeys))
     }
 }
 
@@ -225,6 +230,12 @@ impl ClusterImage {
     #[must_use]
     pub fn factor_origin(&self, topic: TopicId) -> Option<FactorOrigin> {
         self.marks.factors.get(&topic).copied()
+    }
+
+    /// Whether a topic has a [`Mark::GivenKeys`].
+    #[must_use]
+    pub fn has_given_keys(&self, topic: TopicId) -> bool {
+        self.marks.given_keys.contains(&topic)
     }
 
     /// Whether an automatic move may replace a partition's replica on `broker`. In an operator's reassignment it may only choose

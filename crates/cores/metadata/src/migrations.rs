@@ -81,6 +81,7 @@ fn mark_as_text(mark: &Mark) -> Record {
             let origin = if *origin == FactorOrigin::Chosen { "chosen" } else { "default" };
             (format!("factor.{:x}", hex(id.to_bytes())), Some(origin.to_owned()))
         }
+        Mark::GivenKeys(id) => (format!("keys.{:x}", hex(id.to_bytes())), Some("true".to_owned())),
     };
     let resource = ConfigResource::Broker(MARKS);
     Record::ConfigChange { resource, key: key.into(), value: value.map(Arc::from) }
@@ -120,6 +121,7 @@ fn mark_from_text(key: &str, value: Option<&str>) -> Option<Mark> {
             value.and_then(|epoch| epoch.parse().ok()).map(LeaderEpoch),
         ),
         ["paused"] => Mark::Paused(value.is_some()),
+        ["keys", topic] => Mark::GivenKeys(TopicId::from_bytes(bytes(topic)?)),
         ["factor", topic] => Mark::Factor(
             TopicId::from_bytes(bytes(topic)?),
             if value? == "chosen" { FactorOrigin::Chosen } else { FactorOrigin::Default },

@@ -57,7 +57,7 @@ pub enum Rejection {
     #[error("{name}: {0}", name = self.name())]
     KeysFull(String),
     /// The producer relies on keys that nobody checks.
-    #[error("{}: the topic does not check idempotency keys; set semel.idempotency.keys=true", self.name())]
+    #[error("{}: the topic has semel.idempotency.keys=false, or the cluster's upgrade is not finished", self.name())]
     KeysOff,
     /// A conditional append would land elsewhere.
     #[error("{}: {}, and the log ends at {log_end_offset}", self.name(), expected(*placement))]
@@ -204,6 +204,9 @@ fn repeats(keys: &[KeyedRecord]) -> Vec<(usize, usize)> {
 
 fn reused(records: &[(i32, Option<Offset>)]) -> String {
     let first = match records.first() {
+        Some((index, Some(Offset(..0)))) => {
+            format!("record {index} has the idempotency key of one in another partition")
+        }
         Some((index, Some(offset))) => format!("record {index} has the idempotency key of offset {offset}"),
         Some((index, None)) => {
             format!("record {index} has the idempotency key of an earlier one in its batch")

@@ -53,6 +53,7 @@ pub(crate) fn encode_mark(mark: &Mark) -> MarkRecord {
             partition: id.partition.0,
             leader_epoch: epoch.map(|epoch| epoch.0),
         }),
+        Mark::GivenKeys(id) => Stored::GivenKeys(topic_id_bytes(*id)),
         Mark::Paused(is_paused) => Stored::Paused(*is_paused),
         Mark::Factor(id, origin) => Stored::Factor(mark::Factor {
             topic_id: topic_id_bytes(*id),
@@ -88,6 +89,7 @@ pub(crate) fn decode_mark(record: MarkRecord) -> Result<Record, MalformedMetadat
         Stored::GivenUp(one) => {
             Mark::GivenUp(partition_id(&one.topic_id, one.partition)?, one.leader_epoch.map(LeaderEpoch))
         }
+        Stored::GivenKeys(id) => Mark::GivenKeys(topic_id(&id)?),
         Stored::Paused(is_paused) => Mark::Paused(is_paused),
         Stored::Factor(one) => Mark::Factor(
             topic_id(&one.topic_id)?,
@@ -172,6 +174,7 @@ mod tests {
             Mark::Move(id, None),
             Mark::GivenUp(id, Some(LeaderEpoch(0))),
             Mark::Paused(false),
+            Mark::GivenKeys(id.topic),
             Mark::Factor(id.topic, FactorOrigin::Default),
             Mark::Factor(id.topic, FactorOrigin::Chosen),
         ] {

@@ -13,7 +13,10 @@ use semel_broker::{
     rest::{self, RestConfig},
     stored_broker_id,
 };
-use semel_metadata::config::{Role, broker::SEMEL_NODE_SECRET_FILE};
+use semel_metadata::config::{
+    Role,
+    broker::{AUTO_CREATE_TOPICS_ENABLE, SEMEL_NODE_SECRET_FILE},
+};
 use semel_node::{
     config::{Key, Kind, Origin, Report, Setting, Sources, Topology, host_of},
     identity::{node, tls},
@@ -136,6 +139,8 @@ impl Node {
 
     /// The broker's part; `controller` is the address of this process's gRPC.
     pub(crate) fn broker(&self, controller: SocketAddr) -> semel_broker::Config {
+        let mut settings = self.settings.clone();
+        settings.entry(AUTO_CREATE_TOPICS_ENABLE.name().to_owned()).or_insert_with(|| "true".to_owned());
         let file = semel_broker::File {
             node_id: self.node_id,
             log_dirs: self.log_dirs.clone(),
@@ -147,7 +152,7 @@ impl Node {
             kafka: self.kafka.clone(),
             grpc: self.grpc.clone(),
             http: self.http.clone(),
-            settings: self.settings.clone(),
+            settings,
             tls: self.tls.clone(),
             telemetry: self.telemetry.clone(),
         };

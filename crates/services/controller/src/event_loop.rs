@@ -85,6 +85,8 @@ pub(crate) enum Event {
     ReportLinks(Peer, Vec<Peer>, Caller),
     /// A change of automatic reassignments.
     ChangeAutoMoves(Box<ChangeAutoMoves>, Caller),
+    /// A topic gets its first idempotency key.
+    NoteGivenKeys(semel_model::TopicId, Caller),
     /// The stream of a node that shows its life begins.
     StreamOpened(Member),
     /// It is over.
@@ -272,6 +274,10 @@ impl EventLoop {
             Event::ChangeAutoMoves(change, caller) => {
                 let moment = self.moment();
                 self.node.change_auto_moves(&moment, &change, caller)?;
+            }
+            Event::NoteGivenKeys(topic, caller) => {
+                let moment = self.moment();
+                self.node.note_given_keys(&moment, topic, caller)?;
             }
             Event::StreamOpened(member) => {
                 let moment = self.moment();

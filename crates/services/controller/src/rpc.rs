@@ -134,6 +134,16 @@ fn stopped() -> Status {
 
 #[tonic::async_trait]
 impl ControllerService for ControllerRpc {
+    async fn note_given_keys(
+        &self,
+        request: tonic::Request<pb::NoteGivenKeysRequest>,
+    ) -> Result<Response<pb::NoteGivenKeysResponse>, Status> {
+        let topic = semel_proto::metadata::topic_id(&request.get_ref().topic_id)
+            .map_err(crate::convert::malformed)?;
+        let answered = self.ask_with(None, |caller| Event::NoteGivenKeys(topic, caller)).await?;
+        Ok(Response::new(pb::NoteGivenKeysResponse { metadata_index: answered.committed.0 }))
+    }
+
     type HeartbeatStream = ReceiverStream<Result<pb::HeartbeatResponse, Status>>;
     type CoordinatorSessionStream = ReceiverStream<Result<pb::CoordinatorSessionResponse, Status>>;
     type WatchMetadataStream = ReceiverStream<Result<pb::WatchMetadataResponse, Status>>;

@@ -100,7 +100,8 @@ impl Running {
         let placement =
             if Regression::ConditionUnchecked.is_planted() { Placement::Anywhere } else { placement };
         let conditional = (placement != Placement::Anywhere).then(|| batch.clone());
-        let conditions = Conditions { keys, placement, requires_keys: id == world.truth.topics.orders() };
+        let conditions =
+            Conditions { keys, placement, requires_keys: id == world.truth.topics.orders(), elsewhere: None };
         let produced = Produced { batch, acks: Acks::All, claim, now: world.wall(self.me), conditions };
         let mut trouble = None;
         let Hosted { store, verifications, .. } = hosted;

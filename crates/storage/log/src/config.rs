@@ -31,6 +31,8 @@ pub struct Config {
     pub retention_ms: Option<Millis>,
     /// Not Kafka's: whether a record is no older than its append, whatever its timestamp. Off.
     pub ages_from_append: bool,
+    /// Not Kafka's: whether a key index has only [given keys](semel_record::Attributes::has_given_keys). Off.
+    pub given_keys_only: bool,
     /// `retention.bytes`, no limit.
     pub retention_bytes: Option<u64>,
     /// `cleanup.policy`, delete.
@@ -55,6 +57,12 @@ pub struct Config {
 impl Config {
     /// The smallest segment: one batch header and a little.
     pub const SEGMENT_BYTES_MIN: u32 = 128;
+
+    /// Whether a key index takes the headers `idempotency-key` of this batch for keys.
+    #[must_use]
+    pub const fn reads_keys_of(&self, header: &semel_record::BatchHeader) -> bool {
+        !self.given_keys_only || header.attributes.has_given_keys()
+    }
 
     /// Refuses values out of range and fields that disagree.
     pub fn validate(&self) -> Result<(), ConfigError> {
@@ -102,6 +110,7 @@ impl Default for Config {
             index_interval_bytes: 4096,
             retention_ms: Some(Millis::from_secs(7 * 24 * 3600)),
             ages_from_append: false,
+            given_keys_only: false,
             retention_bytes: None,
             cleanup_policy: CleanupPolicy { delete: true, compact: false },
             delete_retention_ms: Millis::from_secs(24 * 3600),

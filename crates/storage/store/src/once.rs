@@ -1,7 +1,11 @@
 //! Idempotency keys and conditional appends on a leader: what [`semel_partition::idempotency`] decides by is looked up here, and
 //! what it decides is done to the batch.
 
-use std::borrow::Cow;
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use semel_env::{Disk, DiskFile as _};
@@ -27,6 +31,22 @@ pub struct Conditions {
     pub placement: Placement,
     /// Refuse it if the log has no key index.
     pub requires_keys: bool,
+    /// Set if its keys were looked up in the topic's other partitions.
+    pub elsewhere: Option<Elsewhere>,
+}
+
+/// What the other partitions of a topic have said of a batch's keys.
+#[derive(Clone, Debug)]
+pub struct Elsewhere {
+    /// The keys. While this lives, other partitions are told that they are on their way here.
+    pub announced: Arc<BTreeSet<u128>>,
+    /// Those that are stored and replicated there. Their offsets are [`Self::OFFSET`].
+    pub originals: BTreeMap<u128, Original>,
+}
+
+impl Elsewhere {
+    /// Stands for an offset of another partition: it names no record here, and nothing waits for it.
+    pub const OFFSET: Offset = Offset(-1);
 }
 
 /// A batch whose conditions hold.
@@ -49,7 +69,13 @@ impl<D: Disk> Store<D> {
         let mut keys = self.keys_of(produced)?;
         let duplicates = match &keys {
             Some(keys) => {
-                find_duplicates(batch.header.producer_id, log_end_offset, keys, &self.originals(keys, *now)?)?
+                let mut originals = self.originals(keys, *now)?;
+                if let Some(elsewhere) = &conditions.elsewhere {
+                    for (original, record) in originals.iter_mut().zip(keys.iter()) {
+                        *original = original.or_else(|| elsewhere.originals.get(&record.key).copied());
+                    }
+                }
+                find_duplicates(batch.header.producer_id, log_end_offset, keys, &originals)?
             }
             None if conditions.requires_keys => return Err(Rejection::KeysOff.into()),
             None => Vec::new(),
@@ -144,6 +170,9 @@ impl<D: Disk> Store<D> {
         Ok(match (self.log.keys(), &produced.conditions.keys) {
             (None, _) => None,
             (Some(_), Some(keys)) => Some(Cow::Borrowed(keys)),
+            (Some(_), None) if !self.log.config().reads_keys_of(&produced.batch.header) => {
+                Some(Cow::default())
+            }
             (Some(_), None) => Some(keyed_records(&produced.batch.payload(&self.decode_limits())?)?.into()),
         })
     }

@@ -22,7 +22,7 @@ use clap::Args;
 use indicatif::ProgressBar;
 use semel_client::{
     Acks, Codec, Confirmation, Header, IDEMPOTENCY_KEY, NewRecord, Offset, Producer, ProducerConfig,
-    ProducerRecord, Receipt, Refusal,
+    ProducerRecord, Receipt, Refusal, v1::describe_configs_response::Source,
 };
 use semel_model::PartitionIndex;
 use serde_json::{Value, json};
@@ -215,13 +215,6 @@ pub(crate) async fn run(
             "warning: the header's name is {name:?}, because --header expects NAME=VALUE, not rpk's NAME:VALUE"
         ));
     }
-    for (name, _) in &args.header {
-        if name != IDEMPOTENCY_KEY && name.eq_ignore_ascii_case(IDEMPOTENCY_KEY) {
-            io.tell_line(&format!(
-                "warning: {name} is an ordinary header; an idempotency key's name is {IDEMPOTENCY_KEY}"
-            ));
-        }
-    }
     let cluster = global.connect().await?;
     // A topic that isn't there should not cost a read of the input.
     cluster.topic(&args.topic).await?;
@@ -231,10 +224,12 @@ pub(crate) async fn run(
     let settings = readable_settings(&cluster, &args.topic).await;
     let allowed =
         settings.iter().find(|one| one.name == "max.message.bytes").and_then(|one| one.value.parse().ok());
-    let checks_keys = matches!(args.acks, AcksArg::All)
-        && settings
-            .iter()
-            .any(|one| one.name == "semel.idempotency.keys" && one.value.eq_ignore_ascii_case("true"));
+    // Elsewhere a header of the input is data, as in an export of another topic.
+    let setting = settings.iter().find(|one| one.name == "semel.idempotency.keys");
+    let checks_keys = match setting.filter(|one| one.source() != Source::Default) {
+        Some(one) => matches!(args.acks, AcksArg::All) && one.value.eq_ignore_ascii_case("true"),
+        None => args.header.iter().any(|(name, _)| name.eq_ignore_ascii_case(IDEMPOTENCY_KEY)),
+    };
     let default = ProducerConfig::default();
     let record_bytes_max = default.request_bytes_max.max(allowed.unwrap_or(0));
     let config = ProducerConfig {

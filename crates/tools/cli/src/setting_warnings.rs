@@ -117,14 +117,6 @@ pub(crate) async fn warn_of_moved_keys(cluster: &Cluster, topic: &str, io: &mut 
             "warning: {topic} is compacted, and adding partitions maps many keys to a different partition; their old values stay in the old partition, even after a tombstone"
         ));
     }
-    if settings
-        .iter()
-        .any(|one| one.name == "semel.idempotency.keys" && one.value.eq_ignore_ascii_case("true"))
-    {
-        io.tell_line(&format!(
-            "warning: adding partitions maps most idempotency keys of {topic} to a different partition, so a Kafka client that resends an earlier record will create a duplicate"
-        ));
-    }
 }
 
 /// Says, after partitions were added, what that means for the order of records.

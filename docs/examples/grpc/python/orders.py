@@ -2,7 +2,7 @@
 """Each order stored once and billed once, with generated stubs and the address of any broker, or of a load balancer.
 ../../README.md says how the stubs are made.
 
-    semel topic create orders --set semel.idempotency.keys=true; semel topic create invoices
+    semel topic create orders; semel topic create invoices
     echo order-123 | python orders.py take 127.0.0.1:9190 orders
     python orders.py bill 127.0.0.1:9190 orders invoices
 """

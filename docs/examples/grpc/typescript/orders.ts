@@ -1,7 +1,7 @@
 // Each order stored once and billed once, with generated stubs and the address of any broker, or of a load balancer.
 //
 //     npm ci && npm run build
-//     semel topic create orders --set semel.idempotency.keys=true; semel topic create invoices
+//     semel topic create orders; semel topic create invoices
 //     echo order-123 | node dist/orders.js take 127.0.0.1:9190 orders
 //     node dist/orders.js bill 127.0.0.1:9190 orders invoices
 import { createInterface } from "node:readline";

@@ -2,7 +2,7 @@
 grpcurl() { "$SOURCE/.tools/bin/grpcurl" "$@"; }
 serve node semel dev --data ./semel-data
 
-semel topic create orders --set semel.idempotency.keys=true
+semel topic create orders
 for _ in 1 2; do
   capture grpcurl -plaintext -d '{"records": [{"topic": "orders", "idempotency_key": "order-123", "value_text": "2 lamps"}]}' \
     127.0.0.1:9190 semel.v1.MessagingService/Publish

@@ -161,7 +161,7 @@ await semel cluster health
 run docs/how-to/backup/list-and-verify-cuts.sh
 printed intact CLUSTER
 run docs/how-to/backup/rehearse-a-restore.sh
-printed --offset-gap 'Restored as cluster' "semel dev --data rehearsal --set semel.object.store.url=file://$PWD/rehearsal-store"
+printed 'Restored as cluster' "semel dev --data rehearsal --set semel.object.store.url=file://$PWD/rehearsal-store"
 await compgen -G 'rehearsal-store/*/claims/*'
 await semel --profile rehearsal cluster health
 # The bucket has only the production cluster's prefix.

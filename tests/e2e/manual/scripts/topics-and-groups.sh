@@ -22,8 +22,6 @@ done
 
 run docs/how-to/add-partitions/add-partitions-to-a-topic.sh
 capture semel consume purchases --group warehouse --exit-at-end
-capture semel config get semel.idempotency.keys --topic purchases
-printed true
 run docs/how-to/add-partitions/2-add-the-partitions.sh
 run docs/how-to/add-partitions/check-the-result.sh
 test "$(grep -c 'alice lamp' "$OUTPUT")" = 1

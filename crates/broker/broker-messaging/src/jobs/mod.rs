@@ -302,6 +302,18 @@ impl Jobs {
                 _ => {}
             }
         }
+        let says_start =
+            asked.skip_existing.is_some() || asked.start_time_ms.is_some() || asked.start_group.is_some();
+        if current.is_none()
+            && !says_start
+            && image.trash().any(|gone| queue::name_of(&gone.topic) == Some(name))
+        {
+            let why = format!(
+                "a queue {name} was deleted a short time ago, and a new one would run its finished jobs again: say where to start, \
+                 with `semel queue create {name} --from earliest` or `--from latest`, or with skip_existing"
+            );
+            return Err(Error::new(ErrorCode::PolicyViolation, why));
+        }
         if policy != *before {
             start::check(call, &image, before, &policy).await?;
             let change = match current {

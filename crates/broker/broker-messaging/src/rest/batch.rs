@@ -3,7 +3,7 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use bytes::Bytes;
 use semel_proto::v1;
-use semel_record::idempotency::{EXPECTED_OFFSET, IDEMPOTENCY_KEY};
+use semel_record::idempotency::{EXPECTED_OFFSET, is_key_name};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
@@ -101,7 +101,7 @@ pub(crate) fn output(json: &RawValue, count: &mut RecordCount) -> Result<v1::Pub
 /// Errors: the name is one that leaders act on, which would bypass the checks of the request's own key and offset.
 pub(crate) fn record_header(name: String, value: Option<Bytes>) -> Result<v1::Header, String> {
     match name.as_str() {
-        IDEMPOTENCY_KEY => {
+        key if is_key_name(key.as_bytes()) => {
             Err(format!("the record header {name} is reserved: use the HTTP header Idempotency-Key"))
         }
         EXPECTED_OFFSET => {
@@ -149,7 +149,7 @@ fn record(
         let HeaderJson { name, value, value_base64 } = object(json.get().as_bytes())?;
         let value = bytes("value", value, value_base64)?;
         // An output may have its job's headers. This one is renamed if the output's topic checks keys.
-        if template.is_none() && name == IDEMPOTENCY_KEY {
+        if template.is_none() && is_key_name(name.as_bytes()) {
             return Ok(v1::Header { key: name, value });
         }
         record_header(name, value)

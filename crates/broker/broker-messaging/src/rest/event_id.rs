@@ -1,8 +1,9 @@
 //! The id of a server-sent event, from which a stream resumes.
 //!
 //! ```text
-//! 41                               one partition: the last offset that was read
+//! 3q2-7wAAQACAAAAAAAAAAQ:41        one partition: its topic's id, and the last offset that was read
 //! 3q2-7wAAQACAAAAAAAAAAQ.42.0.17   a whole topic: its id, and the next offset of each partition
+//! 41                               only in a request: an offset of whichever topic has the name
 //! ```
 
 use std::fmt;
@@ -20,8 +21,10 @@ pub(crate) const PARTITIONS_MAX: usize = 256;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct EventId {
-    /// `None` in the form for one partition.
+    /// `None` if a request gives only an offset.
     pub(crate) topic: Option<TopicId>,
+    /// Whether it has the form for a whole topic.
+    pub(crate) is_of_topic: bool,
     /// Not empty.
     pub(crate) next_offsets: Vec<i64>,
 }
@@ -41,21 +44,26 @@ impl EventId {
     }
 
     fn parse(text: &str) -> Option<Self> {
-        let (topic, next_offsets) = match text.split_once('.') {
-            None => (None, vec![text.parse::<i64>().ok()?.checked_add(1)?]),
-            Some((topic, offsets)) => (
+        let after = |last: &str| Some(vec![last.parse::<i64>().ok()?.checked_add(1)?]);
+        let (topic, next_offsets) = match (text.split_once('.'), text.split_once(':')) {
+            (None, None) => (None, after(text)?),
+            (None, Some((topic, last))) => (Some(TopicId::parse(topic)?), after(last)?),
+            (Some((topic, offsets)), _) => (
                 Some(TopicId::parse(topic)?),
                 offsets.split('.').map(|one| one.parse().ok()).collect::<Option<_>>()?,
             ),
         };
         let is_valid = next_offsets.len() <= PARTITIONS_MAX && next_offsets.iter().all(|offset| *offset >= 0);
-        is_valid.then_some(Self { topic, next_offsets })
+        is_valid.then_some(Self { topic, is_of_topic: text.contains('.'), next_offsets })
     }
 }
 
 impl fmt::Display for EventId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(topic) = self.topic else { return write!(f, "{}", self.next_offsets[0] - 1) };
+        if !self.is_of_topic {
+            return write!(f, "{topic}:{}", self.next_offsets[0] - 1);
+        }
         write!(f, "{topic}")?;
         self.next_offsets.iter().try_for_each(|offset| write!(f, ".{offset}"))
     }
@@ -71,7 +79,7 @@ mod tests {
     fn an_id_is_read_as_it_was_written_and_fits_a_header() {
         let longest = TOPIC.to_owned() + &format!(".{}", i64::MAX).repeat(PARTITIONS_MAX);
         assert!(longest.len() < 6 << 10);
-        for text in ["-1", "41", &format!("{TOPIC}.42.0.17"), &longest] {
+        for text in ["-1", "41", &format!("{TOPIC}:-1"), &format!("{TOPIC}.42.0.17"), &longest] {
             assert_eq!(EventId::parse(text).unwrap().to_string(), text);
         }
         let malformed = [format!("{TOPIC}."), format!("{TOPIC}.1.-1"), longest + ".0", i64::MAX.to_string()];

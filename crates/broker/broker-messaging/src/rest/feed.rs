@@ -72,7 +72,7 @@ impl Feed {
         let reader =
             request.call.reader(&request.name, partition.unwrap_or(0), options.isolation, memory).await?;
         let count = if partition.is_some() { 1 } else { partition_count(&reader)? };
-        let has_topic_ids = names_all || count > 1 || resumed.as_ref().is_some_and(|id| id.topic.is_some());
+        let has_topic_ids = names_all || count > 1 || resumed.as_ref().is_some_and(|id| id.is_of_topic);
         let starts = match (resumed, options.start) {
             _ if has_topic_ids && partition.is_some() => {
                 return Err(Problem::invalid(
@@ -235,7 +235,8 @@ impl Feed {
 
     fn id(&self) -> EventId {
         EventId {
-            topic: self.has_topic_ids.then(|| self.cursors[0].reader.topic_id()),
+            topic: Some(self.cursors[0].reader.topic_id()),
+            is_of_topic: self.has_topic_ids,
             next_offsets: self.cursors.iter().map(|cursor| cursor.offset).collect(),
         }
     }

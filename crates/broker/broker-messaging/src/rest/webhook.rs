@@ -27,7 +27,7 @@ pub(crate) fn check(settings: &WebhookSettings) -> Result<(), Problem> {
         return Ok(());
     }
     let detail = format!(
-        "the topic has {KEY_SETTING}, but does not check keys: set {}=true on it",
+        "the topic has {KEY_SETTING}, but does not check keys: it has {}=false, or the cluster's upgrade is not finished",
         SEMEL_IDEMPOTENCY_KEYS.name()
     );
     Err(Problem::new(StatusCode::BAD_REQUEST, reason::IDEMPOTENCY_KEYS_OFF, detail))

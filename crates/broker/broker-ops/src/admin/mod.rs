@@ -27,7 +27,7 @@ use semel_runtime::budget::Budget;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-use crate::{AutoReassign, access::Access, context::RequestContext, peers::Peers, quotas::Quotas};
+use crate::{AutoReassign, access::Access, context::RequestContext, quotas::Quotas};
 
 /// After a change is committed, how long to wait for it to be in force on this broker too.
 const APPLY_WAIT: Duration = Duration::from_secs(5);
@@ -41,7 +41,6 @@ pub struct Admin {
     membership: Arc<Membership>,
     access: Arc<Access>,
     quotas: Arc<Quotas>,
-    peers: Arc<Peers>,
     forwarded: Budget,
     before_deleting_copies: OnceLock<mirrors::BeforeDeletion>,
 }
@@ -51,7 +50,6 @@ impl Admin {
         membership: Arc<Membership>,
         access: Arc<Access>,
         quotas: Arc<Quotas>,
-        peers: Arc<Peers>,
         auto_reassign: AutoReassign,
     ) -> Self {
         Self {
@@ -59,7 +57,6 @@ impl Admin {
             membership,
             access,
             quotas,
-            peers,
             forwarded: Budget::new("controller_requests", FORWARDED_MAX),
             before_deleting_copies: OnceLock::new(),
         }

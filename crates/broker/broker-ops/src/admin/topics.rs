@@ -9,6 +9,7 @@ use semel_metadata::{
     ClusterImage, CoordinatorKind, Topic,
     acl::{CLUSTER, Operation, Resource},
     config::broker::NUM_PARTITIONS,
+    keys::KeyCheck,
 };
 use semel_model::TopicName;
 use semel_node::{
@@ -237,15 +238,6 @@ impl Admin {
         })
     }
 
-    /// Kafka's protocol has no warnings, so the first attempt is refused.
-    async fn take_key_warning(&self, topic: semel_model::TopicId) -> bool {
-        let request =
-            &internal::TakeKeyWarningRequest { topic_id: semel_proto::metadata::topic_id_bytes(topic) };
-        let answers =
-            self.peers.ask_all(|mut peer| async move { peer.take_key_warning(request.clone()).await });
-        answers.await.iter().any(|answer| answer.is_due)
-    }
-
     /// Each topic has its own result.
     pub async fn create_partitions(
         &self,
@@ -265,23 +257,17 @@ impl Admin {
         Box::pin(async move {
             let (image, rights, is_real) =
                 (self.membership.metadata.image(), self.access.of(context), !request.validate_only);
-            let mut warned = Vec::new();
-            for asked in &request.topics {
-                if let Some(topic) = image.topic_by_name(&asked.name)
-                    && asked.count > topic.partition_count()
-                    && rights.permits(Operation::Alter, Resource::topic(&asked.name))
-                    && crate::Cluster::new(self.membership.clone()).checks_idempotency_keys(&image, topic)
-                    && self.take_key_warning(topic.id).await
-                {
-                    warned.push(topic.name.as_str());
-                }
-            }
             let admit = |topic: &internal::create_partitions_request::Topic| {
                 rights.require(Operation::Alter, Resource::topic(&topic.name))?;
-                if warned.contains(&topic.name.as_str()) {
+                let checks_all = |topic| {
+                    crate::Cluster::new(self.membership.clone()).key_check(&image, topic) == KeyCheck::All
+                };
+                if image.metadata_version() < semel_metadata::version::SAFE_DEFAULTS
+                    && image.topic_by_name(&topic.name).is_some_and(checks_all)
+                {
                     let why = format!(
-                        "Kafka clients send idempotency keys to {:?}. With more partitions, an earlier record that they send again may be \
-                         stored twice. To add partitions anyway, repeat this request within 10 minutes",
+                        "{:?} checks idempotency keys, and brokers find those of Kafka clients after partitions were added only \
+                         once the upgrade is finished: run semel cluster upgrade",
                         topic.name
                     );
                     return Err(Failure::new(ErrorCode::PolicyViolation, why));

@@ -3,12 +3,14 @@
 mod confirm;
 pub(crate) mod fetch;
 mod final_holes;
+mod given_keys;
 mod inspect;
 pub(crate) mod markers;
 mod moved_keys;
 pub(crate) mod offsets;
 pub(crate) mod produce;
 pub(crate) mod queue_log;
+mod sibling_keys;
 pub(crate) mod visible;
 
 use std::sync::Arc;
@@ -66,6 +68,8 @@ pub struct Records {
     pub(crate) peers: Arc<Peers>,
     pub(crate) activity: Arc<Activity>,
     clock: Arc<dyn Clock>,
+    /// For calls from threads that have none.
+    runtime: tokio::runtime::Handle,
 }
 
 impl Records {
@@ -94,6 +98,7 @@ impl Records {
             searches: Budget::new("offset_searches", SEARCHES_MAX),
             key_lookups: Budget::new("key_lookups", KEY_LOOKUPS_MAX),
             clock,
+            runtime: tokio::runtime::Handle::current(),
         }
     }
 

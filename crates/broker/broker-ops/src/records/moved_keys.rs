@@ -8,12 +8,10 @@ use semel_kafka_wire::ErrorCode;
 use semel_metadata::{
     ClusterImage, Topic,
     acl::{Operation, Resource},
-    config::{
-        resolve_topic,
-        topic::{SEMEL_IDEMPOTENCY_KEYS, SEMEL_IDEMPOTENCY_WINDOW_MS},
-    },
+    config::{resolve_topic, topic::SEMEL_IDEMPOTENCY_WINDOW_MS},
+    keys::KeyCheck,
 };
-use semel_model::{Millis, PartitionIndex, Timestamp, TopicId, TopicPartition};
+use semel_model::{Millis, PartitionIndex, Timestamp, TopicPartition};
 use semel_proto::{
     internal::v1::FindKeysRequest,
     keys_v1::{HashedKey, PlaceKeysResponse},
@@ -25,9 +23,9 @@ use semel_runtime::budget::Principal;
 use super::Records;
 use crate::context::RequestContext;
 
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The keys of one lookup, which holds the partition's lock.
-const LOOKUP_KEYS_MAX: usize = 4096;
+pub(super) const LOOKUP_KEYS_MAX: usize = 4096;
 
 impl Records {
     /// The numbers of partitions by which keys that still count may have been placed, each with the time until which the topic had it.
@@ -47,7 +45,9 @@ impl Records {
     pub(super) fn key_window(&self, image: &ClusterImage, topic: &Topic) -> Option<Millis> {
         let settings =
             resolve_topic(image, self.membership.id, self.membership.settings.statics(), &topic.configs);
-        settings.value(SEMEL_IDEMPOTENCY_KEYS).then(|| Millis(settings.value(SEMEL_IDEMPOTENCY_WINDOW_MS)))
+        KeyCheck::of(image, topic, &settings)
+            .keeps_keys()
+            .then(|| Millis(settings.value(SEMEL_IDEMPOTENCY_WINDOW_MS)))
     }
 
     /// See `KeyService`. Errors: LEADER_NOT_AVAILABLE if a partition that may have one of the keys cannot be asked.
@@ -133,14 +133,5 @@ impl Records {
         })
         .await;
         found.map_err(|error| Failure::new(ErrorCode::UnknownServerError, error.to_string()))?
-    }
-
-    /// For brokers: see `OnceService`.
-    #[must_use]
-    pub fn take_key_warning(&self, topic: TopicId) -> bool {
-        let image = self.membership.metadata.image();
-        let ids = image.topic(topic).into_iter().flat_map(|topic| topic.iter());
-        let hosted = ids.filter_map(|(id, _)| self.partitions.by_id(id).ok());
-        hosted.fold(false, |is_due, partition| KeyFence(&partition).take_key_warning() | is_due)
     }
 }

@@ -9,6 +9,7 @@ use semel_metadata::{
         Effective, Key, RACK_AWARE_SELECTOR, StaticConfigs, Value, broker::*, files::cluster_wide,
         resolve_broker,
     },
+    feature::EXPLICIT_TOPICS,
 };
 use semel_model::BrokerId;
 
@@ -73,7 +74,8 @@ impl LiveSettings {
     pub fn follow(&self, before: &ClusterImage, after: &ClusterImage) -> bool {
         let is_same = before.cluster_configs() == after.cluster_configs()
             && before.broker_configs(self.me) == after.broker_configs(self.me)
-            && before.files().eq(after.files());
+            && before.files().eq(after.files())
+            && before.feature(EXPLICIT_TOPICS) == after.feature(EXPLICIT_TOPICS);
         if !is_same {
             self.current.store(Arc::new(BrokerSettings::new(resolve_broker(after, self.me, &self.statics))));
         }

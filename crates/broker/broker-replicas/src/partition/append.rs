@@ -22,7 +22,10 @@ use semel_store::{
 };
 use tokio::sync::oneshot;
 
-use super::{DiskStore, Partition, ReplicaFaults, State, admission::Admission, validation::BatchCheck};
+use super::{
+    DiskStore, Partition, ReplicaFaults, SiblingKeys, Siblings, State, admission::Admission,
+    validation::BatchCheck,
+};
 use crate::{
     failure::Failure,
     topic_settings::{Durability, TopicSettings},
@@ -34,7 +37,7 @@ use crate::{
 pub struct Demands {
     /// The offset that its first record must get.
     pub expected_offset: Option<Offset>,
-    /// Refuse it if its topic does not check idempotency keys.
+    /// Its headers `idempotency-key` are given as keys: refuse it if they are not checked.
     pub requires_keys: bool,
 }
 
@@ -45,6 +48,8 @@ pub struct AppendOptions<'a> {
     pub principal: &'a Principal,
     /// A Kafka client's connection, and whether the client is librdkafka. The store recognizes resent batches by them.
     pub connection: Option<(u64, bool)>,
+    /// Whom to ask about keys, for a client that does not look for them itself.
+    pub siblings: Option<&'a dyn Siblings>,
     /// Whether the request has kept a worker for long already.
     pub is_slow: bool,
     /// What the response waits for.
@@ -191,10 +196,19 @@ impl Appender<'_> {
     pub fn append(&self, records: &Bytes, options: AppendOptions<'_>) -> Result<Append, Failure> {
         let AppendOptions { principal, connection, acks, claim, demands, now, .. } = options;
         let (settings, admission) = (self.0.settings.load(), Admission { partition: self.0, principal });
-        let (Inspected { batch, keys, placement, .. }, faults) =
+        let (Inspected { batch, keys, has_unplaced_key, placement, .. }, faults) =
             BatchCheck { partition: self.0, settings: &settings, records, options }.run()?;
         let placement = demands.expected_offset.map_or(placement, |offset| placement.and(offset, 0));
-        let conditions = Conditions { keys, placement, requires_keys: demands.requires_keys };
+        let elsewhere = match (options.siblings, keys.as_deref()) {
+            (Some(siblings), Some(keys @ [_, ..]))
+                if has_unplaced_key && settings.partitions > 1
+                    || siblings.have_keys_moved(self.0.id.topic) =>
+            {
+                Some(SiblingKeys(self.0).ask(siblings, keys)?)
+            }
+            _ => None,
+        };
+        let conditions = Conditions { keys, placement, requires_keys: demands.requires_keys, elsewhere };
         let mut produced = Produced { batch, acks, claim: claim.cloned(), now, conditions };
         let mut state = self.0.lock();
         if options.leader_epoch.is_some_and(|epoch| epoch != state.store.replica.leader_epoch()) {
@@ -204,7 +218,7 @@ impl Appender<'_> {
         // The store then looks up no keys. A batch that waits for its coordinator is written elsewhere, and is checked like any other.
         let unchecked_keys = (options.keeps_duplicates && memory.is_none())
             .then(|| produced.conditions.keys.replace(Vec::new()));
-        let Produced { batch, conditions, .. } = &produced;
+        let batch = &produced.batch;
         let State { store, verifications, moved_keys, reserved, retrying, .. } = &mut *state;
         let (producer_id, refused) = (batch.header.producer_id, &self.0.metrics.refused);
         let is_new = batch.header.is_idempotent() && !store.replica.knows_producer(producer_id);
@@ -225,9 +239,6 @@ impl Appender<'_> {
             )?;
         }
         admission.admit_keys(store);
-        if connection.is_some() && conditions.keys.as_ref().is_some_and(|keys| !keys.is_empty()) {
-            moved_keys.kafka_key_at = Some(self.0.clock.monotonic());
-        }
         let mut waits = None;
         let waiter = || {
             let (waiter, outcome) = oneshot::channel();

@@ -18,6 +18,11 @@ impl Partition {
         Keys(self).index().map_or(0, |keys| keys.stats().keys)
     }
 
+    /// Whether it has an index.
+    pub fn keeps_keys(&self) -> bool {
+        self.lock().store.log.keys().is_some()
+    }
+
     /// Whether its index is known to be damaged.
     pub fn has_damaged_keys(&self) -> bool {
         Keys(self).index().is_some_and(|keys| keys.is_damaged())

@@ -19,8 +19,6 @@ use crate::{failure::Failure, recent::Recent};
 /// Longer than a record that was placed before is on its way.
 const FENCE_LIFETIME: Duration = Duration::from_secs(300);
 const FENCED_MAX: usize = 65_536;
-/// For how long after a warning partitions can be added.
-const WARNING_LIFETIME: Duration = Duration::from_secs(600);
 
 /// Times are of the monotonic clock.
 #[derive(Debug)]
@@ -28,9 +26,6 @@ pub(super) struct MovedKeys {
     /// Keys that a sender has not found here, and has taken elsewhere. An earlier attempt that arrives later would be a second copy.
     /// Each has the number of partitions of that time: with more of them, the hash may lead here again.
     pub(super) fenced: Recent<(u128, usize)>,
-    /// When a Kafka client last sent a key. Those do not ask where their keys are.
-    pub(super) kafka_key_at: Option<Duration>,
-    warned_at: Option<Duration>,
     /// For which keys were last fenced.
     fenced_for: Option<Growth>,
     /// For which they may have been fenced without a trace in `fenced`.
@@ -51,8 +46,6 @@ impl MovedKeys {
     pub(super) const fn new() -> Self {
         Self {
             fenced: Recent::new(FENCE_LIFETIME, FENCED_MAX),
-            kafka_key_at: None,
-            warned_at: None,
             fenced_for: None,
             missed: None,
             leader_epoch: LeaderEpoch::NONE,
@@ -154,18 +147,5 @@ impl KeyFence<'_> {
         drop(state);
         self.0.leads(leader_epoch)?;
         Ok(found)
-    }
-
-    /// Whether Kafka clients have sent keys within the window, unless that was asked a short time ago.
-    pub fn take_key_warning(&self) -> bool {
-        let Some(window) = self.0.settings.load().idempotency_window else { return false };
-        let (keys, now) = (&mut self.0.lock_untimed().moved_keys, self.0.clock.monotonic());
-        let is_within = |at: Option<Duration>, span| at.is_some_and(|at| now.saturating_sub(at) < span);
-        let is_due = is_within(keys.kafka_key_at, Duration::from_millis(window.0.unsigned_abs()))
-            && !is_within(keys.warned_at, WARNING_LIFETIME);
-        if is_due {
-            keys.warned_at = Some(now);
-        }
-        is_due
     }
 }

@@ -5,8 +5,12 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use semel_client_core::producer::partition_for_key;
+use semel_metadata::keys::KeyCheck;
 use semel_model::{PartitionIndex, Timestamp, TopicName};
-use semel_record::{RecordView, idempotency::IDEMPOTENCY_KEY};
+use semel_record::{
+    RecordView,
+    idempotency::{IDEMPOTENCY_KEY, is_key_name},
+};
 
 use crate::topic_settings::TopicSettings;
 
@@ -35,19 +39,14 @@ impl UncheckedKeys {
         partition: PartitionIndex,
         settings: &TopicSettings,
     ) {
-        let is_key = |name: &[u8]| name.eq_ignore_ascii_case(IDEMPOTENCY_KEY.as_bytes());
-        let Some((name, _)) = record.headers().find(|(name, _)| is_key(name)) else { return };
-        let is_hashed = |key| partition_for_key(key, settings.partitions) == partition;
-        let problem = if settings.idempotency_window.is_none() {
-            if name != IDEMPOTENCY_KEY.as_bytes() {
-                return;
-            }
+        if !record.headers().any(|(name, _)| is_key_name(name)) {
+            return;
+        }
+        let problem = if settings.keys != KeyCheck::All {
             "but the topic does not check it and stores duplicates; to drop them, set semel.idempotency.keys=true on the topic"
-        } else if matches!(record.idempotency_key(), Ok(None)) {
-            "but with capital letters, so it is ignored and duplicates are stored; write its name in lower case"
-        } else if settings.partitions > 1 && !record.key.is_some_and(is_hashed) {
-            "but to another partition than Java's and Semel's clients would, so a resent record may be stored again; set a \
-             record key, and in librdkafka partitioner=murmur2_random, unless all producers choose partitions alike"
+        } else if record.key.is_some_and(|key| partition_for_key(key, settings.partitions) != partition) {
+            "but to another partition than Java's and Semel's clients would, so a record that one of those resends is stored \
+             again; in librdkafka, set partitioner=murmur2_random, unless all producers choose partitions alike"
         } else {
             return;
         };

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::config::broker::SEMEL_SCHEMA_REGISTRY_URL;
+use semel_metadata::{config::broker::SEMEL_SCHEMA_REGISTRY_URL, keys::KeyCheck};
 use semel_record::{
     BatchError, BatchHeader, Codec, Compression, Limits, RecordView,
     idempotency::{HeaderError, Inspected, inspect_produced, inspect_visiting},
@@ -125,7 +125,7 @@ impl BatchCheck<'_> {
         mut visit: impl FnMut(&RecordView<'_>),
     ) -> Result<Inspected, BatchError> {
         let (records, settings) = (self.records.clone(), self.settings);
-        let with_keys = settings.idempotency_window.is_some();
+        let with_keys = settings.keys == KeyCheck::All || self.options.demands.requires_keys;
         let Partition { unchecked_keys, topic, id, .. } = self.partition;
         let is_sample = self.options.connection.is_some() && unchecked_keys.is_due(self.options.now);
         let mut inspected = if settings.schemas.is_none() && !is_sample {
@@ -145,7 +145,7 @@ impl BatchCheck<'_> {
         Ok(inspected)
     }
 
-    /// What the topic does to a batch before it is stored: another codec, the broker's time.
+    /// What the topic does to a batch before it is stored: another codec, the note of given keys, the broker's time.
     fn prepare(&self, mut inspected: Inspected) -> Result<Inspected, Failure> {
         let (mut batch, settings, now) = (inspected.batch, self.settings, self.options.now);
         if let Some(to) = settings.compression
@@ -159,6 +159,10 @@ impl BatchCheck<'_> {
                     format!("batch of {size} bytes after recompression exceeds max.message.bytes {max}");
                 return Err(Failure::new(ErrorCode::MessageTooLarge, why));
             }
+        }
+        // Where every header counts, followers need not be told; they may be of the previous release.
+        if self.options.demands.requires_keys && settings.keys != KeyCheck::All {
+            batch = batch.with_given_keys();
         }
         inspected.batch = if settings.append_time { batch.with_append_time(now) } else { batch };
         Ok(inspected)

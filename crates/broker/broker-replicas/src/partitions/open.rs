@@ -23,12 +23,7 @@ const RECOVERY_THREADS: usize = 4;
 
 impl Partitions {
     pub(super) fn settings(&self, image: &ClusterImage, topic: &Topic) -> Arc<TopicSettings> {
-        let mut settings = TopicSettings::new(image, &self.resolve(image, topic));
-        settings.partitions = topic.partitions.len();
-        // A default reaches also the coordinators' topics.
-        if topic.name.is_internal() {
-            settings.idempotency_window = None;
-        }
+        let mut settings = TopicSettings::new(image, topic, &self.resolve(image, topic));
         // A copy deletes what its source has deleted, and no more.
         if image.read_only_phase(topic.id).is_some_and(|phase| phase.precedes_cutover()) {
             (settings.log.retention_ms, settings.log.retention_bytes) = (None, None);

@@ -201,6 +201,13 @@ impl ControllerService for Fake {
         unused()
     }
 
+    async fn note_given_keys(
+        &self,
+        _: Request<pb::NoteGivenKeysRequest>,
+    ) -> Reply<pb::NoteGivenKeysResponse> {
+        unused()
+    }
+
     async fn restore_topic(&self, _: Request<pb::RestoreTopicRequest>) -> Reply<pb::RestoreTopicResponse> {
         unused()
     }

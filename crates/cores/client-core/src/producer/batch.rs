@@ -67,6 +67,8 @@ pub(super) struct Open<T> {
     pub(super) size: usize,
     pub(super) opened_at: Duration,
     pub(super) keyed: Keyed,
+    /// Whether a record has the header of an idempotency key as plain data.
+    pub(super) has_copied_key: bool,
 }
 
 /// A closed batch.

@@ -131,7 +131,15 @@ impl<T: Clone> Lane<T> {
             let transactional = shared.config.mode == Mode::Transactional;
             let builder = if transactional { builder.transactional() } else { builder };
             let keyed = Keyed::default();
-            Open { ticket: shared.ticket(), token: token(), builder, size: 0, opened_at: now, keyed }
+            Open {
+                ticket: shared.ticket(),
+                token: token(),
+                builder,
+                size: 0,
+                opened_at: now,
+                keyed,
+                has_copied_key: false,
+            }
         });
         let index = open.builder.record_count().unsigned_abs();
         open.builder.push(record.timestamp, record.key, record.value, record.headers);

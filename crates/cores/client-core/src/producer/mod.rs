@@ -45,14 +45,13 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
-use semel_model::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
-use semel_record::Batch;
-
 pub use batch::{Pack, Packed, Record};
+use bytes::Bytes;
 pub use config::{Config, Mode};
 use lane::{Lane, Route, Want};
 pub use partitioner::{Sticky, hashed_among, mark_hashed, murmur2, partition_for_key};
+use semel_model::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
+use semel_record::{Batch, idempotency::is_key_name};
 use shared::Shared;
 use trouble::Meaning;
 pub use trouble::{Failure, Fate, Reason, Trouble};
@@ -306,12 +305,21 @@ impl<T: Clone> Producer<T> {
         }
         let number = lane.0;
         let lane = &mut self.lanes[number as usize];
-        let over = lane.open.as_ref().is_some_and(|open| open.size + size > batch_bytes);
+        // A broker takes all such headers of a batch for keys, or none.
+        let has_copied_key = !requires_keys && record.headers.iter().any(|header| is_key_name(&header.key));
+        let over = lane.open.as_ref().is_some_and(|open| {
+            open.size + size > batch_bytes
+                || requires_keys && open.has_copied_key
+                || has_copied_key && !open.keyed.is_empty()
+        });
         let mut pack = if over { lane.seal() } else { None };
         let opened = lane.open.is_none();
         let (token, index) = lane.push(now, record, size, &mut self.shared, token);
-        if requires_keys && let Some(open) = &mut lane.open {
-            open.keyed.push(index);
+        if let Some(open) = &mut lane.open {
+            open.has_copied_key |= has_copied_key;
+            if requires_keys {
+                open.keyed.push(index);
+            }
         }
         self.shared.buffered += size;
         let full = lane.open.as_ref().is_some_and(|open| open.size >= batch_bytes);

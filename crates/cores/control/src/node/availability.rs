@@ -45,6 +45,21 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         )
     }
 
+    /// Answered like a [`request`](Self::request), with [`Reply::Done`].
+    pub fn note_given_keys(
+        &mut self,
+        moment: &Moment,
+        topic: semel_model::TopicId,
+        token: T,
+    ) -> Result<(), NodeError> {
+        self.propose(
+            moment,
+            None,
+            Token::Caller(token),
+            Box::new(|state, ctx| Ok(state.note_given_keys(ctx, topic))),
+        )
+    }
+
     pub(super) fn unheard_brokers(&self, moment: &Moment) -> BTreeSet<BrokerId> {
         let brokers = self.driver.latest_state().image().alive_brokers();
         brokers

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use semel_metadata::{
-    ConfigResource, CoordinatorKind, PartitionState, Record, Topic,
+    ClusterImage, ConfigResource, CoordinatorKind, PartitionState, Record, Topic,
     config::{broker, validate::canonical_topic, validate_topic_together, validation_turned_off},
     marks::Mark,
     replication::{DEFAULT_FACTOR, FactorOrigin, is_own},
@@ -191,6 +191,18 @@ pub(crate) fn spend(budget: &mut usize, count: usize) -> Result<(), Error> {
     Ok(())
 }
 
+/// Above those of a deleted topic of the same name: a running librdkafka client ignores metadata with a lower epoch than it knows.
+fn first_epoch(image: &ClusterImage, topic: TopicId) -> LeaderEpoch {
+    let name = image.topic(topic).map(|topic| &topic.name);
+    let namesakes = image.trash().filter(|gone| Some(&gone.topic.name) == name);
+    let last = namesakes.flat_map(|gone| gone.topic.iter()).map(|(_, state)| state.leader_epoch.0).max();
+    // The epochs from a restore's first one on tell that a log was written after it.
+    let bound = image.history().restore().map_or(i32::MAX, |restore| restore.first_epoch);
+    last.map(|last| last.saturating_add(1))
+        .filter(|next| *next < bound)
+        .map_or(LeaderEpoch::FIRST, LeaderEpoch)
+}
+
 /// Adds partitions `first..` whose replicas have been chosen and checked.
 pub(crate) fn push_partitions(
     changes: &mut Changes<'_>,
@@ -201,6 +213,7 @@ pub(crate) fn push_partitions(
     // Before the metadata was restored, an older topic may have had these partitions, with epochs from the first on.
     let restored =
         changes.image().history().restore().filter(|_| first > 0).map(|restore| restore.first_epoch);
+    let leader_epoch = restored.map_or_else(|| first_epoch(changes.image(), topic), LeaderEpoch);
     for (at, replicas) in placed.into_iter().enumerate() {
         let partition = PartitionIndex(i32::try_from(first + at).unwrap_or(i32::MAX));
         let replicas: Arc<[BrokerId]> = replicas.into();
@@ -215,7 +228,7 @@ pub(crate) fn push_partitions(
             leader: isr.iter().copied().find(|id| is_eligible(changes.image(), *id)),
             isr,
             replicas,
-            leader_epoch: restored.map_or(LeaderEpoch::FIRST, LeaderEpoch),
+            leader_epoch,
             partition_epoch: restored.map_or(PartitionEpoch::FIRST, PartitionEpoch),
             adding_replicas: [].into(),
             removing_replicas: [].into(),

@@ -15,6 +15,7 @@ pub mod delete_topics;
 pub mod elect_leaders;
 pub mod file_settings;
 pub mod give_up_replicas;
+mod given_keys;
 pub mod heartbeat;
 pub mod history;
 pub mod inventory;

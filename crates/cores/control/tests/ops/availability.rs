@@ -206,7 +206,7 @@ fn a_topic_grows_until_somebody_changes_its_factor() {
     use semel_metadata::replication::FactorOrigin;
     let mut bench = Bench::with_brokers(1);
     bench.create(vec![super::bench::named("t")]);
-    (2..=3).for_each(|id| _ = bench.start(id));
+    (2..=3).for_each(|id| bench.start(id));
     let id = bench.first("t");
     let epoch = bench.image().partition(id).unwrap().partition_epoch;
     let moved = AutoMove { goal: Goal::Grow, from: BrokerId::NONE, to: BrokerId(2) };

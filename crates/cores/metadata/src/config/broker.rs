@@ -21,8 +21,9 @@ settings! {
     ALLOW_EVERYONE_IF_NO_ACL_FOUND: bool = plain("allow.everyone.if.no.acl.found", "false").decided_by(Controller);
     /// Enables ACLs for the whole cluster. The only accepted value is Kafka's standard authorizer class.
     AUTHORIZER_CLASS_NAME: String = plain("authorizer.class.name", UNSET).one_of(&["", STANDARD_AUTHORIZER]).decided_by(Controller);
-    /// Whether a topic is created when a client asks for it.
-    AUTO_CREATE_TOPICS_ENABLE: bool = plain("auto.create.topics.enable", "true");
+    /// Whether a topic is created when a client asks for it. The default is `true` in `semel dev`, and in clusters that were created
+    /// before 0.2.0 or imported from Kafka.
+    AUTO_CREATE_TOPICS_ENABLE: bool = plain("auto.create.topics.enable", "false");
     /// Whether leadership goes back to the preferred replica.
     AUTO_LEADER_REBALANCE_ENABLE: bool = plain("auto.leader.rebalance.enable", "true").decided_by(Controller);
     /// How often a broker sends the controller a heartbeat. If unset, it sends at least three per session timeout.

@@ -99,13 +99,15 @@ impl Effective {
 
     /// A topic's settings, with the default that depends on its replication factor.
     #[must_use]
-    pub fn at_factor(mut self, image: &ClusterImage, factor: usize) -> Self {
+    pub fn at_factor(self, image: &ClusterImage, factor: usize) -> Self {
         let minimum = MinIsr::of(image, &self).at(factor).to_string();
-        if let Some(entry) =
-            self.entries.get_mut(MIN_INSYNC_REPLICAS.name()).filter(|one| one.source == Source::Default)
-        {
-            entry.synonyms.iter_mut().for_each(|synonym| synonym.value.clone_from(&minimum));
-            entry.value = minimum;
+        self.with_default(MIN_INSYNC_REPLICAS.name(), minimum)
+    }
+
+    fn with_default(mut self, name: &str, value: String) -> Self {
+        if let Some(entry) = self.entries.get_mut(name).filter(|one| one.source == Source::Default) {
+            entry.synonyms.iter_mut().for_each(|synonym| synonym.value.clone_from(&value));
+            entry.value = value;
         }
         self
     }
@@ -201,7 +203,9 @@ pub fn resolve_role(image: &ClusterImage, node: FileOwner, statics: &StaticConfi
     // Those that only Kafka acts on are shown while they are set, so that they can be found and removed.
     let set =
         view.dynamic().flat_map(|(configs, _)| configs.keys()).filter_map(|name| KAFKA_ONLY.get(&**name));
+    let creates_topics = image.feature(crate::feature::EXPLICIT_TOPICS) == 0;
     view.all(&BROKER_SETTINGS.iter().copied().chain(set).collect::<Vec<_>>(), None)
+        .with_default(super::broker::AUTO_CREATE_TOPICS_ENABLE.name(), creates_topics.to_string())
 }
 
 /// The settings every broker has that was not told otherwise: what was set for all of them, and the built-in.

@@ -148,8 +148,8 @@ settings! {
     /// Where a record that is published over the HTTP API has its idempotency key: `header:NAME`, or `json:POINTER` for a field of the
     /// body, such as `json:/id`. With several entries, the key consists of all of them.
     SEMEL_HTTP_IDEMPOTENCY_KEY: Vec<String> = plain("semel.http.idempotency.key", UNSET).live();
-    /// Whether a record with the header `idempotency-key` is stored only once in its partition. Keys written before this was turned on
-    /// may not be recognized. Turning it off deletes the index of keys.
+    /// `true`: a Kafka client's header `idempotency-key` is checked too; keys written before may not be recognized. Not set: only keys that
+    /// are given through Semel's own interfaces are checked. Set to `false`: those are refused, and the index of keys is deleted.
     SEMEL_IDEMPOTENCY_KEYS: bool =
         plain("semel.idempotency.keys", "false").live().or_broker(&[("semel.idempotency.keys", 1)]).decided_by(Controller);
     /// The minimum time for which an idempotency key is remembered after its record is appended, measured by the broker's clock.

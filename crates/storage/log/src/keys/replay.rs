@@ -28,6 +28,8 @@ impl<D: Disk> KeyIndex<D> {
                 _ => None,
             };
             self.follow(header, &[], aborts, now);
+        } else if !config.reads_keys_of(header) {
+            self.follow(header, &[], None, now);
         } else {
             // A leader that checks keys refuses a batch that can't be decoded, so this one is from before.
             let records = batch.payload(&limits).and_then(|payload| keyed_records(&payload));

@@ -14,7 +14,7 @@ use semel_partition::{
 };
 use semel_record::{Batch, BatchHeader, idempotency::Placement};
 
-pub use crate::once::Conditions;
+pub use crate::once::{Conditions, Elsewhere};
 use crate::{
     Store,
     coordinated::{Put, Refusal, ToWrite},

@@ -66,7 +66,11 @@ impl KeyArgs {
 
 /// Removes a record's idempotency key from its headers. One that is repeated or invalid stays, for the broker to refuse.
 pub(super) fn take_header(record: &mut NewRecord) -> Option<Bytes> {
-    let mut keys = record.headers.iter().enumerate().filter(|(_, header)| header.key == IDEMPOTENCY_KEY);
+    let mut keys = record
+        .headers
+        .iter()
+        .enumerate()
+        .filter(|(_, header)| header.key.eq_ignore_ascii_case(IDEMPOTENCY_KEY.as_bytes()));
     let (at, header) = keys.next()?;
     let is_valid = header.value.as_ref().is_some_and(|key| (1..=KEY_BYTES_MAX).contains(&key.len()));
     if !is_valid || keys.next().is_some() {

@@ -168,19 +168,11 @@ function drawing(row, longest) {
 
 /** @param {string} name */
 function addPartitions(name) {
-  const warning = h("div", { hidden: true });
-  void checksKeys(name).then((checks) => {
-    if (!checks) return;
-    const consequence = "Most keys will map to a different partition. If a Kafka client resends an earlier record, it is stored twice.";
-    replace(warning, notice("warn", "This topic checks idempotency keys.", consequence));
-    warning.hidden = false;
-  });
   formDialog({
     title: `Add partitions to ${name}`,
     verb: "Add partitions",
     content: [
       h("p", {}, "Adding partitions changes which partition a key maps to. Partitions cannot be removed later."),
-      warning,
       input("Total partitions", "count", { type: "number", min: 2, required: true }),
     ],
     submit: async (form) => {
@@ -188,19 +180,6 @@ function addPartitions(name) {
       return `The topic ${name} has ${count(Number(form.count))} partitions now.`;
     },
   });
-}
-
-/**
- * Whether the topic checks idempotency keys; false if its settings cannot be read.
- * @param {string} name
- */
-async function checksKeys(name) {
-  try {
-    const { settings } = await get("/api/topic/settings", { name });
-    return settings.some((one) => one.name === "semel.idempotency.keys" && one.value.toLowerCase() === "true");
-  } catch {
-    return false;
-  }
 }
 
 /**

@@ -126,7 +126,7 @@ pub struct RestoreArgs {
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u16).range(1..))]
     pub(crate) replication_factor: Option<u16>,
     /// Skip this many offsets at the end of each partition, so that readers who store their positions outside Semel miss no new record
-    #[arg(long, value_name = "COUNT", default_value_t = 0, value_parser = value_parser!(i64).range(0..=GAP_MAX))]
+    #[arg(long, value_name = "COUNT", default_value_t = 1_000_000_000, value_parser = value_parser!(i64).range(0..=GAP_MAX))]
     pub(crate) offset_gap: i64,
     /// Give up a partition's tiered records before this offset, because an object is lost (repeatable)
     #[arg(long, value_name = "TOPIC:PARTITION:OFFSET", value_parser = flags::position)]

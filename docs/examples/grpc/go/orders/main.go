@@ -1,7 +1,7 @@
 // Each order stored once and billed once, with generated stubs and the address of any broker, or of a load balancer.
 // ../../../README.md says how the stubs are made.
 //
-//	semel topic create orders --set semel.idempotency.keys=true; semel topic create invoices
+//	semel topic create orders; semel topic create invoices
 //	echo order-123 | go run ./orders take 127.0.0.1:9190 orders
 //	go run ./orders bill 127.0.0.1:9190 orders invoices
 package main

@@ -15,9 +15,9 @@ use semel_metadata::{
         resolve_group, resolve_topic,
         topic::{
             CLEANUP_POLICY, ERRORS_DEADLETTERQUEUE_GROUP_ENABLE, MAX_MESSAGE_BYTES, MESSAGE_TIMESTAMP_TYPE,
-            SEMEL_IDEMPOTENCY_KEYS,
         },
     },
+    keys::KeyCheck,
 };
 use semel_model::{PartitionIndex, TopicName};
 use semel_node::transport::grpc::{Channel, ChannelConfig, channel};
@@ -106,7 +106,7 @@ impl DeadLetters {
         let format = LetterFormat {
             copies,
             copy_bytes_max: settings.size(MAX_MESSAGE_BYTES),
-            has_keys: settings.value(SEMEL_IDEMPOTENCY_KEYS),
+            has_keys: KeyCheck::of(image, topic, &settings).accepts_keys(),
             batch_bytes_max: settings.size(MAX_MESSAGE_BYTES).min(BATCH_BYTES_MAX),
         };
         Ok(Destination {
@@ -149,6 +149,7 @@ impl DeadLetters {
             partition: to.partition.0,
             payload: Some(Payload::Batch(batch)),
             acks: v1::Acks::All.into(),
+            require_idempotency_keys: to.format.has_keys,
             timeout_ms: i32::try_from(TIMEOUT.as_millis()).unwrap_or(i32::MAX),
             ..Default::default()
         };

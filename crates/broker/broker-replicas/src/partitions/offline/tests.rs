@@ -112,6 +112,7 @@ fn append(partition: &Arc<Partition>) -> Result<Append, Failure> {
     let mut batch = BatchBuilder::new();
     batch.push(Timestamp(1), None, Some(b"v"), &[]);
     let options = crate::AppendOptions {
+        siblings: None,
         leader_epoch: None,
         principal: &crate::reserve::anonymous(),
         connection: None,

@@ -16,6 +16,7 @@ use semel_bucket::backup::CutName;
 use semel_metadata::{
     ClusterImage, ConfigResource, PartitionState, Record, Topic,
     config::topic::REMOTE_STORAGE_ENABLE,
+    marks::Mark,
     mirror::{Mirror, MirroredTopic, Phase},
     recovery::PartitionRecovery,
     tier::{self, TierPointer},
@@ -205,6 +206,11 @@ impl Plan {
         id: TopicId,
     ) -> Result<()> {
         self.push(&Record::TopicCreated { name: topic.name.clone(), id });
+        let marks = [
+            from.image.has_given_keys(topic.id).then_some(Mark::GivenKeys(id)),
+            from.image.factor_origin(topic.id).map(|origin| Mark::Factor(id, origin)),
+        ];
+        marks.into_iter().flatten().for_each(|mark| self.push(&Record::Mark(mark)));
         let had = replication_factor(topic);
         let factor = arguments.replication_factor.map_or(had, usize::from).min(self.layout.brokers.len());
         for saved in from.partitions_of(topic) {

@@ -197,10 +197,6 @@ impl Plan {
             "the old nodes had their own values of these settings, so set them on the new nodes too",
             of_nodes.flat_map(|file| file.keys()).map(|name| &**name).collect(),
         );
-        // Nothing fails later: the reader's stored offset is valid again once enough new records have arrived.
-        if self.offset_gap == 0 {
-            self.notes.push("new records reuse the offsets after the cut, so an application that stores its offsets outside Semel would skip them; if you have one, restore with --offset-gap".to_owned());
-        }
         if users.access_control().is_some() {
             self.notes.push("until the new brokers have authorizer.class.name and a node identity, every user has full access".to_owned());
         }

@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use semel_metadata::{Topic, config::topic::*};
+use semel_client::ConfigChange;
+use semel_metadata::{Topic, config::topic::*, keys::KeyCheck};
 use semel_model::{Millis, Offset, PartitionIndex};
 
 use crate::restore::{
@@ -24,6 +25,8 @@ pub(super) struct RememberedKeys {
     pub(super) former_counts: Vec<i32>,
     /// Whether some of those records may be gone. The cut has only digests of their keys, which no client can send.
     pub(super) lacks_records: bool,
+    /// The change of the new topic's settings from which on it remembers keys.
+    pub(super) switch: ConfigChange,
 }
 
 impl RememberedKeys {
@@ -34,7 +37,8 @@ impl RememberedKeys {
         partitions: &[SavedPartition],
     ) -> Result<Option<Self>> {
         let (settings, now) = (effective(&cut.image, topic), cut.cut.name.time);
-        if !settings.value(SEMEL_IDEMPOTENCY_KEYS) {
+        let check = KeyCheck::of(&cut.image, topic, &settings);
+        if !check.keeps_keys() {
             return Ok(None);
         }
         let mut lacks_records = settings.value(CLEANUP_POLICY).iter().any(|policy| policy == "compact");
@@ -49,6 +53,17 @@ impl RememberedKeys {
         let window = Millis(settings.value(SEMEL_IDEMPOTENCY_WINDOW_MS));
         let former = cut.image.former_partition_counts(topic.id);
         let recent = former.filter(|(_, until)| now.since(until.plus(STRAGGLING)) < window);
-        Ok(Some(Self { starts, former_counts: recent.map(|(count, _)| count).collect(), lacks_records }))
+        let name = SEMEL_IDEMPOTENCY_KEYS.name().to_owned();
+        let switch = if check == KeyCheck::All {
+            ConfigChange::Set(name, "true".to_owned())
+        } else {
+            ConfigChange::Delete(name)
+        };
+        Ok(Some(Self {
+            starts,
+            former_counts: recent.map(|(count, _)| count).collect(),
+            lacks_records,
+            switch,
+        }))
     }
 }

@@ -14,8 +14,8 @@ use std::{
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use indicatif::HumanBytes;
 use semel_bucket::backup::PartitionCopy;
-use semel_client::{Cluster, ConfigChange, Resource, v1};
-use semel_metadata::{Topic, config::topic::SEMEL_IDEMPOTENCY_KEYS};
+use semel_client::{Cluster, Resource, v1};
+use semel_metadata::Topic;
 use semel_model::PartitionIndex;
 use semel_record::{Batches, Codec};
 use serde_json::json;
@@ -222,9 +222,12 @@ impl<'a> TopicRestore<'a> {
             self.copier.check_same_topic().and(result)
         };
         copy_all(false)?;
-        if self.keys.is_some() {
-            let on = [ConfigChange::Set(SEMEL_IDEMPOTENCY_KEYS.name().to_owned(), "true".to_owned())];
-            runtime.block_on(cluster.admin().alter_configs(&resource, &on, false))?;
+        if let Some(keys) = &self.keys {
+            runtime.block_on(cluster.admin().alter_configs(
+                &resource,
+                std::slice::from_ref(&keys.switch),
+                false,
+            ))?;
             copy_all(true)?;
         }
         let unlocked =

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use semel_client::ConfigChange;
-use semel_metadata::{ClusterImage, Topic, config::topic::*};
+use semel_metadata::{ClusterImage, Topic, config::topic::*, keys::KeyCheck};
 use semel_record::Codec;
 
 use crate::restore::plan::settings::{OBSOLETE, effective, inherited};
@@ -58,7 +58,7 @@ impl Settings {
         while_copying.extend(WHILE_COPYING.map(|(name, value)| (name.to_owned(), value.to_owned())));
         // Until the records whose keys have expired are copied.
         while_copying.insert(SEMEL_IDEMPOTENCY_KEYS.name().to_owned(), "false".to_owned());
-        if before.value(SEMEL_IDEMPOTENCY_KEYS) {
+        if KeyCheck::of(image, topic, &before).keeps_keys() {
             let window = before.value(SEMEL_IDEMPOTENCY_WINDOW_MS).saturating_add(COPY_TIME_MAX_MS);
             while_copying.insert(SEMEL_IDEMPOTENCY_WINDOW_MS.name().to_owned(), window.to_string());
         }

@@ -1,0 +1,138 @@
+//! Looking a Kafka client's idempotency keys up in the other partitions of their topic; see [`SiblingKeys`].
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures::future::try_join_all;
+use semel_broker_replicas::{Failure, SiblingKeys, Siblings};
+use semel_kafka_wire::ErrorCode;
+use semel_model::{BrokerId, ProducerId, TopicId, TopicPartition};
+use semel_partition::idempotency::Original;
+use semel_proto::{
+    error::reason::IDEMPOTENCY_KEY_PENDING,
+    internal::v1::{FindOriginalsRequest, FindOriginalsResponse, find_originals_response},
+    metadata::topic_id_bytes,
+};
+use semel_runtime::budget::Principal;
+use semel_store::produced::Elsewhere;
+use tokio::time::{Instant, sleep};
+
+use super::{
+    Records,
+    moved_keys::{LOOKUP_KEYS_MAX, LOOKUP_TIMEOUT},
+};
+
+/// For how long a batch waits for an attempt in a higher partition to be stored or refused.
+const SETTLING_MAX: Duration = Duration::from_millis(500);
+const POLL: Duration = Duration::from_millis(10);
+
+impl Siblings for Records {
+    fn have_keys_moved(&self, topic: TopicId) -> bool {
+        let image = self.membership.metadata.image();
+        image.topic(topic).is_some_and(|topic| !self.former_partition_counts(&image, topic).is_empty())
+    }
+
+    fn find_originals(
+        &self,
+        own: TopicPartition,
+        keys: &[u128],
+    ) -> Result<BTreeMap<u128, Original>, Failure> {
+        self.runtime.block_on(async {
+            let mut originals = BTreeMap::new();
+            for keys in keys.chunks(LOOKUP_KEYS_MAX) {
+                for found in self.settled_originals(own, keys).await? {
+                    let open_in = found.open_in.map(ProducerId);
+                    let original = Original { offset: Elsewhere::OFFSET, content: found.content, open_in };
+                    originals.extend(keys.get(found.index as usize).map(|key| (*key, original)));
+                }
+            }
+            Ok(originals)
+        })
+    }
+}
+
+impl Records {
+    async fn settled_originals(
+        &self,
+        own: TopicPartition,
+        keys: &[u128],
+    ) -> Result<Vec<find_originals_response::Original>, Failure> {
+        let deadline = Instant::now() + SETTLING_MAX;
+        loop {
+            let answers = self.ask_siblings(own, keys).await?;
+            let Some(lowest) = answers.iter().flat_map(|answer| &answer.unsettled).min() else {
+                return Ok(answers.into_iter().flat_map(|answer| answer.originals).collect());
+            };
+            if *lowest < own.partition.get() || Instant::now() >= deadline {
+                let why = format!(
+                    "{IDEMPOTENCY_KEY_PENDING}: a record with one of these keys is being stored in partition {lowest}"
+                );
+                return Err(Failure::new(ErrorCode::NotEnoughReplicas, why));
+            }
+            sleep(POLL).await;
+        }
+    }
+
+    async fn ask_siblings(
+        &self,
+        own: TopicPartition,
+        keys: &[u128],
+    ) -> Result<Vec<FindOriginalsResponse>, Failure> {
+        // Every Kafka client retries this code, and knows by it that nothing was stored.
+        let unasked = |why: &str| {
+            let why = format!("cannot look up idempotency keys in the topic's other partitions: {why}");
+            Failure::new(ErrorCode::NotEnoughReplicas, why)
+        };
+        let (image, mut led) = (self.membership.metadata.image(), BTreeMap::<BrokerId, Vec<i32>>::new());
+        for (id, state) in
+            image.topic(own.topic).into_iter().flat_map(|topic| topic.iter()).filter(|(id, _)| *id != own)
+        {
+            let leader =
+                state.leader.ok_or_else(|| unasked(&format!("partition {} has no leader", id.partition)))?;
+            led.entry(leader).or_default().push(id.partition.get());
+        }
+        let keys: bytes::Bytes = keys.iter().flat_map(|key| key.to_be_bytes()).collect();
+        let calls = led.into_iter().map(|(leader, partitions)| {
+            let request =
+                FindOriginalsRequest { topic_id: topic_id_bytes(own.topic), partitions, keys: keys.clone() };
+            self.peers.ask(
+                leader,
+                LOOKUP_TIMEOUT,
+                |mut peer| async move { peer.find_originals(request).await },
+            )
+        });
+        try_join_all(calls).await.map_err(|failure| unasked(&failure.to_grpc().message))
+    }
+
+    /// For brokers: see `OnceService`.
+    pub async fn tell_originals(
+        &self,
+        ids: &[TopicPartition],
+        keys: Vec<u128>,
+    ) -> Result<FindOriginalsResponse, Failure> {
+        // A leader that was replaced lacks the latest keys.
+        if !self.membership.reach_read_index().await {
+            return Err(Failure::new(ErrorCode::NotLeaderOrFollower, "another broker may be the leader now"));
+        }
+        let partitions = ids.iter().map(|id| self.partitions.by_id(*id)).collect::<Result<Vec<_>, _>>()?;
+        let Some(first) = partitions.first() else { return Ok(FindOriginalsResponse::default()) };
+        let permit = self.key_lookups.of(Principal::User(first.topic.as_str().into())).acquire(1).await;
+        let told = tokio::task::spawn_blocking(move || {
+            let (_permit, mut told) = (permit, FindOriginalsResponse::default());
+            for partition in &partitions {
+                let Some(originals) = SiblingKeys(partition).answer(&keys)? else {
+                    told.unsettled.push(partition.id.partition.get());
+                    continue;
+                };
+                told.originals.extend(originals.into_iter().map(|(index, one)| {
+                    find_originals_response::Original {
+                        index: index as u32,
+                        content: one.content,
+                        open_in: one.open_in.map(|id| id.0),
+                    }
+                }));
+            }
+            Ok(told)
+        });
+        told.await.map_err(|error| Failure::new(ErrorCode::UnknownServerError, error.to_string()))?
+    }
+}

@@ -1,0 +1,86 @@
+//! Which headers are keys with nothing set, and keys that a Kafka client sends to any partition.
+
+use std::thread;
+
+use anyhow::{Result, ensure};
+use semel_client::v1;
+use semel_kafka_wire::ErrorCode;
+use semel_tests::batch::Batch;
+use semel_tests::cluster::Cluster;
+use semel_tests::typed::Client;
+use semel_tests::wire::LIMIT;
+use semel_tests::{clock, programs, wait};
+
+use super::writer::{Grpc, Writer};
+
+fn semel(cluster: &Cluster, broker: usize, words: &str) -> Result<String> {
+    programs::semel(cluster.grpc_of(broker), words)?.ok()
+}
+
+#[test]
+fn a_given_key_needs_no_setting_and_a_copied_header_stays_data_on_every_leader() -> Result<()> {
+    let mut cluster = Cluster::of(1, 3, &[])?;
+    semel(&cluster, 0, "topic create t --assign 0=1,2,3")?;
+    cluster.await_in_sync("t", 3)?;
+    let give = |cluster: &Cluster, broker, words| {
+        let grpc = Grpc::open(cluster.grpc_of(broker), "t")?;
+        wait::until("an answer", LIMIT, || {
+            let answer =
+                grpc.produce(v1::ProduceRequest { require_idempotency_keys: true, ..grpc.request(words) })?;
+            Ok((!answer.ends_with("retriable")).then_some(answer))
+        })
+    };
+    let mut kafka = Writer::anonymous(cluster.kafka_of(0), "t")?;
+    wait::until("the leader", LIMIT, || Ok((kafka.send("a=x a=y")? == "0").then_some(())))?;
+    assert_eq!((give(&cluster, 0, "a=1")?.as_str(), give(&cluster, 0, "a=1")?.as_str()), ("2", "2 0@2"));
+    assert_eq!(kafka.send("a=1 a=z b=z")?, "3");
+    cluster.await_in_sync("t", 3)?;
+
+    cluster.kill_broker(0)?;
+    cluster.await_in_sync("t", 2)?;
+    let leader = cluster.leader_of("t", 0)?;
+    assert_eq!(give(&cluster, leader, "a=1 b=1")?, "6 0@2");
+    assert_eq!(give(&cluster, leader, "a=2")?, "AlreadyExists IDEMPOTENCY_KEY_REUSED [0]");
+    assert_eq!(semel(&cluster, leader, "consume t -eq")?, "x\ny\n1\n1\nz\nz\n1\n");
+    Ok(())
+}
+
+#[test]
+fn a_kafka_clients_key_is_stored_once_whichever_partitions_its_attempts_race_to() -> Result<()> {
+    const ORDERS: usize = 20;
+    let cluster = Cluster::of(1, 3, &[])?;
+    semel(&cluster, 0, "topic create t -p 3 -r 3 --set semel.idempotency.keys=true")?;
+    cluster.await_in_sync("t", 3)?;
+    let send = |partition: usize, address, name: &'static str, key: &str, value: &str| {
+        let record = ((None, Some(value.as_bytes())), vec![(name, Some(key.as_bytes()))]);
+        let (batch, mut client) = (Batch::with_headers(clock::unix_ms(), &[record]), Client::open(address)?);
+        wait::until("an answer", LIMIT, || {
+            let (code, _) = client.produce_batch(9, None, "t", partition as i32, &batch)?;
+            Ok((!code.retriable()).then_some(code))
+        })
+    };
+    let leaders = (0..3).map(|partition| Ok(cluster.kafka_of(cluster.leader_of("t", partition)?)));
+    let leaders = leaders.collect::<Result<Vec<_>>>()?;
+    thread::scope(|scope| {
+        let names = ["idempotency-key", "Idempotency-Key", "IDEMPOTENCY-KEY"];
+        let racers = [0, 1, 2].map(|partition| {
+            let (address, name) = (leaders[partition], names[partition]);
+            scope.spawn(move || {
+                (0..ORDERS).map(|order| order.to_string()).try_for_each(|order| {
+                    let code = send(partition, address, name, &order, &order)?;
+                    ensure!(code == ErrorCode::None, "order {order}: {code:?}");
+                    Ok(())
+                })
+            })
+        });
+        racers.into_iter().try_for_each(|racer| racer.join().unwrap())
+    })?;
+    for (partition, address) in leaders.iter().enumerate() {
+        assert_eq!(send(partition, *address, "idempotency-key", "0", "other")?, ErrorCode::InvalidRecord);
+    }
+    let mut stored =
+        semel(&cluster, 0, "consume t -eq")?.lines().map(str::parse).collect::<Result<Vec<usize>, _>>()?;
+    stored.sort_unstable();
+    assert_eq!(stored, (0..ORDERS).collect::<Vec<_>>());
+    Ok(())
+}
