@@ -134,7 +134,7 @@ fn a_point_in_time_has_its_records_and_keys_and_the_newest_users_and_schemas() -
         Ok(serde_json::from_str::<Value>(&semel(at, &words, &format!("\"{kind}\""))?)?["id"].clone())
     };
     let send = |key: &str| semel(at, &format!("produce t --idempotency-key {key}"), key);
-    semel(at, "topic create t -p 1 --set semel.idempotency.keys=true", "")?;
+    semel(at, "topic create t -p 1", "")?;
     semel(
         at,
         "topic create table -p 1 --set cleanup.policy=compact --set segment.ms=1 --set min.cleanable.dirty.ratio=0",
@@ -397,7 +397,7 @@ fn nodes_that_are_restored_separately_form_a_cluster_which_fits_into_one_node_ag
     refused(&store.backup("verify")?, "--cluster-id")?;
     store.replace(&mut node, &format!("--cluster-id {}", text(&again["cluster_id"])))?;
     semel(at, "produce t -p 1", "d")?;
-    assert_eq!(read(at, "t -g g")?, "1:b,2:c,3:d,");
+    assert_eq!(read(at, "t -g g")?, "1:b,1000000002:c,1000000003:d,");
     Ok(())
 }
 
@@ -442,7 +442,7 @@ fn damage_stops_a_restore_and_tiered_records_move_to_the_new_prefix() -> Result<
     fs::remove_dir_all(prefix)?;
     node.launch()?;
     semel(at, "produce cold", "new")?;
-    assert_eq!(read(at, "cold")? + &read(at, "t")?, "0:tiered-record,1:new,0:local-record,");
+    assert_eq!(read(at, "cold")? + &read(at, "t")?, "0:tiered-record,1000000001:new,0:local-record,");
     Ok(())
 }
 

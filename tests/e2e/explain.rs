@@ -418,7 +418,7 @@ fn offsets_out_of_range_and_throttled_clients() -> Result<()> {
     ensure!(cli.clears("topic changelog", "throttled")?.starts_with("Nothing blocks"));
     cli.follow(&cli.names("topic input", "throttled", &words)?, 0)?;
     cli.names("topic input", "throttled", &["producer_byte_rate of 200000 "])?;
-    cli.run("--client-id semel-tests consume input --from 3 --count 2")?;
+    cli.run("--client-id semel-tests consume input --from 3 --count 2 --isolation uncommitted")?;
     cli.names("group slow", "throttled", &["consumer_byte_rate of 100000 "])?;
     cli.run("quota unset --client semel-tests")?;
     cli.clears("topic input", "throttled").map(drop)

@@ -48,7 +48,10 @@ fn missing(list: &str, today: &Lines) -> Result<Vec<String>> {
     }
     let promised = fs::read_to_string(released(LAST_RELEASE).join(list)).with_context(|| list.to_owned())?;
     ensure!(!promised.is_empty(), "{list} is empty");
-    Ok(promised.lines().filter(|line| !today.contains(*line)).map(str::to_owned).collect())
+    // A release may have needed no confirmation for a command.
+    let unconfirmed = |line: &str| line.replace(" --yes", "");
+    let today: Lines = today.iter().map(|line| unconfirmed(line)).collect();
+    Ok(promised.lines().map(unconfirmed).filter(|line| !today.contains(line)).collect())
 }
 
 /// Fails unless every line of a released list is among `today`'s.

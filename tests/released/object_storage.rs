@@ -145,7 +145,7 @@ fn on_store(programs: &Programs, words: &str) -> Result<tools::Output> {
 }
 
 fn restore(store: &TempDir, to: &Site) -> String {
-    format!("restore --offset-gap 0 --from {} --to {}", url(store), to.data_dirs()[0].display())
+    format!("restore --from {} --to {} --offset-gap 0", url(store), to.data_dirs()[0].display())
 }
 
 fn unpacked(folder: &Path, programs: &Programs) -> Result<(TempDir, Site)> {

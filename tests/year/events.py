@@ -11,6 +11,7 @@ from tests.rig import CheckError
 from tests.rig.cluster import Cluster
 from tests.rig.shapes import Dev
 
+from .absences import Absences
 from .depot import Depot
 from .site import Site
 from .teams import Team
@@ -27,6 +28,12 @@ class Year:
         self.teams = [self.busy, self.seasonal]
         self.depot = Depot(site, seed, last_day)
         self.experiments: list[str] = []
+        self.absences: Absences | None = None
+
+    def open(self) -> None:
+        """Starts what needs this release."""
+        self.depot.open()
+        self.absences = Absences(self.site)
 
     def under_load(self, event: Callable[[], object]) -> None:
         with ThreadPoolExecutor(1) as pool:
@@ -51,7 +58,7 @@ class Year:
             node.programs = self.programs
         self.rolling_restart()
         self.site.semel("cluster", "upgrade", "--yes")
-        self.depot.open()
+        self.open()
 
     def new_certificates(self) -> None:
         self.site.issue_certificates()

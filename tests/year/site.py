@@ -5,7 +5,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from tests.rig import CheckError
+from tests.rig import PROGRAMS, CheckError
 from tests.rig.cluster import Cause, Cluster
 from tests.rig.net import free_address
 from tests.rig.nodes import BROKER, CONTROLLER, COORDINATORS, Node
@@ -28,11 +28,13 @@ TIMERS = {
     "offsets.retention.check.interval.ms": 2000, "transaction.remove.expired.transaction.cleanup.interval.ms": 2000,
     "group.initial.rebalance.delay.ms": 0,
 }
-BROKERS = {"auto.create.topics.enable": "false", "sasl.enabled.mechanisms": "SCRAM-SHA-512", "semel.journal.bytes": 8 << 20,
+BROKERS = {"sasl.enabled.mechanisms": "SCRAM-SHA-512", "semel.journal.bytes": 8 << 20,
            "offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
 # A year of few records must still fill the metadata log many times.
 SHAPE = Separate(controllers=3, listeners=["rest"], controller_keys={"snapshot-entries": 512, "keep-entries": 128})
-CLUSTER = ["min.insync.replicas=2", "semel.backup.interval.ms=2s"]
+CLUSTER = ["semel.backup.interval.ms=2s"]
+# What an earlier release needs to survive the loss of a host.
+EARLIER = {"default.replication.factor": 3, "min.insync.replicas": 2}
 
 
 class Site(Cluster):
@@ -48,7 +50,7 @@ class Site(Cluster):
         for node in self.nodes:
             node.programs, node.environment = programs, PLAIN_LOGS | clock.environment
             node.keys["tls.dir"] = folder / "node"
-            node.settings |= NODES | (ACCESS | {"default.replication.factor": 3} if node.role == CONTROLLER else {})
+            node.settings |= NODES | (ACCESS | ({} if programs == PROGRAMS.absolute() else EARLIER) if node.role == CONTROLLER else {})
         self.environment |= clock.environment
         self.login, self.ca = ["--tls-dir", folder / "admin"], folder / "ca.crt"
         self.openssl("-days", 3650, "-subj", "/CN=semel-ca", "-addext", "keyUsage=keyCertSign", "-keyout", "ca.key", "-out", self.ca)
@@ -77,8 +79,8 @@ class Site(Cluster):
             node.set_quorum(join=self.controllers)
 
     def health(self) -> list[Cause]:
-        """Without the hold of a team that is away, which is no fault."""
-        return [cause for cause in super().health() if cause.name != "retention_held"]
+        """Without the holds of groups that are away, which are no fault."""
+        return [cause for cause in super().health() if cause.name not in ("retention_held", "retention_hold_given_up")]
 
     def await_health(self) -> None:
         found: list[object] = []

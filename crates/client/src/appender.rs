@@ -14,7 +14,6 @@ use tonic::metadata::MetadataValue;
 use crate::{
     Cluster, Error, NewRecord, Refusal,
     error::{Failed, Safety},
-    idempotency::key_of,
 };
 
 /// Appends to one partition on the condition that nobody else has meanwhile. Of all writers that name one offset, one wins.
@@ -39,6 +38,7 @@ pub struct Appender {
     partition: PartitionIndex,
     sequencer: Sequencer<(Offset, Vec<NewRecord>)>,
     keeps_duplicates: bool,
+    gives_keys: bool,
 }
 
 /// A conditional append that is in the log.
@@ -96,6 +96,7 @@ impl Cluster {
             partition,
             sequencer: Sequencer::default(),
             keeps_duplicates: false,
+            gives_keys: false,
         }
     }
 }
@@ -106,6 +107,20 @@ impl Appender {
     #[must_use]
     pub const fn keeping_duplicates(mut self) -> Self {
         self.keeps_duplicates = true;
+        self
+    }
+
+    /// Makes the records' [`IDEMPOTENCY_KEY`](crate::IDEMPOTENCY_KEY) headers keys, as [`send_once`](crate::Producer::send_once) does,
+    /// unless the topic has keys turned off. Otherwise they are keys only where a Kafka client's are.
+    ///
+    /// ```no_run
+    /// # fn example(cluster: semel_client::Cluster) {
+    /// let account = cluster.appender("account-7", semel_client::PartitionIndex(0)).giving_keys();
+    /// # }
+    /// ```
+    #[must_use]
+    pub const fn giving_keys(mut self) -> Self {
+        self.gives_keys = true;
         self
     }
 
@@ -136,8 +151,7 @@ impl Appender {
             return Err(Error::NoSuchPartition { topic, partition, count }.into());
         }
         let append = (expected, records.to_vec());
-        let has_keys = records.iter().any(|record| key_of(&record.headers).is_some());
-        match self.append(&append, &batch, has_keys || self.keeps_duplicates).await {
+        match self.append(&append, &batch, self.gives_keys || self.keeps_duplicates).await {
             // The keys still show a retry, by the records that stand at the expected offset.
             Err(AppendError::Other(error))
                 if error.refusal() == Some(Refusal::KeysOff) && !self.keeps_duplicates =>

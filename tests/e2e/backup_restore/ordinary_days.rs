@@ -159,7 +159,9 @@ fn a_restored_topic_remembers_its_idempotency_keys_and_has_every_use_of_one() ->
             |key: &str, values| semel(at, &format!("produce {topic} -H idempotency-key={key}"), values);
         send("reused", "same\nsame\nother").and_then(|_| send(&"long".repeat(100), "invalid"))
     };
-    semel(at, "topic create t -p 1", "")?;
+    semel(at, "topic create given -p 2", "")?;
+    send_orders("given")?;
+    semel(at, "topic create t -p 1 --set semel.idempotency.keys=false", "")?;
     send_unchecked("t")?;
     semel(at, "topic alter --yes t --set semel.idempotency.keys=true", "")?;
     wait::until("keys to be checked", LIMIT, || Ok(send_orders("t").ok()))?;
@@ -181,11 +183,11 @@ fn a_restored_topic_remembers_its_idempotency_keys_and_has_every_use_of_one() ->
     read(at, "brief -g g -c 21")?;
 
     store.next_cut()?;
-    for topic in ["t", "brief"] {
+    for topic in ["t", "given", "brief"] {
         let records = |topic: &str| semel(at, &format!("consume {topic} -eq -f %p:%o:%h:%s,"), "");
         store.json(&format!("restore-topic {topic} --as {topic}-copy --groups --server {at}"))?;
-        if topic == "t" {
-            send_orders("t-copy")?;
+        if topic != "brief" {
+            send_orders(&format!("{topic}-copy"))?;
         }
         assert_eq!(records(&format!("{topic}-copy"))?, records(topic)?);
     }

@@ -7,11 +7,12 @@ use semel_client::v1;
 use semel_kafka_wire::ErrorCode;
 use semel_tests::batch::Batch;
 use semel_tests::cluster::Cluster;
-use semel_tests::typed::Client;
+use semel_tests::node::Dev;
+use semel_tests::typed::{Client, TRANSACTIONAL};
 use semel_tests::wire::LIMIT;
-use semel_tests::{clock, programs, wait};
+use semel_tests::{clock, http, programs, wait};
 
-use super::writer::{Grpc, Writer};
+use super::writer::{Grpc, Writer, batch};
 
 fn semel(cluster: &Cluster, broker: usize, words: &str) -> Result<String> {
     programs::semel(cluster.grpc_of(broker), words)?.ok()
@@ -83,4 +84,53 @@ fn a_kafka_clients_key_is_stored_once_whichever_partitions_its_attempts_race_to(
     stored.sort_unstable();
     assert_eq!(stored, (0..ORDERS).collect::<Vec<_>>());
     Ok(())
+}
+
+#[test]
+fn given_keys_outlast_the_removal_of_the_setting_and_a_cutover() -> Result<()> {
+    let (source, node) = (Dev::start()?, Dev::start()?);
+    let give = |node: &Dev, topic| {
+        let grpc = Grpc::open(node.addresses().grpc, topic)?;
+        grpc.produce(v1::ProduceRequest { require_idempotency_keys: true, ..grpc.request("a=1") })
+    };
+    source.semel("topic create t")?.ok()?;
+    source.semel("topic create set --set semel.idempotency.keys=true")?.ok()?;
+    assert_eq!([give(&source, "t")?, give(&source, "set")?], ["0", "0"]);
+    source.semel("topic alter set --unset semel.idempotency.keys --yes")?.ok()?;
+    assert_eq!(give(&source, "set")?, "0 0@0");
+
+    node.semel(&format!("mirror create m --from {} --topics t", source.kafka()))?.ok()?;
+    wait::until("the copy's key", LIMIT, || {
+        Ok((http::metric(node.addresses().http, "semel_idempotency_keys")? == 1.0).then_some(()))
+    })?;
+    node.semel("mirror cutover m --quiet-for 100ms")?.ok()?;
+    wait::until("a duplicate", LIMIT, || Ok((give(&node, "t")? == "0 0@0").then_some(())))?;
+    assert_eq!(node.semel("consume t -eq")?.ok()?, "1\n");
+    Ok(())
+}
+
+#[test]
+fn a_key_of_an_aborted_transaction_is_free_at_once_in_another_partition() -> Result<()> {
+    let node = Dev::start()?;
+    node.semel("topic create t -p 2 --set semel.idempotency.keys=true")?.ok()?;
+    let mut client = Client::open(node.kafka())?;
+    let mut producer = client.init_transactions("resender")?;
+    for (round, commits) in (0..20).flat_map(|round| [(round, false), (round, true)]) {
+        let mut batch = batch(&format!("{round}={round}")).by(producer, 0);
+        batch.attributes |= TRANSACTIONAL;
+        wait::until("the append", LIMIT, || {
+            let (code, _) = client.produce_batch(12, Some("resender"), "t", commits.into(), &batch)?;
+            ensure!(
+                code == ErrorCode::None || code.retriable() || code == ErrorCode::ConcurrentTransactions,
+                "{code:?}"
+            );
+            Ok((code == ErrorCode::None).then_some(()))
+        })?;
+        let (code, next) = client.end(5, "resender", producer, commits)?;
+        ensure!(code == ErrorCode::None, "{code:?}");
+        producer = next;
+    }
+    wait::until("every commit", LIMIT, || {
+        Ok((node.semel("consume t -eq")?.ok()?.lines().count() == 20).then_some(()))
+    })
 }

@@ -61,7 +61,7 @@ fn a_deleted_queue_that_older_metadata_brings_back_does_not_repeat_its_successor
     move_to(&cluster, 1)?;
     fs::copy(cluster.path("c1/raft.log"), &backup)?;
     cluster.semel(30, &["queue", "delete", "q", "--yes"])?.ok()?;
-    queue.put(reading("in"))?;
+    queue.put(semel_proto::jobs_v1::Policy { skip_existing: Some(false), ..reading("in") })?;
     move_to(&cluster, 2)?;
     publish(&stubs, "in", 0..1)?;
     queue.ack_with(&queue.take(1)?, |_| Vec::new())?;

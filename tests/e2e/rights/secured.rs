@@ -103,6 +103,8 @@ impl Secured {
                         .filter(|(name, _)| name.ends_with(".ms") || name.ends_with(".partitions")),
                 );
             }
+            // As on Kafka and in `semel dev`, whose answers the tables have.
+            own.extend(matches!(node, Node::Broker(_)).then_some(("auto.create.topics.enable", "true")));
             cluster.set_file(node, &own);
         }
         cluster.start_nodes(&cluster.nodes())?;

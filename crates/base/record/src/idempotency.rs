@@ -323,7 +323,7 @@ mod tests {
                 &[key(Some(""))],
                 &[key(Some(&*too_long))],
                 &[key(Some("a")), key(Some("a"))],
-                &[("Idempotency-Key", Some("another header"))],
+                &[("idempotency_key", Some("another header"))],
             ],
         );
         let checked = inspect(sent.clone(), true);

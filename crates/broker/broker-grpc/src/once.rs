@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use semel_broker_ops::{Failure, QuotaKind};
 use semel_kafka_wire::ErrorCode;
-use semel_model::{Offset, PartitionIndex, TopicId, TopicPartition};
+use semel_model::{Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId, TopicPartition};
 use semel_proto::{
     internal::v1::{self as pb, once_service_server::OnceService},
     keys_v1::{PlaceKeysRequest, PlaceKeysResponse, key_service_server::KeyService},
@@ -90,7 +90,8 @@ impl OnceService for OnceApi {
         let ids = request.partitions.iter().map(|index| partition_id(&request.topic_id, *index));
         let ids = ids.collect::<Result<Vec<_>, Status>>()?;
         let keys = request.keys.as_chunks().0.iter().copied().map(u128::from_be_bytes).collect();
-        Ok(Response::new(self.gate.get()?.records.tell_originals(&ids, keys).await?))
+        let sender = (ProducerId(request.producer_id), ProducerEpoch(request.producer_epoch as i16));
+        Ok(Response::new(self.gate.get()?.records.tell_originals(&ids, sender, keys).await?))
     }
 }
 );

@@ -55,6 +55,8 @@ pub struct PartitionMetrics {
     pub(crate) registry_outage: RegistryOutage,
     /// The producers whose writes were refused lately.
     pub refused: crate::RefusedProducers,
+    /// The topics without a key index into which a mirror has copied given keys lately.
+    pub(crate) copied_keys: parking_lot::Mutex<std::collections::BTreeSet<semel_model::TopicId>>,
     pub(crate) read_checks: ReadChecks,
     pub(crate) stepped_out: IntCounter,
     pub(crate) scrubbed_bytes: IntCounter,
@@ -85,6 +87,7 @@ tiered: std::sync::OnceLock::new(),
             ),
             registry_outage: RegistryOutage::default(),
             refused: crate::RefusedProducers::new(),
+            copied_keys: parking_lot::Mutex::default(),
             read_checks: ReadChecks::default(),
             stepped_out: registry.counter(
                 "damaged_replicas_given_up_total",

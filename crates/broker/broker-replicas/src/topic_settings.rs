@@ -91,7 +91,7 @@ impl TopicSettings {
                 min_cleanable_dirty_ratio: effective.value(MIN_CLEANABLE_DIRTY_RATIO),
                 file_delete_delay_ms: effective.millis(FILE_DELETE_DELAY_MS),
                 max_message_bytes: size(MAX_MESSAGE_BYTES),
-                given_keys_only: keys == KeyCheck::Given,
+                given_keys_only: matches!(keys, KeyCheck::Unused | KeyCheck::Given),
                 ..defaults
             },
             jitter_max: effective.millis(SEGMENT_JITTER_MS),

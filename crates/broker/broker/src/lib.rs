@@ -208,6 +208,13 @@ impl Broker {
         );
         let purging = operations.admin.clone().purge_trash_for_space(partitions.clone());
         tasks.spawn_critical("trash", &layers.stop, layers.stop.clone().run_until_cancelled_owned(purging));
+        let records = operations.records.clone();
+        let noting = async move { records.note_found_keys().await };
+        tasks.spawn_critical(
+            "found idempotency keys",
+            &layers.stop,
+            layers.stop.clone().run_until_cancelled_owned(noting),
+        );
         let mirrors = Mirrors::new(
             membership.clone(),
             partitions.clone(),

@@ -179,7 +179,8 @@ impl<DB: Database> OutboxRelay<DB> {
         // A relay that has started since may have gone on: only a second look at the log is as new as the database's answer.
         if in_database > in_log {
             let last = last_sent(cluster, &receipts, Some(&outbox_id), Isolation::ReadUncommitted).await?;
-            if in_database > last.as_deref().map_or(0, table::number_of) {
+            // A receipt without a number is of a relay of the previous release, and says nothing.
+            if last.as_deref().map(table::number_of).is_none_or(|number| (1..in_database).contains(&number)) {
                 return Err(Error::OutboxAheadOfLog {
                     batches: in_database - in_log,
                     receipts: receipts.topic,

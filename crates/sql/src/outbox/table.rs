@@ -163,11 +163,15 @@ pub(super) async fn seal<DB: Database>(
     }
     let unique = format!("#{}@{topic_id}", RealEntropy.uuid());
     let mut work = pool.begin_durable(idle(pool)).await?;
-    let sql = "UPDATE semel_outbox_relay \
-               SET batch = COALESCE(batch, CAST(COALESCE((SELECT sent FROM semel_outbox_progress), 0) + 1 AS TEXT) || $1) RETURNING batch";
+    let sql = "UPDATE semel_outbox_relay SET batch = COALESCE(batch, $1) RETURNING batch";
     let row = work.rows(sql, &[unique.as_str().into()]).await?.pop().ok_or(sqlx::Error::RowNotFound)?;
-    let batch = required(DB::text(&row, 0))?;
-    if batch.ends_with(&unique) {
+    let mut batch = required(DB::text(&row, 0))?;
+    if batch == unique {
+        // Only with the row locked: a statement that has waited for another relay's delete would still see the number before it.
+        let sql = "UPDATE semel_outbox_relay \
+                   SET batch = CAST(COALESCE((SELECT sent FROM semel_outbox_progress), 0) + 1 AS TEXT) || batch RETURNING batch";
+        let row = work.rows(sql, &[]).await?.pop().ok_or(sqlx::Error::RowNotFound)?;
+        batch = required(DB::text(&row, 0))?;
         let sql = "UPDATE semel_outbox SET batch = $1 WHERE id IN (SELECT id FROM semel_outbox ORDER BY id LIMIT $2)";
         work.rows(sql, &[batch.as_str().into(), i64::from(rows_max).into()]).await?;
     }

@@ -133,7 +133,7 @@ pub(crate) async fn relay(command: OutboxCommand, global: &Global, io: &mut Io) 
         Pool::Postgres(pool) => {
             if has_only_asynchronous_standbys(&pool, timeout).await {
                 io.tell_line(
-                    "warning: the database has a standby, but synchronous_standby_names is empty, so rows can be sent twice after a failover",
+                    "warning: the database has a standby, but synchronous_standby_names is empty, so a failover can lose rows that were sent, which stops the relay",
                 );
             }
             let relay = OutboxRelay::open_with_timeout(&cluster, pool, config, timeout).await?;

@@ -25,6 +25,10 @@ pub(crate) async fn retention_losses(
                 entry.source() == v1::describe_configs_response::Source::Topic
             }
             ("retention.ms" | "retention.bytes", Some(value)) => limit(value)? < limit(now)?,
+            ("semel.idempotency.keys", Some(value)) if value.trim().eq_ignore_ascii_case("false") => {
+                now.eq_ignore_ascii_case("true")
+                    || entry.source() == v1::describe_configs_response::Source::Default
+            }
             ("remote.storage.enable" | "semel.idempotency.keys", _) => {
                 let is_true = |value: &str| value.trim().eq_ignore_ascii_case("true");
                 is_true(now) && !value.is_some_and(is_true)

@@ -5,15 +5,12 @@ use semel_metadata::config::{
     Setting, Support,
     topic::{
         FLUSH_MESSAGES, FLUSH_MS, LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS, REMOTE_STORAGE_ENABLE,
-        SEMEL_DURABILITY, SEMEL_HTTP_IDEMPOTENCY_KEY, SEMEL_IDEMPOTENCY_WINDOW_MS,
+        SEMEL_DURABILITY,
     },
     topic_setting,
 };
 
 use crate::{flags::setting_number, lookup::readable_settings, output::Io};
-
-/// Common webhook senders, such as Stripe, retry a delivery for three days.
-const WEBHOOK_RETRIES_MS: i64 = 3 * 24 * 60 * 60 * 1000;
 
 /// Warns about the values that were just `set` on a topic.
 pub(crate) async fn warn_of_topic_settings(
@@ -25,7 +22,6 @@ pub(crate) async fn warn_of_topic_settings(
     warn_of_inert_settings(set.iter().filter_map(|(name, _)| topic_setting(name)), io);
     warn_of_unsynced_topic(cluster, topic, set, io).await;
     warn_of_unread_headers(topic, set, io);
-    warn_of_short_webhook_window(cluster, topic, set, io).await;
     warn_of_no_local_retention(cluster, topic, set, io).await;
 }
 
@@ -59,25 +55,6 @@ async fn warn_of_unsynced_topic(cluster: &Cluster, topic: &str, set: &[(String, 
         _ => return,
     };
     io.tell_line(&format!("warning: topic {topic}: {warning}"));
-}
-
-/// Warns if a topic was just `set` to deduplicate webhooks, and nobody chose a window that outlasts their retries.
-async fn warn_of_short_webhook_window(cluster: &Cluster, topic: &str, set: &[(String, String)], io: &mut Io) {
-    let window = SEMEL_IDEMPOTENCY_WINDOW_MS.name();
-    if !has_value(set, SEMEL_HTTP_IDEMPOTENCY_KEY.name()) || has_value(set, window) {
-        return;
-    }
-    let described = readable_settings(cluster, topic).await;
-    let ms = described.iter().find(|entry| entry.name == window);
-    if ms.and_then(|entry| setting_number(window, &entry.value)).is_some_and(|ms| ms < WEBHOOK_RETRIES_MS) {
-        io.tell_line(&format!(
-            "warning: topic {topic} remembers ids for less than the 3 days for which webhook senders retry, so a late retry can be stored twice; set {window}=7d"
-        ));
-    }
-}
-
-fn has_value(set: &[(String, String)], name: &str) -> bool {
-    set.iter().any(|(one, value)| one == name && !value.is_empty())
 }
 
 /// Warns if the values that were just `set` stop the broker from reading the headers in compressed batches.

@@ -10,9 +10,9 @@ run docs/how-to/http/publish-an-atomic-batch.sh
 printed '"offset":1' '"offset":2'
 run docs/how-to/http/receive-webhooks.sh
 printed '"duplicate":false' '"duplicate":true'
-if grep 'late retry' "$OUTPUT"; then fail "the manual's settings cause a warning"; fi
 capture semel topic create pushes --set semel.http.idempotency.key=header:X-GitHub-Delivery
-printed 'a late retry can be stored twice; set semel.idempotency.window.ms=7d'
+capture semel config get semel.idempotency.window.ms --topic pushes
+printed 604800000
 run docs/how-to/http/read-records.sh
 printed '"key":"alice","value":"2 lamps"' '"next_offset":1'
 run docs/how-to/http/stream-server-sent-events.sh

@@ -51,7 +51,7 @@ work_on_the_queue() {
   run docs/how-to/work-queue/check-the-result.sh
   printed '0 ready, 0 running, 0 delayed, 0 waiting, 0 dead'
   wait $!
-  test "$(semel consume shop.invoices -eq --isolation committed | tr -d ' ')" = '{"order":1,"due":80}'
+  test "$(semel consume shop.invoices -eq | tr -d ' ')" = '{"order":1,"due":80}'
 }
 
 run_serving docs/getting-started/quickstart/1-start-a-node.sh
@@ -195,7 +195,7 @@ is_upgraded() {
   run docs/how-to/upgrade/check-the-result.sh
 }
 await is_upgraded
-semel consume shop.receipts -eq --isolation committed -f '%k\n' | sort -n | diff - <(seq 1 100)
+semel consume shop.receipts -eq -f '%k\n' | sort -n | diff - <(seq 1 100)
 
 page replace-broker
 new_host semel-4

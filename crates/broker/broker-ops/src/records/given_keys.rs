@@ -18,6 +18,7 @@ use super::{Records, TopicRef};
 use crate::context::RequestContext;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
+const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(2);
 
 impl Records {
@@ -41,11 +42,7 @@ impl Records {
         }
         let begin = async {
             if partition.settings().keys == KeyCheck::Unused {
-                let request = &NoteGivenKeysRequest { topic_id: topic_id_bytes(partition.id.topic) };
-                let call = |channel| async move {
-                    ControllerServiceClient::new(channel).note_given_keys(request.clone()).await
-                };
-                self.membership.controller.call_on(TIMEOUT, Repeat::Safe, call).await.ok()?;
+                self.note_given_keys(partition.id.topic).await?;
             }
             while is_pending() {
                 tokio::time::sleep(POLL).await;
@@ -58,5 +55,24 @@ impl Records {
             );
             Failure::new(ErrorCode::NotEnoughReplicas, why)
         })
+    }
+
+    /// Has all replicas keep the keys that this broker finds without having been given one. Never ends.
+    pub async fn note_found_keys(&self) {
+        loop {
+            tokio::time::sleep(SEARCH_INTERVAL).await;
+            for topic in self.partitions.topics_with_unnoted_keys() {
+                self.note_given_keys(topic).await;
+            }
+        }
+    }
+
+    /// `None`: the controller cannot be reached.
+    async fn note_given_keys(&self, topic: semel_model::TopicId) -> Option<()> {
+        let request = &NoteGivenKeysRequest { topic_id: topic_id_bytes(topic) };
+        let call = |channel| async move {
+            ControllerServiceClient::new(channel).note_given_keys(request.clone()).await
+        };
+        self.membership.controller.call_on(TIMEOUT, Repeat::Safe, call).await.ok().map(drop)
     }
 }

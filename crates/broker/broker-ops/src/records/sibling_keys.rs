@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::try_join_all;
-use semel_broker_replicas::{Failure, SiblingKeys, Siblings};
+use semel_broker_replicas::{Failure, Sender, SiblingKeys, Siblings};
 use semel_kafka_wire::ErrorCode;
 use semel_model::{BrokerId, ProducerId, TopicId, TopicPartition};
 use semel_partition::idempotency::Original;
@@ -34,12 +34,13 @@ impl Siblings for Records {
     fn find_originals(
         &self,
         own: TopicPartition,
+        sender: Sender,
         keys: &[u128],
     ) -> Result<BTreeMap<u128, Original>, Failure> {
         self.runtime.block_on(async {
             let mut originals = BTreeMap::new();
             for keys in keys.chunks(LOOKUP_KEYS_MAX) {
-                for found in self.settled_originals(own, keys).await? {
+                for found in self.settled_originals(own, sender, keys).await? {
                     let open_in = found.open_in.map(ProducerId);
                     let original = Original { offset: Elsewhere::OFFSET, content: found.content, open_in };
                     originals.extend(keys.get(found.index as usize).map(|key| (*key, original)));
@@ -54,11 +55,12 @@ impl Records {
     async fn settled_originals(
         &self,
         own: TopicPartition,
+        sender: Sender,
         keys: &[u128],
     ) -> Result<Vec<find_originals_response::Original>, Failure> {
         let deadline = Instant::now() + SETTLING_MAX;
         loop {
-            let answers = self.ask_siblings(own, keys).await?;
+            let answers = self.ask_siblings(own, sender, keys).await?;
             let Some(lowest) = answers.iter().flat_map(|answer| &answer.unsettled).min() else {
                 return Ok(answers.into_iter().flat_map(|answer| answer.originals).collect());
             };
@@ -75,6 +77,7 @@ impl Records {
     async fn ask_siblings(
         &self,
         own: TopicPartition,
+        sender: Sender,
         keys: &[u128],
     ) -> Result<Vec<FindOriginalsResponse>, Failure> {
         // Every Kafka client retries this code, and knows by it that nothing was stored.
@@ -91,15 +94,18 @@ impl Records {
             led.entry(leader).or_default().push(id.partition.get());
         }
         let keys: bytes::Bytes = keys.iter().flat_map(|key| key.to_be_bytes()).collect();
-        let calls = led.into_iter().map(|(leader, partitions)| {
-            let request =
-                FindOriginalsRequest { topic_id: topic_id_bytes(own.topic), partitions, keys: keys.clone() };
-            self.peers.ask(
-                leader,
-                LOOKUP_TIMEOUT,
-                |mut peer| async move { peer.find_originals(request).await },
-            )
-        });
+        let calls =
+            led.into_iter().map(|(leader, partitions)| {
+                let request = FindOriginalsRequest {
+                    topic_id: topic_id_bytes(own.topic),
+                    partitions,
+                    keys: keys.clone(),
+                    producer_id: sender.0.0,
+                    producer_epoch: sender.1.0.into(),
+                };
+                self.peers
+                    .ask(leader, LOOKUP_TIMEOUT, |mut peer| async move { peer.find_originals(request).await })
+            });
         try_join_all(calls).await.map_err(|failure| unasked(&failure.to_grpc().message))
     }
 
@@ -107,6 +113,7 @@ impl Records {
     pub async fn tell_originals(
         &self,
         ids: &[TopicPartition],
+        sender: Sender,
         keys: Vec<u128>,
     ) -> Result<FindOriginalsResponse, Failure> {
         // A leader that was replaced lacks the latest keys.
@@ -119,7 +126,7 @@ impl Records {
         let told = tokio::task::spawn_blocking(move || {
             let (_permit, mut told) = (permit, FindOriginalsResponse::default());
             for partition in &partitions {
-                let Some(originals) = SiblingKeys(partition).answer(&keys)? else {
+                let Some(originals) = SiblingKeys(partition).answer(sender, &keys)? else {
                     told.unsettled.push(partition.id.partition.get());
                     continue;
                 };

@@ -204,7 +204,7 @@ impl Appender<'_> {
                 if has_unplaced_key && settings.partitions > 1
                     || siblings.have_keys_moved(self.0.id.topic) =>
             {
-                Some(SiblingKeys(self.0).ask(siblings, keys)?)
+                Some(SiblingKeys(self.0).ask(siblings, &batch.header, keys)?)
             }
             _ => None,
         };

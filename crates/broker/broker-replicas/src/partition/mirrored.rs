@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::mirror::Phase;
+use semel_metadata::{keys::KeyCheck, mirror::Phase};
 use semel_model::{LeaderEpoch, Offset};
 use semel_partition::Replica;
 use semel_record::Batch;
@@ -32,6 +32,11 @@ pub struct MirroredLog<'a>(pub &'a Arc<Partition>);
 impl MirroredLog<'_> {
     /// See [`semel_store::Store::append_mirrored`]. Blocks.
     pub fn append(&self, under: (LeaderEpoch, Phase), batches: &[Batch]) -> Result<Written, Failure> {
+        if self.0.settings().keys == KeyCheck::Unused
+            && batches.iter().any(|batch| batch.header.attributes.has_given_keys())
+        {
+            self.0.metrics.copied_keys.lock().insert(self.0.id.topic);
+        }
         let (now, mut state) = (self.0.clock.now(), self.0.lock());
         let appended =
             state.store.append_mirrored(under, batches, now, &mut |store, to| self.0.write(store, to));

@@ -8,22 +8,29 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use semel_model::{TopicId, TopicPartition};
+use semel_model::{ProducerEpoch, ProducerId, TopicId, TopicPartition};
 use semel_partition::idempotency::Original;
-use semel_record::idempotency::KeyedRecord;
+use semel_record::{BatchHeader, idempotency::KeyedRecord};
 use semel_store::produced::Elsewhere;
 
 use super::{Partition, ReplicaFaults};
 use crate::{failure::Failure, wakeups::blocking};
+
+/// The producer of a batch.
+pub type Sender = (ProducerId, ProducerEpoch);
 
 /// The leaders of a topic's other partitions.
 pub trait Siblings: Sync {
     /// Whether partitions were added while keys that still count were stored.
     fn have_keys_moved(&self, topic: TopicId) -> bool;
 
-    /// The originals of `keys` in all partitions but `own`. Blocks. Errors: a leader cannot be asked, or a key is unsettled.
-    fn find_originals(&self, own: TopicPartition, keys: &[u128])
-    -> Result<BTreeMap<u128, Original>, Failure>;
+    /// The originals of `sender`'s `keys` in all partitions but `own`. Blocks. Errors: a leader cannot be asked, or a key is unsettled.
+    fn find_originals(
+        &self,
+        own: TopicPartition,
+        sender: Sender,
+        keys: &[u128],
+    ) -> Result<BTreeMap<u128, Original>, Failure>;
 }
 
 /// The keys of the batches that are on their way into a log.
@@ -35,7 +42,12 @@ pub struct SiblingKeys<'a>(pub &'a Partition);
 
 impl SiblingKeys<'_> {
     /// Announces the keys of a batch, and looks them up. Blocks.
-    pub(super) fn ask(&self, siblings: &dyn Siblings, keys: &[KeyedRecord]) -> Result<Elsewhere, Failure> {
+    pub(super) fn ask(
+        &self,
+        siblings: &dyn Siblings,
+        header: &BatchHeader,
+        keys: &[KeyedRecord],
+    ) -> Result<Elsewhere, Failure> {
         self.0.leadership()?;
         let announced = Arc::new(keys.iter().map(|record| record.key).collect::<BTreeSet<_>>());
         {
@@ -44,12 +56,19 @@ impl SiblingKeys<'_> {
             all.push(Arc::downgrade(&announced));
         }
         let keys: Vec<_> = announced.iter().copied().collect();
-        let originals = blocking(|| siblings.find_originals(self.0.id, &keys))?;
+        let sender = (header.producer_id, header.producer_epoch);
+        let originals = blocking(|| siblings.find_originals(self.0.id, sender, &keys)).inspect_err(|_| {
+            // What its producer has sent behind it must not overtake its retry.
+            if header.is_idempotent() {
+                self.0.lock().verifications.refused(header);
+            }
+        })?;
         Ok(Elsewhere { announced, originals })
     }
 
-    /// The originals of `keys` that this leader has, by their position. `None`: one is on its way here, or not replicated yet. Blocks.
-    pub fn answer(&self, keys: &[u128]) -> Result<Option<Vec<(usize, Original)>>, Failure> {
+    /// The originals of `keys` that this leader has, by their position. `None`: one is on its way here, not replicated yet, or in
+    /// an earlier transaction of `sender` whose marker has yet to come. Blocks.
+    pub fn answer(&self, sender: Sender, keys: &[u128]) -> Result<Option<Vec<(usize, Original)>>, Failure> {
         let leader_epoch = self.0.leadership()?;
         let records: Vec<_> =
             keys.iter().map(|&key| KeyedRecord { offset_delta: 0, key, content: 0 }).collect();
@@ -57,7 +76,14 @@ impl SiblingKeys<'_> {
         let found = state.store.find_keys(&records, self.0.clock.now());
         let found = found.map_err(|cause| ReplicaFaults(self.0).read_failed(&cause.into()))?;
         let mut announced = state.announced.0.iter().filter_map(Weak::upgrade);
-        let is_settled = found.iter().all(|one| one.offset < state.store.replica.high_watermark())
+        let is_of_another_epoch = || {
+            let mut producers = state.store.replica.active_producers();
+            !producers.any(|row| (row.producer_id, row.producer_epoch) == sender)
+        };
+        let is_ending =
+            found.iter().any(|one| one.open_transaction == Some(sender.0)) && is_of_another_epoch();
+        let is_settled = !is_ending
+            && found.iter().all(|one| one.offset < state.store.replica.high_watermark())
             && !announced.any(|coming| keys.iter().any(|key| coming.contains(key)));
         drop(state);
         self.0.leads(leader_epoch)?;

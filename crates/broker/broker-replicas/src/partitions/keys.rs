@@ -1,7 +1,7 @@
 //! The key indexes of this broker: their budget, and which partitions have one.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Weak, atomic::Ordering},
 };
 
@@ -10,11 +10,15 @@ use semel_log::{
     ReadError,
     keys::{KeyBudget, KeyLimits, KeysFull},
 };
-use semel_metadata::config::broker::{SEMEL_IDEMPOTENCY_DISK_BYTES, SEMEL_IDEMPOTENCY_MEMORY_BYTES};
-use semel_model::{Millis, TopicPartition};
+use semel_metadata::{
+    config::broker::{SEMEL_IDEMPOTENCY_DISK_BYTES, SEMEL_IDEMPOTENCY_MEMORY_BYTES},
+    keys::KeyCheck,
+};
+use semel_model::{TopicId, TopicPartition};
 
 use super::Partitions;
 use crate::{
+    TopicSettings,
     membership::LiveSettings,
     partition::{DiskStore, KeyIndex, Keys, Partition},
 };
@@ -50,6 +54,16 @@ impl Partitions {
         (used > 0 && used >= limit_bytes).then(|| KeysFull { limit_bytes }.to_string())
     }
 
+    /// The topics that have given keys here, of which the metadata does not know: it was restored, their setting was removed, or a mirror
+    /// has copied some.
+    pub fn topics_with_unnoted_keys(&self) -> BTreeSet<TopicId> {
+        let mut topics = std::mem::take(&mut *self.metrics().copied_keys.lock());
+        let unnoted =
+            self.keyed().into_iter().filter(|(partition, _)| partition.settings().keys == KeyCheck::Unused);
+        topics.extend(unnoted.map(|(partition, _)| partition.id.topic));
+        topics
+    }
+
     /// The partitions that have an index, each with it.
     pub(crate) fn keyed(&self) -> Vec<(Arc<Partition>, Arc<KeyIndex>)> {
         let (hosted, mut indexes) = (self.hosted.load(), self.keys.indexes.lock());
@@ -62,19 +76,21 @@ impl Partitions {
         self.metadata.image().partition(id).is_some_and(|state| state.leader == Some(self.me))
     }
 
-    /// Puts the topic's `window` in force for a replica; `None` if it does not check keys. So many `new_indexes` begin in this step.
+    /// Puts the topic's settings in force for a replica. So many `new_indexes` begin in this step.
     pub(super) fn set_key_window(
         &self,
         id: TopicPartition,
         store: &mut DiskStore,
-        window: Option<Millis>,
+        settings: &TopicSettings,
         new_indexes: usize,
     ) -> Result<(), ReadError> {
         let (budget, now) = (&self.keys.budget, self.clock.now());
-        match window {
+        match settings.idempotency_window {
             Some(window) => store.keep_keys(new_indexes, window, budget, now)?,
-            None if self.is_up_to_date.load(Ordering::Relaxed) => store.drop_keys()?,
-            // A controller that lags behind may not know yet that keys were turned on.
+            None if !settings.keys.accepts_keys() && self.is_up_to_date.load(Ordering::Relaxed) => {
+                store.drop_keys()?
+            }
+            // A controller that lags behind may not know yet that keys were turned on, and restored metadata that one was given.
             None => store.resume_keys(budget, now)?,
         }
         let mut indexes = self.keys.indexes.lock();
@@ -91,7 +107,7 @@ impl Partitions {
         let new_indexes = partitions.iter().filter(|one| window(one).is_some() && !Keys(one).exist()).count();
         for partition in partitions {
             Keys(partition)
-                .change(|store| self.set_key_window(partition.id, store, window(partition), new_indexes));
+                .change(|store| self.set_key_window(partition.id, store, &partition.settings(), new_indexes));
         }
     }
 

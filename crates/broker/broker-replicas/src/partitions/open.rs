@@ -225,7 +225,7 @@ impl Partitions {
         if recovery.rebuilt_indexes > 0 {
             tracing::info!(partition = %name, segments = recovery.rebuilt_indexes, "rebuilt indexes");
         }
-        self.set_key_window(id, &mut store, settings.idempotency_window, 1).inspect_err(|error| {
+        self.set_key_window(id, &mut store, &settings, 1).inspect_err(|error| {
             if let ReadError::Storage(cause) = error {
                 directory.trouble(cause);
             }

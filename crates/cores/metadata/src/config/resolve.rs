@@ -9,7 +9,11 @@ use semel_model::{BrokerId, Millis};
 
 use super::{
     BROKER_SETTINGS, ConfigDef, FileOwner, Key, Kind, Role, Scope, Setting, TOPIC_SETTINGS, Value,
-    broker_setting, group::GROUP_SETTINGS, kafka_only::KAFKA_ONLY, parse_boolean, split_list,
+    broker_setting,
+    group::GROUP_SETTINGS,
+    kafka_only::KAFKA_ONLY,
+    parse_boolean, split_list,
+    topic::{SEMEL_HTTP_IDEMPOTENCY_KEY, SEMEL_IDEMPOTENCY_WINDOW_MS},
     topic_setting_of,
 };
 use crate::{
@@ -180,7 +184,13 @@ pub fn resolve_topic(
     statics: &StaticConfigs,
     topic: &Configs,
 ) -> Effective {
-    View::of(image, FileOwner::Broker(broker), statics).all(TOPIC_SETTINGS, Some((topic, Source::Topic)))
+    let all =
+        View::of(image, FileOwner::Broker(broker), statics).all(TOPIC_SETTINGS, Some((topic, Source::Topic)));
+    if topic.get(SEMEL_HTTP_IDEMPOTENCY_KEY.name()).is_none_or(|key| key.is_empty()) {
+        return all;
+    }
+    // Webhook senders retry for three days.
+    all.with_default(SEMEL_IDEMPOTENCY_WINDOW_MS.name(), "604800000".to_owned())
 }
 
 /// The settings of a group as `broker` sees them.

@@ -152,7 +152,8 @@ settings! {
     /// are given through Semel's own interfaces are checked. Set to `false`: those are refused, and the index of keys is deleted.
     SEMEL_IDEMPOTENCY_KEYS: bool =
         plain("semel.idempotency.keys", "false").live().or_broker(&[("semel.idempotency.keys", 1)]).decided_by(Controller);
-    /// The minimum time for which an idempotency key is remembered after its record is appended, measured by the broker's clock.
+    /// The minimum time for which an idempotency key is remembered after its record is appended, measured by the broker's clock. With
+    /// semel.http.idempotency.key, the default is 7 days.
     SEMEL_IDEMPOTENCY_WINDOW_MS: i64 = millis("semel.idempotency.window.ms", "86400000")
         .at_least(1)
         .live()

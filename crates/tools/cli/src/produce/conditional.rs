@@ -27,11 +27,15 @@ pub(super) async fn append(
             return Err(Failure::advised(what, "choose one with --partition N"));
         }
     };
-    let records = read_all(input, partition, bytes_max, io).await?;
+    let (records, gives_keys) = read_all(input, partition, bytes_max, io).await?;
     if records.is_empty() {
         return Err(Failure::other("there is no input, and --expect-offset needs at least one record"));
     }
-    let stored = match cluster.appender(topic, partition).append_at(expected, &records).await {
+    let appender = cluster.appender(topic, partition);
+    let stored = match if gives_keys { appender.giving_keys() } else { appender }
+        .append_at(expected, &records)
+        .await
+    {
         Ok(stored) => stored,
         Err(AppendError::Other(error)) => return Err(error.into()),
         Err(error) => {
@@ -53,12 +57,14 @@ pub(super) async fn append(
     Ok(tally)
 }
 
+/// The records, and whether idempotency keys were given for them.
 async fn read_all(
     input: &mut Input<'_>,
     partition: PartitionIndex,
     bytes_max: usize,
     io: &mut Io,
-) -> Result<Vec<NewRecord>, Failure> {
+) -> Result<(Vec<NewRecord>, bool), Failure> {
+    let mut gives_keys = input.args.header.iter().any(|(name, _)| name.eq_ignore_ascii_case(IDEMPOTENCY_KEY));
     let (mut records, mut bytes) = (Vec::new(), 0);
     while let Some(Line { number, partition: named, mut record, idempotency_key }) = input.next(io).await? {
         if let Some(other) = named.filter(|named| *named != partition) {
@@ -67,6 +73,7 @@ async fn read_all(
             )));
         }
         if let Some(key) = idempotency_key {
+            gives_keys = true;
             record.headers.retain(|header| header.key != IDEMPOTENCY_KEY.as_bytes());
             record.headers.push(Header { key: IDEMPOTENCY_KEY.into(), value: Some(key) });
         }
@@ -79,7 +86,7 @@ async fn read_all(
         }
         records.push(record);
     }
-    Ok(records)
+    Ok((records, gives_keys))
 }
 
 /// The least that a record takes in a batch: also an empty one has its lengths, time and offset.

@@ -67,7 +67,8 @@ impl Backups {
         } else {
             disks.push(nodes::SINGLE_NODE);
         }
-        options.push(format!("--to={}", disks.display()));
+        // The teller keeps its count of transfers as an offset, which a restore would move behind a gap.
+        options.extend([format!("--to={}", disks.display()), "--offset-gap=0".to_owned()]);
         let report = self.run("restore", &options).await?;
         Ok(RestoredCut { number: number(&report, "cut")?, time_ms: number(&report, "time_ms")? })
     }
