@@ -267,7 +267,7 @@ fn groups_and_deleted_topics_give_up_the_space_that_a_disk_needs() -> Result<()>
 
 #[test]
 fn a_cluster_creates_no_topic_for_a_client_and_a_new_topic_outranks_its_namesake() -> Result<()> {
-    let cluster = Cluster::of(1, 1, &FEW_SHARDS)?;
+    let mut cluster = Cluster::of(1, 1, &FEW_SHARDS)?;
     let server = cluster.grpc_of(0);
     let metadata = semel_kafka_wire::messages::MetadataRequest {
         topics: Some(vec![semel_kafka_wire::messages::metadata::MetadataRequestTopic {
@@ -287,6 +287,20 @@ fn a_cluster_creates_no_topic_for_a_client_and_a_new_topic_outranks_its_namesake
     ensure!(epoch()? > before, "librdkafka would keep the old topic's leader");
     store_numbers(cluster.kafka(), "orders", 0..3)?;
     ensure!(semel(server, "consume orders -eq")? == lines(0..3));
+
+    // A consumer that was running commits what it has read in the deleted topic.
+    cluster.add(Kind::Group)?;
+    semel(server, "consume orders -g other -eq")?;
+    let mut client = semel_tests::typed::Client::open(cluster.kafka())?;
+    for (leader_epoch, is_accepted) in [(0, false), (1, true)] {
+        let mut commit = semel_tests::requests::offset_commit("team", "orders", 2, "");
+        commit.topics[0].partitions[0].committed_leader_epoch = leader_epoch;
+        let code = wait::until("the coordinator", LIMIT, || {
+            let code = client.ask(8, commit.clone())?.topics[0].partitions[0].error_code;
+            Ok(Some(code).filter(|code| !semel_tests::typed::is_early(*code)))
+        })?;
+        ensure!(code.is_none() == is_accepted, "epoch {leader_epoch}: {code:?}");
+    }
     Ok(())
 }
 

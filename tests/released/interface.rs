@@ -128,7 +128,7 @@ const TOUR: &[(&str, &str)] = &[
     ("config set retention.ms=1d --topic keyed --yes", ""),
     ("config get retention.ms --topic keyed", ""),
     ("config list --topic keyed --verbose", ""),
-    ("config unset retention.ms --topic keyed", ""),
+    ("config unset retention.ms --topic keyed --yes", ""),
     ("quota set --user billing --produce 10MB", ""),
     ("quota list", ""),
     ("quota unset --user billing", ""),

@@ -65,7 +65,7 @@ impl Tables {
         self.enqueue("late", 3..6)?;
         ensure!(site.run(&self.relay(), "")?.code == Some(1), "a row for no topic was sent");
         // Its transaction would time out while an archive is being checked.
-        site.semel("txn abort outbox")?;
+        site.semel("txn abort outbox --yes")?;
         site.create_topic("late", 1, "")?;
         self.enqueue("shipped", 6..9)?;
         ensure!(self.numbers("SELECT COUNT(batch) FROM semel_outbox")? == [3], "no batch is sealed");

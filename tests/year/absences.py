@@ -18,7 +18,7 @@ class Absences:
         self.read(FORGOTTEN, f"--group={FORGOTTEN}")
 
     def read(self, topic: str, *flags: str) -> list[str]:
-        return self.site.semel("consume", topic, "--exit-at-end", "--quiet", *flags).split()
+        return self.site.semel("consume", topic, "--exit-at-end", "--quiet", "--output=text", *flags).split()
 
     def pass_day(self) -> None:
         day = self.site.clock.day

@@ -77,7 +77,7 @@ pub enum Error {
     /// Two outboxes of one name would take each other's receipts for their own.
     #[error(
         "{receipts} has the receipts of another database: choose another name, or delete that topic if the other database no \
-         longer exists"
+         longer exists. If this is that database, restored from a backup, first delete the rows of semel_outbox that are in their topics"
     )]
     OutboxNameTaken {
         /// The topic.

@@ -26,6 +26,8 @@ pub enum Mark {
     Factor(TopicId, FactorOrigin),
     /// A topic was given an [idempotency key](crate::keys). It goes with the topic.
     GivenKeys(TopicId),
+    /// A topic began in this leader epoch, above those of a deleted one of its name. It goes with the topic.
+    FirstEpoch(TopicId, LeaderEpoch),
 }
 
 /// A node's broken links.
@@ -99,6 +101,7 @@ pub(crate) struct Marks {
     is_paused: bool,
     pub(crate) factors: OrdMap<TopicId, FactorOrigin>,
     pub(crate) given_keys: OrdSet<TopicId>,
+    pub(crate) first_epochs: OrdMap<TopicId, LeaderEpoch>,
 }
 
 impl Marks {
@@ -117,6 +120,7 @@ impl Marks {
             Mark::Paused(is_set) => self.is_paused = is_set,
             Mark::Factor(id, origin) => _ = self.factors.insert(id, origin),
             Mark::GivenKeys(id) => _ = self.given_keys.insert(id),
+            Mark::FirstEpoch(id, epoch) => _ = self.first_epochs.insert(id, epoch),
         }
     }
 
@@ -130,6 +134,7 @@ impl Marks {
             .chain(self.is_paused.then_some(Mark::Paused(true)))
             .chain(self.factors.iter().map(|(id, origin)| Mark::Factor(*id, *origin)))
             .chain(self.given_keys.iter().copied().map(Mark::GivenKeys))
+            .chain(self.first_epochs.iter().map(|(id, epoch)| Mark::FirstEpoch(*id, *epoch)))
     }
 }
 
@@ -236,6 +241,12 @@ impl ClusterImage {
     #[must_use]
     pub fn has_given_keys(&self, topic: TopicId) -> bool {
         self.marks.given_keys.contains(&topic)
+    }
+
+    /// The lowest leader epoch that a record of the topic can have.
+    #[must_use]
+    pub fn first_epoch(&self, topic: TopicId) -> LeaderEpoch {
+        self.marks.first_epochs.get(&topic).copied().unwrap_or(LeaderEpoch::FIRST)
     }
 
     /// Whether an automatic move may replace a partition's replica on `broker`. In an operator's reassignment it may only choose

@@ -81,6 +81,9 @@ fn mark_as_text(mark: &Mark) -> Record {
             let origin = if *origin == FactorOrigin::Chosen { "chosen" } else { "default" };
             (format!("factor.{:x}", hex(id.to_bytes())), Some(origin.to_owned()))
         }
+        Mark::FirstEpoch(id, epoch) => {
+            (format!("first-epoch.{:x}", hex(id.to_bytes())), Some(epoch.0.to_string()))
+        }
         Mark::GivenKeys(id) => (format!("keys.{:x}", hex(id.to_bytes())), Some("true".to_owned())),
     };
     let resource = ConfigResource::Broker(MARKS);
@@ -121,6 +124,9 @@ fn mark_from_text(key: &str, value: Option<&str>) -> Option<Mark> {
             value.and_then(|epoch| epoch.parse().ok()).map(LeaderEpoch),
         ),
         ["paused"] => Mark::Paused(value.is_some()),
+        ["first-epoch", topic] => {
+            Mark::FirstEpoch(TopicId::from_bytes(bytes(topic)?), LeaderEpoch(value?.parse().ok()?))
+        }
         ["keys", topic] => Mark::GivenKeys(TopicId::from_bytes(bytes(topic)?)),
         ["factor", topic] => Mark::Factor(
             TopicId::from_bytes(bytes(topic)?),

@@ -54,6 +54,9 @@ pub(crate) fn encode_mark(mark: &Mark) -> MarkRecord {
             leader_epoch: epoch.map(|epoch| epoch.0),
         }),
         Mark::GivenKeys(id) => Stored::GivenKeys(topic_id_bytes(*id)),
+        Mark::FirstEpoch(id, epoch) => {
+            Stored::FirstEpoch(mark::FirstEpoch { topic_id: topic_id_bytes(*id), leader_epoch: epoch.0 })
+        }
         Mark::Paused(is_paused) => Stored::Paused(*is_paused),
         Mark::Factor(id, origin) => Stored::Factor(mark::Factor {
             topic_id: topic_id_bytes(*id),
@@ -90,6 +93,7 @@ pub(crate) fn decode_mark(record: MarkRecord) -> Result<Record, MalformedMetadat
             Mark::GivenUp(partition_id(&one.topic_id, one.partition)?, one.leader_epoch.map(LeaderEpoch))
         }
         Stored::GivenKeys(id) => Mark::GivenKeys(topic_id(&id)?),
+        Stored::FirstEpoch(one) => Mark::FirstEpoch(topic_id(&one.topic_id)?, LeaderEpoch(one.leader_epoch)),
         Stored::Paused(is_paused) => Mark::Paused(is_paused),
         Stored::Factor(one) => Mark::Factor(
             topic_id(&one.topic_id)?,
@@ -174,6 +178,7 @@ mod tests {
             Mark::Move(id, None),
             Mark::GivenUp(id, Some(LeaderEpoch(0))),
             Mark::Paused(false),
+            Mark::FirstEpoch(id.topic, LeaderEpoch(3)),
             Mark::GivenKeys(id.topic),
             Mark::Factor(id.topic, FactorOrigin::Default),
             Mark::Factor(id.topic, FactorOrigin::Chosen),

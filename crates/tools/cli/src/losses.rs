@@ -39,6 +39,7 @@ pub(crate) async fn retention_losses(
             _ => false,
         };
         let value = value.unwrap_or("its default");
+        let now = if now.eq_ignore_ascii_case(value) { "its default" } else { now };
         let what = if name == "semel.idempotency.keys" { "its idempotency keys" } else { "records" };
         loses
             .then(|| format!("change {name} of topic {topic} from {now} to {value}, which may delete {what}"))

@@ -101,7 +101,7 @@ kinds! {
     QUEUE_FULL = "queue_full", Warning,
         "redrive or discard its dead jobs, fix what makes its jobs fail, or raise its limit; for details: semel explain queue NAME";
     QUEUE_RECORDS_LOST = "queue_records_lost", Warning,
-        "produce the lost records again, and raise the topics' retention or add workers; this is reported for 24 hours; for details: semel explain queue NAME";
+        "restore a deleted topic, or else produce the lost records again and raise the topics' retention or add workers; this is reported for 24 hours; for details: semel explain queue NAME";
     QUEUE_BACKLOG_FILLS_DISK = "queue_backlog_fills_disk", Critical,
         "run the queue's workers or grow the volume; to drop the backlog, delete the queue and create it again with --from latest";
     RETENTION_HELD = "retention_held", Warning,

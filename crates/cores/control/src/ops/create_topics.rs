@@ -164,6 +164,9 @@ impl Control {
             partitions: i32::try_from(placed.len()).unwrap_or(i32::MAX),
             replication_factor: placed.first().map_or(0, |r| i32::try_from(r.len()).unwrap_or(i32::MAX)),
         };
+        if let epoch @ LeaderEpoch(1..) = first_epoch(changes.image(), id) {
+            changes.push(Record::Mark(Mark::FirstEpoch(id, epoch)));
+        }
         push_partitions(changes, id, 0, placed);
         if as_size(created.replication_factor) < DEFAULT_FACTOR {
             let is_chosen = chosen.is_some() || !topic.assignments.is_empty();
@@ -213,7 +216,7 @@ pub(crate) fn push_partitions(
     // Before the metadata was restored, an older topic may have had these partitions, with epochs from the first on.
     let restored =
         changes.image().history().restore().filter(|_| first > 0).map(|restore| restore.first_epoch);
-    let leader_epoch = restored.map_or_else(|| first_epoch(changes.image(), topic), LeaderEpoch);
+    let leader_epoch = restored.map_or(changes.image().first_epoch(topic), LeaderEpoch);
     for (at, replicas) in placed.into_iter().enumerate() {
         let partition = PartitionIndex(i32::try_from(first + at).unwrap_or(i32::MAX));
         let replicas: Arc<[BrokerId]> = replicas.into();

@@ -141,10 +141,16 @@ impl Group {
             new.metadata.len() <= STRING_BYTES_MAX
                 && (new.metadata.len() <= max || new.metadata.encode_utf16().count() <= max)
         };
-        let results =
-            offsets.iter().map(|new| if fits(new) { Ok(()) } else { Err(Error::OffsetMetadataTooLarge) });
-        let results = results.collect();
-        let accepted = offsets.into_iter().filter(fits);
+        let check = move |new: &NewOffset| {
+            // A running consumer commits its position in a deleted topic, and would skip as many records of the new one.
+            let first = self.image.topic_by_name(&new.topic).map(|topic| self.image.first_epoch(topic.id));
+            if first.is_some_and(|first| (LeaderEpoch::FIRST..first).contains(&new.leader_epoch)) {
+                return Err(Error::UnknownTopicOrPartition);
+            }
+            if fits(new) { Ok(()) } else { Err(Error::OffsetMetadataTooLarge) }
+        };
+        let results = offsets.iter().map(check).collect();
+        let accepted = offsets.into_iter().filter(move |new| check(new).is_ok());
         let kept = accepted.map(move |new| {
             // The record that holds an expiry has no place for the other two.
             let (topic_id, leader_epoch) = match expire_timestamp {

@@ -179,7 +179,7 @@ impl Plan {
             self.image.topics().filter(has_shrunk).map(|topic| topic.name.as_str()).collect(),
         );
         note(
-            "these topics were deleted before the cut, and need an earlier one",
+            "topics of these names were deleted before the cut, and need an earlier one",
             source.trash().map(|trashed| trashed.topic.name.as_str()).collect(),
         );
         let has_grown = |topic: &&Topic| {
