@@ -21,8 +21,8 @@ use bytes::Bytes;
 use clap::Args;
 use indicatif::ProgressBar;
 use semel_client::{
-    Acks, Codec, Confirmation, Header, IDEMPOTENCY_KEY, NewRecord, Offset, Producer, ProducerConfig,
-    ProducerRecord, Receipt, Refusal, v1::describe_configs_response::Source,
+    Acks, Codec, Confirmation, Header, NewRecord, Offset, Producer, ProducerConfig, ProducerRecord, Receipt,
+    Refusal, v1::describe_configs_response::Source,
 };
 use semel_model::PartitionIndex;
 use serde_json::{Value, json};
@@ -228,7 +228,7 @@ pub(crate) async fn run(
     let setting = settings.iter().find(|one| one.name == "semel.idempotency.keys");
     let checks_keys = match setting.filter(|one| one.source() != Source::Default) {
         Some(one) => matches!(args.acks, AcksArg::All) && one.value.eq_ignore_ascii_case("true"),
-        None => args.header.iter().any(|(name, _)| name.eq_ignore_ascii_case(IDEMPOTENCY_KEY)),
+        None => keys::is_among(&args.header),
     };
     let default = ProducerConfig::default();
     let record_bytes_max = default.request_bytes_max.max(allowed.unwrap_or(0));

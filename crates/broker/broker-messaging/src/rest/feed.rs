@@ -43,7 +43,7 @@ pub(crate) struct Feed {
     /// Whether it reads all partitions, including those that are added later.
     is_whole_topic: bool,
     /// Whether the ids have the form for a whole topic.
-    has_topic_ids: bool,
+    has_whole_topic_ids: bool,
     /// Not empty. For a whole topic, by partition.
     cursors: Vec<Cursor>,
     ready: VecDeque<Watched>,
@@ -72,9 +72,9 @@ impl Feed {
         let reader =
             request.call.reader(&request.name, partition.unwrap_or(0), options.isolation, memory).await?;
         let count = if partition.is_some() { 1 } else { partition_count(&reader)? };
-        let has_topic_ids = names_all || count > 1 || resumed.as_ref().is_some_and(|id| id.is_of_topic);
+        let has_whole_topic_ids = names_all || count > 1 || resumed.as_ref().is_some_and(|id| id.is_of_topic);
         let starts = match (resumed, options.start) {
-            _ if has_topic_ids && partition.is_some() => {
+            _ if has_whole_topic_ids && partition.is_some() => {
                 return Err(Problem::invalid(
                     "Last-Event-ID is from a stream of the whole topic: remove partition",
                 ));
@@ -95,7 +95,7 @@ impl Feed {
             encoding: options.encoding,
             remaining: options.limit.unwrap_or(usize::MAX),
             is_whole_topic: partition.is_none(),
-            has_topic_ids,
+            has_whole_topic_ids,
             ready: VecDeque::new(),
             watched: JoinSet::new(),
         };
@@ -136,7 +136,7 @@ impl Feed {
         let (reader, known) = (self.cursors[0].reader.clone(), self.cursors.len());
         let count = if self.is_whole_topic { partition_count(&reader)? } else { known };
         if count > known {
-            self.has_topic_ids = true;
+            self.has_whole_topic_ids = true;
             let added =
                 (known..count).map(|index| Cursor { reader: reader.of_partition(index as i32), offset: 0 });
             self.cursors.extend(added);
@@ -236,7 +236,7 @@ impl Feed {
     fn id(&self) -> EventId {
         EventId {
             topic: Some(self.cursors[0].reader.topic_id()),
-            is_of_topic: self.has_topic_ids,
+            is_of_topic: self.has_whole_topic_ids,
             next_offsets: self.cursors.iter().map(|cursor| cursor.offset).collect(),
         }
     }
@@ -245,7 +245,7 @@ impl Feed {
     fn keep_alive(&self) -> Bytes {
         let id = self.id();
         // A page's script sees an id only in an event that has data.
-        let lines = if self.has_topic_ids { "event: position\ndata: {}" } else { ": keep-alive" };
+        let lines = if self.has_whole_topic_ids { "event: position\ndata: {}" } else { ": keep-alive" };
         format!("{lines}\nid: {id}\n\n").into()
     }
 }

@@ -64,7 +64,7 @@ async fn read_all(
     bytes_max: usize,
     io: &mut Io,
 ) -> Result<(Vec<NewRecord>, bool), Failure> {
-    let mut gives_keys = input.args.header.iter().any(|(name, _)| name.eq_ignore_ascii_case(IDEMPOTENCY_KEY));
+    let mut gives_keys = super::keys::is_among(&input.args.header);
     let (mut records, mut bytes) = (Vec::new(), 0);
     while let Some(Line { number, partition: named, mut record, idempotency_key }) = input.next(io).await? {
         if let Some(other) = named.filter(|named| *named != partition) {

@@ -64,6 +64,11 @@ impl KeyArgs {
     }
 }
 
+/// Whether one of the `--header` flags gives an idempotency key.
+pub(super) fn is_among<V>(headers: &[(String, V)]) -> bool {
+    headers.iter().any(|(name, _)| name.eq_ignore_ascii_case(IDEMPOTENCY_KEY))
+}
+
 /// Removes a record's idempotency key from its headers. One that is repeated or invalid stays, for the broker to refuse.
 pub(super) fn take_header(record: &mut NewRecord) -> Option<Bytes> {
     let mut keys = record
