@@ -109,18 +109,22 @@ fn restores_whole(shape: Shape) -> Result<()> {
 #[test]
 fn a_topic_of_the_same_name_is_replaced_only_on_request() -> Result<()> {
     let site = start(Shape::Node, "600000")?;
+    assert_eq!(site.semel("consume t -g both -c 3")?, "a\nb\nc\n");
     site.semel("topic delete --yes t")?;
     site.create_topic("t", 1, "")?;
     site.run("produce t", "new\n")?.ok()?;
+    assert_eq!(site.semel("consume t -g both -eq")?, "new\n");
     ensure!(refusal(&site, "topic restore t")?.contains("--replace") && read(&site)? == "0=new,");
     site.semel("topic restore --yes t --replace")?;
     assert_eq!(read(&site)?, "0=a,1=b,2=c,3=d,");
+    assert_eq!(site.semel("consume t -g both -eq")?, "d\n");
 
     let newer = json(&site, "topic deleted")?[0]["topic_id"].as_str().context("an id")?.to_owned();
     site.semel("topic delete --yes t")?;
     ensure!(refusal(&site, "topic restore t")?.contains("--id"));
     site.semel(&format!("topic restore t --id {newer}"))?;
     assert_eq!(read(&site)?, "0=new,");
+    assert_eq!(site.semel("consume t -g both -eq")?, "");
     site.semel("topic purge --yes t")?;
     await_trashed_logs(&site, 0)?;
     ensure!(refusal(&site, "topic restore t")?.contains("no deleted topic t") && read(&site)? == "0=new,");

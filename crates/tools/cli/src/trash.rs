@@ -77,7 +77,7 @@ pub(crate) async fn restore(cluster: &Cluster, args: RestoreArgs, io: &mut Io) -
     })?;
     if replace {
         io.tell_line(&format!(
-            "note: offsets that were committed for the replaced {name} do not apply to the restored one; set them with `semel group reset-offsets`, and restart producers that wrote to both"
+            "note: restart the clients that have used the replaced {name}; groups continue at their offsets in the restored one"
         ));
     }
     let aborted = abort_orphans(cluster, &name).await.map_err(|cause| Failure::Partly {

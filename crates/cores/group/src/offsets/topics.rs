@@ -1,9 +1,11 @@
 //! Offsets go with their topic: a later one of the same name starts without. While a deleted topic can be restored they are hidden.
+//!
+//! An offset's key has the topic's name. So while another topic has that name, those of the deleted one are kept under `NAME#ID`.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
-use semel_metadata::{Change, ClusterImage, CoordinatorKind, changes_between};
-use semel_model::Millis;
+use semel_metadata::{Change, ClusterImage, CoordinatorKind, Topic, changes_between};
+use semel_model::{Millis, TopicId};
 use semel_rsm::{Ctx, Outcome, TimerOp};
 
 use crate::{
@@ -24,9 +26,26 @@ fn is_whole(image: &ClusterImage) -> bool {
     image.topic_by_name(CoordinatorKind::Group.topic()).is_some()
 }
 
+/// In no topic's name.
+const ASIDE: char = '#';
+
+fn name_aside(name: &str, id: TopicId) -> Arc<str> {
+    format!("{name}{ASIDE}{id}").into()
+}
+
+impl PartitionKey {
+    /// Whether it is of a deleted topic whose name another has.
+    pub(crate) fn is_aside(&self) -> bool {
+        self.topic.contains(ASIDE)
+    }
+}
+
 impl Group {
     pub(crate) fn activated(&self, _: &Ctx, image: ClusterImage) -> Outcome<Self> {
-        let mut outcome = Outcome::write(vec![Record::Image(Arc::new(image.clone()))], Reply::Done)
+        let mut records = Vec::new();
+        self.sort_all_namesakes(&image, &mut records);
+        records.push(Record::Image(Arc::new(image.clone())));
+        let mut outcome = Outcome::write(records, Reply::Done)
             .timing(TimerOp::Set(Timer::Expiry, self.config.offsets_retention_check_interval))
             .timing(TimerOp::Set(Timer::Topics, GRACE));
         for (group_id, group) in &self.groups {
@@ -51,6 +70,11 @@ impl Group {
             let (id, name, had_name) = match change {
                 Change::TopicRemoved { id, name } => (id, name, true),
                 Change::TopicPurged { id, name } => (id, name, false),
+                Change::TopicCreated(id) => {
+                    is_done &=
+                        image.topic(id).is_none_or(|topic| self.sort_namesakes(&image, topic, &mut records));
+                    continue;
+                }
                 _ => continue,
             };
             let is_for_good = image.trashed(id).is_none();
@@ -60,6 +84,7 @@ impl Group {
             };
             is_done &= self.forget_topic(name.as_str(), is_gone, &mut records);
             if is_for_good {
+                is_done &= self.forget_topic(&name_aside(name.as_str(), id), |_| true, &mut records);
                 // What does not fit stays until its group goes, and is never read: no topic gets that id again.
                 records.extend(self.progress_gone_with(id).take(RECORDS_MAX.saturating_sub(records.len())));
             }
@@ -75,6 +100,10 @@ impl Group {
             return Outcome::read(Reply::Done).timing(TimerOp::Set(Timer::Topics, GRACE));
         }
         let mut records = Vec::new();
+        self.sort_all_namesakes(&self.image, &mut records);
+        if !records.is_empty() {
+            return Outcome::write(records, Reply::Done).timing(TimerOp::Set(Timer::Topics, NEXT_TURN));
+        }
         let mut is_done = true;
         for topic in self.offsets.topics.keys() {
             let id = self.image.topic_by_name(topic).map(|topic| topic.id);
@@ -98,12 +127,43 @@ impl Group {
         let is_of_another = self.image.history().restore().is_some()
             && !offset.topic_id.is_zero()
             && self.image.topic_by_name(&key.topic).is_some_and(|topic| topic.id != offset.topic_id);
-        !is_of_another && !self.is_hidden(offset)
+        !is_of_another && !self.is_hidden(offset) && !key.is_aside()
     }
 
     /// Whether an offset is of a deleted topic that can be restored.
     fn is_hidden(&self, offset: &CommittedOffset) -> bool {
         self.image.trashed(offset.topic_id).is_some()
+    }
+
+    /// [`sort_namesakes`](Self::sort_namesakes) for whatever was created or restored while nobody looked, as far as one batch goes.
+    fn sort_all_namesakes(&self, image: &ClusterImage, records: &mut Vec<Record>) {
+        let names: BTreeSet<_> =
+            self.offsets.topics.keys().filter_map(|name| name.split(ASIDE).next()).collect();
+        for topic in names.into_iter().filter_map(|name| image.topic_by_name(name)) {
+            self.sort_namesakes(image, topic, records);
+        }
+    }
+
+    /// Sets the offsets of deleted topics of this one's name aside, and brings its own back; false if there are more than one batch
+    /// can say.
+    fn sort_namesakes(&self, image: &ClusterImage, topic: &Topic, records: &mut Vec<Record>) -> bool {
+        let name = topic.name.as_str();
+        let own_aside = name_aside(name, topic.id);
+        let leaving = self.offsets_in(name).filter(|(_, offset)| image.trashed(offset.topic_id).is_some());
+        let leaving = leaving.map(|(key, offset)| (key, offset, name_aside(name, offset.topic_id)));
+        let returning = self.offsets_in(&own_aside).map(|(key, offset)| (key, offset, name.into()));
+        for (from, offset, to) in leaving.chain(returning) {
+            if records.len() + 2 > RECORDS_MAX {
+                return false;
+            }
+            let to = PartitionKey { topic: to, ..from.clone() };
+            let is_outdated =
+                from.is_aside() && self.offsets.get(&to).is_some_and(|later| later.topic_id == topic.id);
+            // First, as a group goes with its last offset.
+            records.extend((!is_outdated).then(|| Record::Offset { key: to, offset: Some(offset.clone()) }));
+            records.push(Record::Offset { key: from.clone(), offset: None });
+        }
+        true
     }
 
     /// Forgets those of a topic's offsets; false if there are more than one batch can say.
@@ -113,21 +173,26 @@ impl Group {
         is_gone: impl Fn(&CommittedOffset) -> bool,
         records: &mut Vec<Record>,
     ) -> bool {
-        let Some((topic, groups)) = self.offsets.topics.get_key_value(topic) else { return true };
-        for group_id in groups {
-            let from = PartitionKey::first_in(group_id, topic);
-            let here = self.offsets.committed.range(from..);
-            for (key, placed) in here.take_while(|(key, _)| key.group_id == *group_id && key.topic == *topic)
-            {
-                if !is_gone(&placed.offset) {
-                    continue;
-                }
-                if records.len() >= RECORDS_MAX {
-                    return false;
-                }
-                records.push(Record::Offset { key: key.clone(), offset: None });
+        for (key, _) in self.offsets_in(topic).filter(|(_, offset)| is_gone(offset)) {
+            if records.len() >= RECORDS_MAX {
+                return false;
             }
+            records.push(Record::Offset { key: key.clone(), offset: None });
         }
         true
+    }
+
+    /// All groups' offsets under a topic's name.
+    fn offsets_in(
+        &self,
+        topic: &str,
+    ) -> impl Iterator<Item = (&PartitionKey, &Arc<CommittedOffset>)> + use<'_> {
+        let groups = self.offsets.topics.get_key_value(topic).into_iter();
+        let groups = groups.flat_map(|(topic, groups)| groups.iter().map(move |group_id| (topic, group_id)));
+        groups.flat_map(|(topic, group_id)| {
+            let here = self.offsets.committed.range(PartitionKey::first_in(group_id, topic)..);
+            here.take_while(move |(key, _)| key.group_id == *group_id && key.topic == *topic)
+                .map(|(key, placed)| (key, &placed.offset))
+        })
     }
 }
