@@ -139,11 +139,19 @@ pub struct Progress {
     pub source_end: Option<(Offset, Timestamp)>,
     /// Offsets that were deleted before they could be copied.
     pub skipped: i64,
+    /// The longest time between two writes to the source.
+    pub longest_pause: std::time::Duration,
 }
 
 impl Default for Progress {
     fn default() -> Self {
-        Self { compared: Offset::ZERO, source_epoch: LeaderEpoch::NONE, source_end: None, skipped: 0 }
+        Self {
+            compared: Offset::ZERO,
+            source_epoch: LeaderEpoch::NONE,
+            source_end: None,
+            skipped: 0,
+            longest_pause: std::time::Duration::ZERO,
+        }
     }
 }
 

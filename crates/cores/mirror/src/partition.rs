@@ -104,7 +104,7 @@ impl PartitionMirror {
             ),
             source_epoch: None,
             source_end: stored.source_end,
-            pauses: Pauses::default(),
+            pauses: Pauses::after(stored.longest_pause),
             skipped: stored.skipped,
             maybe_skipped: if is_back && topic.is_compacted {
                 local.bounds.start.since(stored.compared)
@@ -181,6 +181,7 @@ impl PartitionMirror {
                 source_epoch: self.comparer.furthest().1,
                 source_end: self.source_end,
                 skipped: self.skipped.max(self.maybe_skipped),
+                longest_pause: self.pauses.longest,
             },
             silence_left: self.pauses.silence_left(now),
             confirmed_ago: confirmed.map(|(_, at)| now.saturating_sub(at)),

@@ -9,15 +9,20 @@ const PAUSES: u32 = 3;
 /// So that a quiet night does not make the cutover wait for a day.
 const SILENCE_MAX: Duration = Duration::from_secs(15 * 60);
 
-/// What one leader has seen of the source's end. Times are of the monotonic clock.
-#[derive(Debug, Default)]
+/// What a partition's leaders have seen of the source's end. Times are of the monotonic clock.
+#[derive(Debug)]
 pub(crate) struct Pauses {
     /// The highest end, and when it was first seen.
     last: Option<(Offset, Duration)>,
-    longest: Duration,
+    pub(crate) longest: Duration,
 }
 
 impl Pauses {
+    /// For a new leader. It cannot know when the last write was, so its first look at the source counts as one.
+    pub(crate) const fn after(longest: Duration) -> Self {
+        Self { last: None, longest }
+    }
+
     pub(crate) fn note(&mut self, end: Offset, now: Duration) {
         match self.last {
             Some((known, _)) if end <= known => return,
@@ -40,12 +45,15 @@ mod tests {
 
     #[test]
     fn silence_lasts_three_times_the_longest_pause_within_a_bound() {
-        let mut pauses = Pauses::default();
+        let mut pauses = Pauses::after(Duration::ZERO);
         for (end, second, left) in
             [(7, 0, 0), (7, 4, 0), (8, 5, 15), (9, 6, 15), (9, 16, 5), (9, 22, 0), (10, 9000, 900)]
         {
             pauses.note(Offset(end), Duration::from_secs(second));
             assert_eq!(pauses.silence_left(Duration::from_secs(second)).as_secs(), left, "at {second}");
         }
+        let (mut next, now) = (Pauses::after(Duration::from_secs(5)), Duration::from_secs(1));
+        next.note(Offset(10), now);
+        assert_eq!(next.silence_left(now).as_secs(), 15);
     }
 }

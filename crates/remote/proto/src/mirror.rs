@@ -73,13 +73,14 @@ fn phase(code: i32) -> Result<Phase, MalformedMetadata> {
 }
 
 impl From<Progress> for pb::MirrorProgress {
-    fn from(Progress { compared, source_epoch, source_end, skipped }: Progress) -> Self {
+    fn from(Progress { compared, source_epoch, source_end, skipped, longest_pause }: Progress) -> Self {
         Self {
             compared_offset: compared.0,
             source_leader_epoch: source_epoch.0,
             source_end_offset: source_end.map(|(end, _)| end.0),
             seen_at_ms: source_end.map_or(0, |(_, at)| at.0),
             skipped,
+            longest_pause_ms: longest_pause.as_millis() as u64,
         }
     }
 }
@@ -91,6 +92,7 @@ impl From<pb::MirrorProgress> for Progress {
             source_epoch: LeaderEpoch(sent.source_leader_epoch),
             source_end: sent.source_end_offset.map(|end| (Offset(end), Timestamp(sent.seen_at_ms))),
             skipped: sent.skipped,
+            longest_pause: std::time::Duration::from_millis(sent.longest_pause_ms),
         }
     }
 }
