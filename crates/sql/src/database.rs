@@ -29,7 +29,7 @@ pub trait Database: Statements {}
 /// # }
 /// ```
 pub async fn create_tables<DB: Database>(pool: &Pool<DB>) -> Result<(), Error> {
-    Ok(create_missing(&TimedPool::new(pool.clone(), DEFAULT_TIMEOUT)?).await?)
+    Ok(create_all_missing(&TimedPool::new(pool.clone(), DEFAULT_TIMEOUT)?).await?)
 }
 
 pub(crate) async fn create_missing<DB: Database>(pool: &TimedPool<DB>) -> sqlx::Result<()> {
@@ -37,11 +37,14 @@ pub(crate) async fn create_missing<DB: Database>(pool: &TimedPool<DB>) -> sqlx::
     create_unless(pool, "SELECT one FROM semel_outbox_relay").await
 }
 
+/// Also the table that only a relay needs, and that a database of 0.1.3 lacks.
+pub(crate) async fn create_all_missing<DB: Database>(pool: &TimedPool<DB>) -> sqlx::Result<()> {
+    create_missing(pool).await?;
+    create_unless(pool, "SELECT one FROM semel_outbox_progress").await
+}
+
 /// Makes the tables that are missing, unless the query `probe` finds its own.
-pub(crate) async fn create_unless<DB: Database>(
-    pool: &TimedPool<DB>,
-    probe: &'static str,
-) -> sqlx::Result<()> {
+async fn create_unless<DB: Database>(pool: &TimedPool<DB>, probe: &'static str) -> sqlx::Result<()> {
     const SCHEMA: &str = include_str!("schema.sql");
     match pool.query(probe, &[]).await {
         Err(sqlx::Error::Database(_)) => {}

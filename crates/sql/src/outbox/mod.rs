@@ -25,7 +25,7 @@ pub use self::table::enqueue;
 pub(crate) use self::table::enqueue_in;
 use crate::{
     DEFAULT_TIMEOUT, Database, Error,
-    database::{create_missing, create_unless},
+    database::create_all_missing,
     session::{RETRY, TimedPool},
 };
 
@@ -149,8 +149,7 @@ impl<DB: Database> OutboxRelay<DB> {
         timeout: Duration,
     ) -> Result<Self, Error> {
         let pool = TimedPool::new(pool, timeout)?;
-        create_missing(&pool).await?;
-        create_unless(&pool, table::PROGRESS).await?;
+        create_all_missing(&pool).await?;
         let id_if_so_named =
             |(name, id)| if name == config.name { Ok(id) } else { Err(Error::OutboxNamedOtherwise { name }) };
         let known = table::identity(&pool).await?.map(id_if_so_named).transpose()?;

@@ -16,8 +16,6 @@ use crate::{
 /// Nothing but statements happens in these transactions.
 const IDLE: Duration = Duration::from_secs(10);
 
-pub(super) const PROGRESS: &str = "SELECT sent FROM semel_outbox_progress";
-
 const INSERT: &str = "INSERT INTO semel_outbox (topic, partition_index, record_key, record_value, headers, timestamp_ms) \
                       VALUES ($1, $2, $3, $4, $5, $6)";
 
@@ -137,7 +135,11 @@ pub(super) fn number_of(batch: &str) -> i64 {
 pub(super) async fn progress<DB: Database>(pool: &TimedPool<DB>, in_log: i64) -> sqlx::Result<i64> {
     let sql = "INSERT INTO semel_outbox_progress (one, sent) VALUES (1, $1) ON CONFLICT DO NOTHING";
     pool.query_retrying(sql, &[in_log.into()]).await?;
-    let row = pool.query_retrying(PROGRESS, &[]).await?.pop().ok_or(sqlx::Error::RowNotFound)?;
+    let row = pool
+        .query_retrying("SELECT sent FROM semel_outbox_progress", &[])
+        .await?
+        .pop()
+        .ok_or(sqlx::Error::RowNotFound)?;
     required(DB::number(&row, 0))
 }
 
