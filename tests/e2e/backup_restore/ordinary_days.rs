@@ -184,7 +184,13 @@ fn a_restored_topic_remembers_its_idempotency_keys_and_has_every_use_of_one() ->
 
     store.next_cut()?;
     for topic in ["t", "given", "brief"] {
-        let records = |topic: &str| semel(at, &format!("consume {topic} -eq -f %p:%o:%h:%s,"), "");
+        // Partitions are read in any order.
+        let records = |topic: &str| {
+            let printed = semel(at, &format!("consume {topic} -eq -f %p:%o:%h:%s,"), "")?;
+            let mut records: Vec<_> = printed.split(',').map(str::to_owned).collect();
+            records.sort();
+            anyhow::Ok(records)
+        };
         store.json(&format!("restore-topic {topic} --as {topic}-copy --groups --server {at}"))?;
         if topic != "brief" {
             send_orders(&format!("{topic}-copy"))?;
