@@ -35,6 +35,12 @@ impl MinIsr {
         }
     }
 
+    /// The in-sync replicas that a partition with this replication factor needs to commit.
+    #[must_use]
+    pub fn needed(self, factor: usize) -> usize {
+        self.at(factor).min(factor)
+    }
+
     /// The number for a partition with this replication factor. It may exceed the factor.
     #[must_use]
     pub const fn at(self, factor: usize) -> usize {

@@ -423,7 +423,7 @@ impl Replica {
     /// See [`Partition::replication_factor`](semel_metadata::Partition::replication_factor).
     pub(crate) fn replicas_needed(&self, leadership: &Leadership) -> usize {
         let factor = leadership.replicas.len().saturating_sub(leadership.adding);
-        self.config.min_insync_replicas.at(factor).min(factor)
+        self.config.min_insync_replicas.needed(factor)
     }
 
     /// Moves a leader's high watermark to the smallest kept end among the in-sync replicas; `Some(new)` if it moved.

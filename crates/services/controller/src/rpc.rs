@@ -140,8 +140,8 @@ impl ControllerService for ControllerRpc {
     ) -> Result<Response<pb::NoteGivenKeysResponse>, Status> {
         let topic = semel_proto::metadata::topic_id(&request.get_ref().topic_id)
             .map_err(crate::convert::malformed)?;
-        let answered = self.ask_with(None, |caller| Event::NoteGivenKeys(topic, caller)).await?;
-        Ok(Response::new(pb::NoteGivenKeysResponse { metadata_index: answered.committed.0 }))
+        self.ask_with(None, |caller| Event::NoteGivenKeys(topic, caller)).await?;
+        Ok(Response::new(pb::NoteGivenKeysResponse {}))
     }
 
     type HeartbeatStream = ReceiverStream<Result<pb::HeartbeatResponse, Status>>;

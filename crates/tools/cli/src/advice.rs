@@ -128,7 +128,7 @@ fn refusal_advice(refusal: Refusal, topic: &str, server: &str) -> Option<String>
     Some(match refusal {
         Refusal::KeysOff => {
             format!(
-                "to accept idempotency keys: semel topic alter {topic} --unset semel.idempotency.keys{server}"
+                "to accept idempotency keys: semel topic alter {topic} --unset semel.idempotency.keys{server}; after an upgrade: semel cluster upgrade{server}"
             )
         }
         Refusal::KeyReused => {

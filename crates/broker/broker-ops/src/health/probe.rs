@@ -457,7 +457,7 @@ impl HealthCheck {
         let is_under_min_isr = |one: &&Arc<Partition>| {
             led(one.id).is_some_and(|state| {
                 let factor = state.replication_factor();
-                state.isr.len() < one.min_insync_replicas().at(factor).min(factor)
+                state.isr.len() < one.min_insync_replicas().needed(factor)
             })
         };
         let faults = self.faults();

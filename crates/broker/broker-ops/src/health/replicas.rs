@@ -116,7 +116,7 @@ impl ReplicaState {
         }
         // Too small an ISR holds the high watermark too, and is a cause of its own.
         let factor = assignment.replication_factor();
-        let can_commit = assignment.isr.len() >= self.min_insync_replicas.at(factor).min(factor);
+        let can_commit = assignment.isr.len() >= self.min_insync_replicas.needed(factor);
         let stood = (can_commit && self.high_watermark < self.log_end_offset)
             .then(|| stood_at(self.high_watermark))?;
         (stood >= STALLED).then(|| (FaultKind::Stalled, self.stall(stood)))

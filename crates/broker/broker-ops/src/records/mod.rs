@@ -65,7 +65,7 @@ pub struct Records {
     searches: Budget,
     key_lookups: Budget,
     loaded: Budget,
-    pub(crate) peers: Arc<Peers>,
+    peers: Arc<Peers>,
     pub(crate) activity: Arc<Activity>,
     clock: Arc<dyn Clock>,
     /// For calls from threads that have none.
