@@ -92,7 +92,7 @@ long_tiered_suites() {
   # KafkaJS 1.16 fails on tiny segments without tiering too: it reads one for each long poll, and loses its session meanwhile.
   clients=$(scripts/matrix --list | grep -vx kafkajs-old) || return
   attempt "clients, tiered" "${tiered[@]}" scripts/test e2e "${TIERED[@]}"
-  attempt "Kafka Streams, tiered" "${tiered[@]}" --period-ms 2000 scripts/test e2e java_eos::java_streams
+  attempt "Kafka Streams, tiered" "${tiered[@]}" --period-ms 2000 scripts/test e2e -E 'test(/^java_eos::.*java_(streams|copiers)/)' --ignore-default-filter
   for client in $clients; do attempt "matrix of $client, tiered" "${tiered[@]}" scripts/matrix "$client"; done
   attempt "franz-go's tests, tiered" "${tiered[@]}" --period-ms 2000 scripts/suites kgo --no-record
 }

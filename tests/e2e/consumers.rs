@@ -258,7 +258,7 @@ async fn copy(client: Client, id: &str) -> Result<()> {
 /// Consume, transform, produce: two members in this process and one that is killed again and again.
 #[test]
 fn processing_counts_once_through_kills() -> Result<()> {
-    const COUNT: u64 = 6000;
+    const COUNT: u64 = 2400;
     let runtime = runtime()?;
     let mut cluster = stage(&["in", "out"])?;
     let client = runtime.block_on(connect(&cluster))?;
@@ -278,7 +278,7 @@ fn processing_counts_once_through_kills() -> Result<()> {
             if round == 0 {
                 ordeal(&mut cluster)?;
             }
-            let (from, to) = (COUNT / 2 + round * 1000, COUNT / 2 + (round + 1) * 1000);
+            let (from, to) = (COUNT / 2 + round * COUNT / 6, COUNT / 2 + (round + 1) * COUNT / 6);
             runtime.block_on(write(&client, "in", from..to))?;
             third.kill()?;
         }

@@ -83,7 +83,7 @@ fn transact_until(address: SocketAddr, over: Arc<AtomicBool>) -> Result<JoinHand
 
 /// 2 → 5 → 1 of each kind, then each kind killed, with and without another one beside it.
 #[test]
-fn shards_move_and_nobody_loses_anything() -> Result<()> {
+fn long_shards_move_and_nobody_loses_anything() -> Result<()> {
     // Killed processes lose nothing that the system has; what the disk's syncs cost is no part of what is measured.
     let mut cluster = Cluster::start_with(1, &[("semel.durability", "os")])?;
     for kind in Kind::ALL {

@@ -12,7 +12,7 @@ const PARTITIONS: i32 = 4;
 
 /// In, out, and once more out after `kill -9`: three equal SHA-256.
 #[test]
-fn two_hundred_megabytes_come_back_equal() -> Result<()> {
+fn long_two_hundred_megabytes_come_back_equal() -> Result<()> {
     let mut node = Dev::start()?;
     let boot = node.kafka().to_string();
     let corpus = node.scratch().join("corpus");

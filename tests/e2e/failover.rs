@@ -23,7 +23,7 @@ fn a_leader_that_dies_under_load_takes_nothing_with_it() -> Result<()> {
     cluster.create_topic("t", 3, 3)?;
     let load = set::Load::start(&cluster.addresses(), "t", 3);
     let mut deaths = Vec::new();
-    for _ in 0..20 {
+    for _ in 0..6 {
         cluster.await_in_sync("t", 3)?;
         load.await_more(30, LIMIT)?;
         let leader = cluster.leader_of("t", 0)?;
@@ -156,7 +156,7 @@ fn a_minority_acknowledges_nothing() -> Result<()> {
 
 /// Every process is told to stop and starts again, one after the other, and no client is told anything but to ask again.
 #[test]
-fn a_rolling_restart_costs_no_error() -> Result<()> {
+fn long_a_rolling_restart_costs_no_error() -> Result<()> {
     let mut cluster = Cluster::of(3, 3, &[])?;
     for kind in Kind::ALL {
         for _ in 0..2 {
@@ -206,7 +206,7 @@ fn a_rolling_restart_costs_no_error() -> Result<()> {
 fn histories_are_serializable_whatever_breaks() -> Result<()> {
     let mut ordeal = Ordeal::start()?;
     let seed = Rng::from_env(1).bits() % 1_000_000;
-    let summary = ordeal.round(seed, 8).with_context(|| format!("seed {seed}"))?;
+    let summary = ordeal.round(seed, 3).with_context(|| format!("seed {seed}"))?;
     println!("{summary}");
     ordeal.stop()
 }

@@ -51,7 +51,7 @@ fn go_transactions_count_once() -> Result<()> {
 
 /// Kafka's console consumer as a member, by either protocol, and Kafka's tool for groups.
 #[test]
-fn java_members_commit_and_are_described() -> Result<()> {
+fn long_java_members_commit_and_are_described() -> Result<()> {
     let mut node = Dev::start()?;
     let boot = node.kafka().to_string();
     let java = |class: &str, arguments: &[&str]| {

@@ -22,7 +22,7 @@ fn start(node: &Dev, plan: Plan) -> Result<Load> {
 }
 
 #[test]
-fn transactions_are_serializable_over_kills() -> Result<()> {
+fn long_transactions_are_serializable_over_kills() -> Result<()> {
     let mut node = Dev::start()?;
     let plan = Plan { databases: 2, clients: 2, partitions: 3, isolation: READ_COMMITTED, seed: 1 };
     let load = start(&node, plan)?;

@@ -33,7 +33,7 @@ pub(crate) const STREAMS_TOPICS: [&str; 13] = [
 ];
 
 #[test]
-fn java_streams_process_exactly_once() -> Result<()> {
+fn long_java_streams_process_exactly_once() -> Result<()> {
     // So that the dead are missed within the test.
     smoke_test(Dev::start()?, "consumer.session.timeout.ms=6000\nconsumer.heartbeat.interval.ms=1000")
 }
@@ -174,7 +174,7 @@ fn read_until_idle(node: &Dev, topic: &str, at_most: u32) -> Result<BTreeMap<Str
 /// partition, one of which dies and comes back under its name; then two that share the partitions as a group, and the
 /// node dies. Every number is there once, in its order.
 #[test]
-fn java_copiers_copy_exactly_once() -> Result<()> {
+fn long_java_copiers_copy_exactly_once() -> Result<()> {
     const COUNT: u32 = 20_000;
     let mut node = Dev::start()?;
     let mut conn = Conn::open(node.kafka())?;
@@ -291,7 +291,7 @@ impl Member {
 }
 
 #[test]
-fn java_groups_read_everything_eagerly() -> Result<()> {
+fn long_java_groups_read_everything_eagerly() -> Result<()> {
     let assignor = "org.apache.kafka.clients.consumer.RangeAssignor";
     one_group("eager", &["--assignment-strategy", assignor, "--session-timeout", "6000"])
 }

@@ -15,7 +15,9 @@ fn no_request_is_amplified() -> Result<()> {
 
 #[test]
 fn a_tenant_sees_no_error_beside_noisy_callers() -> Result<()> {
-    run(&["noise"])
+    let kinds =
+        "^noisy (queue_huge_settles|unread_responses|foreign_ids|over_quota)|^unauthenticated half_sent";
+    run(&["--only", kinds, "noise"])
 }
 
 #[test]

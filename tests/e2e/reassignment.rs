@@ -126,7 +126,7 @@ fn a_replica_is_filled_no_faster_than_allowed() -> Result<()> {
 
 /// What Kafka ships for the same work: reassignment with its verification, elections, the quorum, features.
 #[test]
-fn kafkas_own_tools_move_partitions() -> Result<()> {
+fn long_kafkas_own_tools_move_partitions() -> Result<()> {
     let cluster = Cluster::of(1, 3, &[])?;
     cluster.create_topic("t", 2, 2)?;
     cluster.await_in_sync("t", 2)?;

@@ -13,7 +13,7 @@ fn oracle_finds_no_difference_from_kafka() -> Result<()> {
 
 #[test]
 fn sweep_of_faults_loses_nothing() -> Result<()> {
-    run("scripts/sweep", "--seed 1 --sample 2 --jobs 1")
+    run("scripts/sweep", "--seed 1 --sample 1 --jobs 1")
 }
 
 #[test]

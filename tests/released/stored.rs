@@ -37,7 +37,7 @@ fn a_node_that_was_killed() -> Result<()> {
 }
 
 #[test]
-fn a_cluster_that_was_stopped_and_postgresql_tables() -> Result<()> {
+fn long_a_cluster_that_was_stopped_and_postgresql_tables() -> Result<()> {
     open(&released("c12d60a"), ARCHIVES[2])
 }
 
@@ -72,7 +72,7 @@ fn a_killed_node_of_the_third_release() -> Result<()> {
 }
 
 #[test]
-fn a_stopped_cluster_of_the_third_release_and_postgresql_tables() -> Result<()> {
+fn long_a_stopped_cluster_of_the_third_release_and_postgresql_tables() -> Result<()> {
     open(&released("58d75ff2"), ARCHIVES[2])
 }
 
@@ -102,7 +102,7 @@ fn a_killed_node_of_format_version_2() -> Result<()> {
 }
 
 #[test]
-fn a_stopped_cluster_of_format_version_2_and_postgresql_tables() -> Result<()> {
+fn long_a_stopped_cluster_of_format_version_2_and_postgresql_tables() -> Result<()> {
     open(&released("format-2"), ARCHIVES[2])
 }
 

@@ -193,7 +193,7 @@ fn a_partition_that_may_have_moved_waits_for_a_disk_that_is_not_mounted() -> Res
 
 /// Broker 4 is not in the backup, has the only copy of a partition, and is down when the others go on.
 #[test]
-fn a_backup_is_recovered_after_partitions_have_moved() -> Result<()> {
+fn long_a_backup_is_recovered_after_partitions_have_moved() -> Result<()> {
     let (mut cluster, load) = busy_cluster(1)?;
     let backup = cluster.path("backup.log");
     fs::copy(cluster.path("c1/raft.log"), &backup)?;
@@ -244,7 +244,7 @@ fn metadata_is_rebuilt_from_the_logs_after_partitions_have_moved() -> Result<()>
 
 /// One loses its disk, and each of the others has its log damaged in turn. Then the quorum consists of refilled ones.
 #[test]
-fn controllers_are_refilled_after_a_lost_disk_and_damaged_logs() -> Result<()> {
+fn long_controllers_are_refilled_after_a_lost_disk_and_damaged_logs() -> Result<()> {
     let (mut cluster, load) = busy_cluster(3)?;
     let older = fs::read(cluster.path("c3/raft.log"))?;
     make_history(&mut cluster, &load)?;

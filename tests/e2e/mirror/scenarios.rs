@@ -10,12 +10,17 @@ const LIMIT: Duration = Duration::from_secs(1_100);
 
 #[test]
 fn topics_move_from_kafka_and_back() -> Result<()> {
-    run("kafka", &[])
+    run("kafka", &["round_trip", "producer_ids", "codecs", "gaps"])
 }
 
 #[test]
 fn topics_move_from_semel_and_back() -> Result<()> {
-    run("semel", &["round_trip"])
+    run("semel", &["writers", "changes", "throttle", "recreated", "purges", "bystanders", "disaster"])
+}
+
+#[test]
+fn long_every_scenario_from_kafka_4() -> Result<()> {
+    run("kafka", &[])
 }
 
 #[test]
