@@ -22,7 +22,7 @@ await holds orders alice:10
 semel topic delete --yes orders
 semel topic create orders
 capture semel topic restore --yes orders --replace
-printed "semel group reset-offsets" restored
+printed "groups continue at their offsets" restored
 semel topic purge --yes orders
 await holds orders alice:10
 
