@@ -1,10 +1,12 @@
-//! A queue, a drained broker and a mirror, which go on through a rolling upgrade. The mirror's copy feeds the queue.
+//! A queue, a drained broker, a mirror and writers to a topic with the old defaults, which go on through a rolling upgrade. The
+//! mirror's copy feeds the queue.
 
 use anyhow::{Result, ensure};
 use semel_proto::jobs_v1::job_service_client::JobServiceClient;
 use semel_proto::jobs_v1::{Ack, ReceiveRequest, SettleRequest};
 use semel_proto::v1::PublishRecord;
 use semel_tests::cluster::Cluster;
+use semel_tests::load::set;
 use semel_tests::programs::Programs;
 use semel_tests::site::{Shape, Site};
 use semel_tests::wait;
@@ -19,6 +21,7 @@ const STEP: usize = 20;
 pub(super) struct SideWork {
     source: Site,
     runtime: Runtime,
+    writers: set::Load,
     ordered: usize,
     finished: usize,
 }
@@ -42,7 +45,10 @@ impl SideWork {
             Ok(semel(cluster, "queue create billing --topic orders --lease 2s").ok())
         })?;
         semel(cluster, "cluster drain 4")?;
-        Ok(Self { source, runtime: Runtime::new()?, ordered: 0, finished: 0 })
+        semel(cluster, "topic create defaults -p 3")?;
+        cluster.await_in_sync("defaults", 1)?;
+        let writers = set::Load::start(&cluster.addresses(), "defaults", 3);
+        Ok(Self { source, runtime: Runtime::new()?, writers, ordered: 0, finished: 0 })
     }
 
     pub(super) fn step(&mut self, cluster: &Cluster) -> Result<()> {
@@ -51,6 +57,7 @@ impl SideWork {
         self.source.run("produce orders", &orders)?.ok()?;
         self.ordered += STEP;
         self.work_until(cluster, self.ordered / 2)?;
+        self.writers.await_more(20, LIMIT)?;
         let status = cluster.json(&["auto-reassign", "status"])?;
         ensure!(status["drained_brokers"] == json!([4]), "{status}");
         let owner = semel(cluster, "config get semel.mirror.owner --group of-moved")?;
@@ -68,7 +75,23 @@ impl SideWork {
         invoices.sort_unstable();
         ensure!(invoices == Vec::from_iter(0..self.ordered), "{invoices:?}");
         println!("{} mirrored jobs, each with one result", self.ordered);
+        self.replicate(cluster)?;
+        println!(
+            "{} records in the topic with defaults",
+            self.writers.finish()?.check(&cluster.addresses())?
+        );
         self.source.stop()
+    }
+
+    /// The changelog's upgrade step for topics with one replica.
+    fn replicate(&self, cluster: &Cluster) -> Result<()> {
+        wait::until("health to name the topic", LIMIT, || {
+            let health = cluster.semel(30, &["cluster", "health"])?.stdout;
+            Ok((health.contains("topics_unreplicated") && health.contains("defaults")).then_some(()))
+        })?;
+        semel(cluster, "topic alter defaults -r 3")?;
+        cluster.await_in_sync("defaults", 3)?;
+        self.writers.await_more(20, LIMIT)
     }
 
     fn work_until(&mut self, cluster: &Cluster, count: usize) -> Result<()> {
