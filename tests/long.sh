@@ -92,7 +92,8 @@ long_tiered_suites() {
   # KafkaJS 1.16 fails on tiny segments without tiering too: it reads one for each long poll, and loses its session meanwhile.
   clients=$(scripts/matrix --list | grep -vx kafkajs-old) || return
   attempt "clients, tiered" "${tiered[@]}" scripts/test e2e "${TIERED[@]}"
-  attempt "Kafka Streams, tiered" "${tiered[@]}" --period-ms 2000 scripts/test e2e -E 'test(/^java_eos::.*java_(streams|copiers)/)' --ignore-default-filter
+  attempt "long tests of Java clients, tiered" "${tiered[@]}" scripts/test e2e --ignore-default-filter long_java_copiers long_java_groups long_java_members
+  attempt "Kafka Streams, tiered" "${tiered[@]}" --period-ms 2000 scripts/test e2e --ignore-default-filter -E 'test(/^java_eos::.*java_streams/)'
   for client in $clients; do attempt "matrix of $client, tiered" "${tiered[@]}" scripts/matrix "$client"; done
   attempt "franz-go's tests, tiered" "${tiered[@]}" --period-ms 2000 scripts/suites kgo --no-record
 }
