@@ -336,7 +336,7 @@ fn a_caller_has_its_own_rights_and_quota_on_every_node() -> Result<()> {
         other => anyhow::bail!("{other:?}"),
     };
     let (admin, ann) = (log_in(ADMIN)?, log_in("ann")?);
-    admin.throttle("users/ann")?;
+    admin.throttle("users/ann", 1000)?;
     ["in", "out", "secret"].iter().try_for_each(|topic| admin.create(topic, (1, 1), &[]))?;
     admin.publish(vec![record("in", 0), record("in", 1)], false)?;
 

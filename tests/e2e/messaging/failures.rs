@@ -24,13 +24,14 @@ fn start(coordinators: usize) -> Result<Cluster> {
 fn what_a_dead_broker_had_open_holds_nobody_up() -> Result<()> {
     let mut cluster = start(1)?;
     let brokers = (0..3).map(|index| Stubs::new(cluster.grpc_of(index), None)).collect::<Result<Vec<_>>>()?;
-    brokers[0].throttle("clients/slow")?;
+    // A batch that a new coordinator is not ready for counts too, and must not put its retry off for long.
+    brokers[0].throttle("clients/slow", 100_000)?;
     brokers[0].create("orders", (1, 3), &[KEYS])?;
     brokers[0].create("in", (3, 3), &[])?;
     let leader = cluster.leader_of("orders", 0)?;
     let (victim, other) = ((leader + 1) % 3, (leader + 2) % 3);
 
-    // The victim has a group's partitions, and a transaction whose second batch waits for a quota.
+    // The victim has a group's partitions, and a transaction whose later batches wait for a quota.
     brokers[victim].publish(vec![record("in", "first")], false)?;
     let mut member = brokers[victim].subscribe(subscription("g", "in"))?;
     member.until_records(1)?;
@@ -38,7 +39,7 @@ fn what_a_dead_broker_had_open_holds_nobody_up() -> Result<()> {
         value_text: Some("x".repeat(400_000)),
         ..keyed("orders", key)
     };
-    let orders = vec![large("a"), large("b")];
+    let orders = Vec::from(["a", "b", "c", "d", "e", "f", "g", "h"].map(large));
     let (slow, sent) = (brokers[victim].with("client-id", "slow")?, orders.clone());
     let cut_off = thread::spawn(move || slow.publish(sent, true));
     wait::until("the first batch", LIMIT, || {
@@ -49,7 +50,7 @@ fn what_a_dead_broker_had_open_holds_nobody_up() -> Result<()> {
 
     let results = brokers[other].publish(orders, true)?;
     ensure!(results.iter().all(|one| !one.duplicate), "{results:?}");
-    ensure!(brokers[other].values("orders", 1)?.len() == 2);
+    ensure!(brokers[other].values("orders", 1)?.len() == 8);
     let mut successor = brokers[other].subscribe(subscription("g", "in"))?;
     successor.until_records(1)?;
     ensure!(successor.records == member.records);

@@ -123,12 +123,12 @@ impl Stubs {
         Ok(RUNTIME.block_on(log.produce(request))?.into_inner())
     }
 
-    /// Gives `users/NAME` or `clients/NAME` so few bytes a second that its second large batch waits for long.
-    pub(crate) fn throttle(&self, entity: &str) -> Result<()> {
+    /// Limits what `users/NAME` or `clients/NAME` may produce.
+    pub(crate) fn throttle(&self, entity: &str, bytes_per_second: u32) -> Result<()> {
         let change = Change {
             name: "producer_byte_rate".into(),
             operation: Operation::Set.into(),
-            value: "1000".into(),
+            value: bytes_per_second.to_string(),
         };
         let request = self.request(v1::AlterConfigsRequest {
             r#type: v1::ResourceType::Quota.into(),
