@@ -35,7 +35,7 @@ fn name_aside(name: &str, id: TopicId) -> Arc<str> {
 
 impl PartitionKey {
     /// Whether it is of a deleted topic whose name another has.
-    pub(crate) fn is_aside(&self) -> bool {
+    fn is_aside(&self) -> bool {
         self.topic.contains(ASIDE)
     }
 }

@@ -8,7 +8,7 @@ use semel_kafka_wire::ErrorCode;
 use semel_metadata::{
     ClusterImage, CoordinatorId, CoordinatorKind, PartitionState, Record as Metadata, Shard as ShardId,
     ShardLease,
-    testing::{new_partition, shard_lease},
+    testing::{new_partition, shard_lease, topic_created},
 };
 use semel_model::{
     BrokerId, ControllerEpoch, CoordinatorEpoch, LeaderEpoch, MetadataIndex, Millis, Offset, PartitionIndex,
@@ -523,6 +523,28 @@ fn what_another_owner_may_have_changed_is_told_only_with_proof() {
     rig.ask(4, Ask::Surely(name("x")));
     rig.pass(Duration::from_secs(2));
     assert_eq!(rig.answers[&4], Err(Unavailable::NotCoordinator));
+}
+
+#[test]
+fn an_answer_from_before_a_topic_was_created_again_is_not_given() {
+    let ([first, other, second], (_, mut rig)) =
+        ([2, 3, 4].map(|id| TopicId::from_bytes([id; 16])), first_owner());
+    let mut image = cluster(A, 1, None);
+    let steps = [
+        (vec![topic_created("t", first)], Ok(-1)),
+        (vec![topic_created("u", other)], Ok(-1)),
+        (
+            vec![Metadata::TopicRemoved { id: first }, topic_created("t", second)],
+            Err(Unavailable::NotCoordinator),
+        ),
+    ];
+    for (caller, (records, answer)) in (2..).zip(steps) {
+        rig.ask(caller, Ask::Surely(name("x")));
+        records.iter().for_each(|record| image.apply(MetadataIndex(caller.into()), record));
+        rig.cluster(&image);
+        rig.prove();
+        assert_eq!(rig.answers[&caller], answer);
+    }
 }
 
 #[test]

@@ -17,7 +17,7 @@ mod invariants;
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use semel_metadata::{ClusterImage, CoordinatorId, Shard as ShardId, ShardLease, changes_between};
+use semel_metadata::{Change, ClusterImage, CoordinatorId, Shard as ShardId, ShardLease, changes_between};
 use semel_model::{BrokenInvariant, CoordinatorEpoch, Offset, PartitionIndex, Timestamp};
 
 use crate::{
@@ -354,10 +354,8 @@ impl<R: Role, T> Shard<R, T> {
 
     /// The cluster has changed.
     pub fn cluster(&mut self, at: Moment, image: &ClusterImage) {
-        // An answer from before a topic was restored hides its offsets: whoever got it would begin anew.
-        if !self.unproven.answers.is_empty()
-            && self.told.trash().any(|old| image.topic(old.topic.id).is_some())
-        {
+        // An answer from before a topic was restored hides its offsets, and one from before it was created again has its namesake's.
+        if !self.unproven.answers.is_empty() && has_reused_a_name(&self.told, image) {
             self.refuse_unproven();
         }
         let lease = image.lease(self.id);
@@ -882,6 +880,15 @@ impl Stage {
 }
 
 /// Whether two are one lease, whatever has become of it. Epochs begin anew with a topic of the same name.
+/// Whether `image` has a topic that was deleted in `earlier`, or whose name another had.
+fn has_reused_a_name(earlier: &ClusterImage, image: &ClusterImage) -> bool {
+    changes_between(earlier, image).iter().any(|change| {
+        let Change::TopicCreated(id) = *change else { return false };
+        earlier.trashed(id).is_some()
+            || image.topic(id).is_some_and(|topic| earlier.topic_by_name(topic.name.as_str()).is_some())
+    })
+}
+
 fn is_same(one: &ShardLease, other: &ShardLease) -> bool {
     let identity = |lease: &ShardLease| (lease.producer_id, lease.producer_epoch, lease.lease_epoch);
     identity(one) == identity(other)
