@@ -206,8 +206,8 @@ restore:
   # The backup's cluster id and cut number, from `semel backup list`.
   clusterId: ""
   cut: null
-  # --offset-gap and --keep-retention of `semel backup restore`.
-  offsetGap: 1000000000
+  # --offset-gap and --keep-retention of `semel backup restore`. With null, the gap has its default.
+  offsetGap: null
   keepRetention: false
   # Of all restored topics. With 0, each keeps its own, up to the number of brokers. Set 3 if you restore fewer than three brokers onto
   # three or more, or minInSyncReplicas rejects writes while a broker restarts.

@@ -229,6 +229,35 @@ fn open_transactions_are_aborted_and_groups_continue_behind_the_gap() -> Result<
     Ok(())
 }
 
+fn default_gap(report: &Value) -> Result<i64> {
+    report["offset_gap"].as_i64().filter(|gap| *gap > 1_000_000_000).with_context(|| report.to_string())
+}
+
+#[test]
+fn a_position_from_an_abandoned_restore_skips_nothing_in_the_next() -> Result<()> {
+    let store = Store::new()?;
+    let mut node = store.node("")?;
+    let at = node.addresses().grpc;
+    semel(at, "topic create t -p 1", "")?;
+    semel(at, "produce t", "a")?;
+    let cut = store.next_cut()?;
+    let mut restore = || {
+        node.kill()?;
+        fs::remove_dir_all(node.data())?;
+        let (id, to) = (text(&cut["cluster_id"]), node.data());
+        store.json(&format!("restore --cluster-id={id} --cut {} --to {}", cut["cut"], to.display()))?;
+        node.launch()
+    };
+    restore()?;
+    semel(at, "produce t", "b\nc")?;
+    let last: i64 =
+        semel(at, "consume t -eq -f %o,", "")?.split_terminator(',').last().context("c")?.parse()?;
+    restore()?;
+    semel(at, "produce t", "d\ne\nf")?;
+    assert_eq!(semel(at, &format!("consume t --from {} -eq -f %s", last + 1), "")?, "def");
+    Ok(())
+}
+
 #[test]
 fn positions_in_a_gap_outlast_the_restored_records() -> Result<()> {
     let store = Store::new()?;
@@ -376,11 +405,12 @@ fn nodes_that_are_restored_separately_form_a_cluster_which_fits_into_one_node_ag
             cluster.path(dir).display()
         )
     };
+    let mut gap = 0;
     for id in 1..=3 {
         store.json(&restore(&format!("controller-{id}"), &format!("c{id}")))?;
         let broker = restore(&format!("broker-{id}"), &format!("b{id}"));
         refused(&store.backup(&format!("{broker} --offset-gap 1"))?, "different options")?;
-        store.json(&broker)?;
+        gap = default_gap(&store.json(&broker)?)?;
     }
     let again = store.json(&restore("broker-1", "b1"))?;
     assert_eq!(again["already_restored"], true);
@@ -397,7 +427,7 @@ fn nodes_that_are_restored_separately_form_a_cluster_which_fits_into_one_node_ag
     refused(&store.backup("verify")?, "--cluster-id")?;
     store.replace(&mut node, &format!("--cluster-id {}", text(&again["cluster_id"])))?;
     semel(at, "produce t -p 1", "d")?;
-    assert_eq!(read(at, "t -g g")?, "1:b,1000000002:c,1000000003:d,");
+    assert_eq!(read(at, "t -g g")?, format!("1:b,{}:c,{}:d,", gap + 2, gap + 3));
     Ok(())
 }
 
@@ -438,11 +468,11 @@ fn damage_stops_a_restore_and_tiered_records_move_to_the_new_prefix() -> Result<
     }
     assert_eq!(store.json("verify --all")?["intact"], true);
     fs::remove_file(find(&prefix.join("tiered"), "semel-tiered-list").context("a manifest")?.0)?;
-    store.json(&restore)?;
+    let new = default_gap(&store.json(&restore)?)? + 1;
     fs::remove_dir_all(prefix)?;
     node.launch()?;
     semel(at, "produce cold", "new")?;
-    assert_eq!(read(at, "cold")? + &read(at, "t")?, "0:tiered-record,1000000001:new,0:local-record,");
+    assert_eq!(read(at, "cold")? + &read(at, "t")?, format!("0:tiered-record,{new}:new,0:local-record,"));
     Ok(())
 }
 

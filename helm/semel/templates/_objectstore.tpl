@@ -90,7 +90,9 @@ initContainers:
       - {{ print "--name=" $values.restore.name | toJson }}
       - {{ print "--cluster-id=" $values.restore.clusterId | toJson }}
       - --cut={{ int64 $values.restore.cut }}
+      {{- if not (kindIs "invalid" $values.restore.offsetGap) }}
       - --offset-gap={{ int64 $values.restore.offsetGap }}
+      {{- end }}
       {{- with $values.restore.replicationFactor }}
       - --replication-factor={{ int . }}
       {{- end }}

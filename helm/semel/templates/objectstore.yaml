@@ -29,7 +29,7 @@
 {{- if ne ($store.authentication | default "") "keys" }}{{ fail "set either objectStore.credentialsSecretName or objectStore.authentication" }}{{ end }}
 {{- end }}
 {{- end }}
-{{- if omit $restore "offsetGap" | values | compact }}
+{{- if values $restore | compact }}
 {{- if not (and $restore.name $restore.clusterId $restore.cut) }}
 {{- fail "a restore needs restore.name, restore.clusterId and restore.cut, so that every pod restores the same cut" }}
 {{- end }}

@@ -10,7 +10,7 @@ use crate::restore::{
 };
 
 /// Each 2^31 offsets of a gap take a segment in every replica.
-const GAP_MAX: i64 = 10_000_000_000;
+pub(super) const GAP_MAX: i64 = 10_000_000_000;
 
 /// The commands of `semel backup`.
 #[derive(Subcommand, Clone, Debug)]
@@ -126,8 +126,9 @@ pub struct RestoreArgs {
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u16).range(1..))]
     pub(crate) replication_factor: Option<u16>,
     /// Skip this many offsets at the end of each partition, so that readers who store their positions outside Semel miss no new record
-    #[arg(long, value_name = "COUNT", default_value_t = 1_000_000_000, value_parser = value_parser!(i64).range(0..=GAP_MAX))]
-    pub(crate) offset_gap: i64,
+    /// [default: a billion, and 10,000 for each second since the cut, up to ten billion]
+    #[arg(long, value_name = "COUNT", value_parser = value_parser!(i64).range(0..=GAP_MAX))]
+    pub(crate) offset_gap: Option<i64>,
     /// Give up a partition's tiered records before this offset, because an object is lost (repeatable)
     #[arg(long, value_name = "TOPIC:PARTITION:OFFSET", value_parser = flags::position)]
     pub(crate) drop_tiered: Vec<(String, i32, i64)>,

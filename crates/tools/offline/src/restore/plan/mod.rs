@@ -30,6 +30,7 @@ use sha2::{Digest as _, Sha256};
 use self::{layout::Layout, settings::AgeLimits};
 use crate::restore::{
     RestoreArgs,
+    arguments::GAP_MAX,
     schemas::DeletedSchemas,
     source::{LoadedCut, SavedPartition},
 };
@@ -77,6 +78,7 @@ impl Plan {
         data: &LoadedCut,
         users: &LoadedCut,
     ) -> Result<Self> {
+        let age = attempt.time.since(data.cut.name.time);
         let mut plan = Self {
             summary: summary(arguments, &layout, data, users),
             attempt,
@@ -84,7 +86,7 @@ impl Plan {
             source_id: data.cut.cluster_id.clone(),
             cut: data.cut.name,
             users_cut: users.cut.name,
-            offset_gap: arguments.offset_gap,
+            offset_gap: arguments.offset_gap.unwrap_or_else(|| default_gap(age)),
             cluster_id: String::new(),
             image: ClusterImage::new(),
             partitions: Vec::new(),
@@ -313,6 +315,13 @@ impl Plan {
     }
 }
 
+/// It grows with the cut's age, so that it also covers what the source, or an earlier restore of it, has written since.
+fn default_gap(age: Millis) -> i64 {
+    const LEAST: i64 = 1_000_000_000;
+    const PER_MS: i64 = 10;
+    age.0.saturating_mul(PER_MS).clamp(0, GAP_MAX - LEAST) + LEAST
+}
+
 fn digest(text: &str) -> TopicId {
     let hash = Sha256::digest(text);
     // Its text starts with a letter, so that no command takes it for a flag.
@@ -330,8 +339,9 @@ fn summary(arguments: &RestoreArgs, layout: &Layout, data: &LoadedCut, users: &L
             joined(&layout.brokers, ","),
             joined(&layout.controllers, ",")
         ),
-        format!("--offset-gap {} --schema-topic {}", arguments.offset_gap, arguments.schema_topic),
+        format!("--schema-topic {}", arguments.schema_topic),
     ];
+    words.extend(arguments.offset_gap.map(|gap| format!("--offset-gap {gap}")));
     words.extend(arguments.replication_factor.map(|factor| format!("--replication-factor {factor}")));
     words.extend(arguments.keep_retention.then(|| "--keep-retention".to_owned()));
     words.extend(

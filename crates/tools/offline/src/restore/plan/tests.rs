@@ -86,6 +86,15 @@ fn two_restores_of_one_cut_share_no_producer_ids() {
 }
 
 #[test]
+fn a_later_restore_begins_beyond_what_an_earlier_one_has_written() {
+    const HOUR: i64 = 3_600_000;
+    let gap = |flags, age_ms| plan_with(flags, age_ms, &cut(1, &[]), &cut(1, &[])).unwrap().offset_gap;
+    assert_eq!(gap("", 2 * HOUR) - gap("", HOUR), 3_600 * 10_000);
+    assert_eq!([-HOUR, 0, 9_000 * HOUR].map(|age| gap("", age)), [1_000_000_000, 1_000_000_000, GAP_MAX]);
+    assert_eq!(gap("--offset-gap 0", HOUR), 0);
+}
+
+#[test]
 fn replicas_are_spread_over_brokers_and_racks() {
     let (plan, mut held) = (plan("--brokers 0:a,1:a,2:b,3:b,4:c,5:c", &[]), [0; 6]);
     for (_, replicas) in plan.partitions.iter().map(|saved| plan.placed(saved)) {
