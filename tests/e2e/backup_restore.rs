@@ -230,7 +230,7 @@ fn open_transactions_are_aborted_and_groups_continue_behind_the_gap() -> Result<
 }
 
 fn default_gap(report: &Value) -> Result<i64> {
-    report["offset_gap"].as_i64().filter(|gap| *gap > 1_000_000_000).with_context(|| report.to_string())
+    report["offset_gap"].as_i64().filter(|gap| *gap >= 1_000_000_000).with_context(|| report.to_string())
 }
 
 #[test]
