@@ -251,7 +251,7 @@ fn a_position_from_an_abandoned_restore_skips_nothing_in_the_next() -> Result<()
     restore()?;
     semel(at, "produce t", "b\nc")?;
     let last: i64 =
-        semel(at, "consume t -eq -f %o,", "")?.split_terminator(',').last().context("c")?.parse()?;
+        semel(at, "consume t -eq -f %o,", "")?.split_terminator(',').next_back().context("c")?.parse()?;
     restore()?;
     semel(at, "produce t", "d\ne\nf")?;
     assert_eq!(semel(at, &format!("consume t --from {} -eq -f %s", last + 1), "")?, "def");
