@@ -54,7 +54,10 @@ class Witness:
 
 
 class Writer:
-    """Writes number N to partition N % 3 of a topic, with that partition as its key. It ends up at offset N // 3."""
+    """Writes number N to partition N % 3 of a topic, with that partition as its key. It ends up at offset N // 3.
+
+    Each record has an `idempotency-key` header. Tools copy it to other records, so with nothing set it must be data to the broker.
+    """
 
     def __init__(self, witness: Witness, topic: str) -> None:
         self.topic = topic
@@ -67,7 +70,8 @@ class Writer:
 
     def write(self, numbers: range) -> None:
         for number in numbers:
-            self.producer.produce(self.topic, str(number), str(number % PARTITIONS), partition=number % PARTITIONS)
+            partition, headers = number % PARTITIONS, {"idempotency-key": str(number)}
+            self.producer.produce(self.topic, str(number), str(partition), partition=partition, headers=headers)
         self.producer.poll(0)
 
     def flush(self) -> None:
