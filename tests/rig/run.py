@@ -11,9 +11,10 @@ def lines(command, log, limit_s, cwd=None, environment=None):
     Whatever is left of it and its children after `limit_s` seconds, or when the caller stops listening, is killed. The
     last value is a line that tells the end: an exit code, or that time ran out.
     """
+    # Not a session of its own: Linux would give that as much of the processor as all the servers under test together.
     process = subprocess.Popen([str(part) for part in command], cwd=cwd, env={**os.environ, **(environment or {})},
                                stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                               start_new_session=True)
+                               process_group=0)
     late = threading.Event()
 
     def end():
