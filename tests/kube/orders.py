@@ -27,7 +27,7 @@ def check(found: Cluster) -> None:
     address = f"{found.get('service', 'semel')['spec']['clusterIP']}:9190"
     semel("topic", "create", "orders")
     semel("topic", "create", "invoices")
-    with subprocess.Popen(example("bill", "orders", "invoices"), stderr=subprocess.DEVNULL, process_group=0) as billing:
+    with subprocess.Popen(example("bill", "orders", "invoices"), process_group=0) as billing:
         try:
             run(*example("take", "orders"), input="\n".join(ORDERS[:30]), timeout=120)
             doomed = [found.pods(kind)[0] for kind in ("broker", "transaction-coordinator", "group-coordinator")]

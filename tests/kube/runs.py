@@ -26,6 +26,9 @@ def namespace(found):
     found.kubectl("label", "namespace", found.namespace, *labels)
     try:
         yield
+    except SystemExit:
+        print(found.kubectl("logs", "--selector=app.kubernetes.io/name=semel", "--prefix", "--tail=15", check=False).stdout)
+        raise
     finally:
         found.kubectl("delete", "namespace", found.namespace, "--wait=false")
 
@@ -77,7 +80,7 @@ def refused(found, why, *settings):
 def secured(found):
     """Again on the volumes that were left, with TLS, a node secret, two listeners, a user and ACLs."""
     secrets.make(found)
-    install(found, registry.ENABLED, *access.SETTINGS)
+    install(found, registry.ENABLED, *FEW_SHARDS, *access.SETTINGS)
     found.helm("test", "semel", "--logs", "--timeout=5m")
     for what, name in ("user", secrets.USER), ("topic", "kept"):
         if name not in semel(found, what, "list"):
@@ -88,6 +91,9 @@ def secured(found):
     refused(found, "can't go from required to accept", "--set=tls.mode=accept")
 
 
+# The default 100 shards are too many for unoptimised programs that share two slow cores with Kubernetes. The long run has them.
+FEW_SHARDS = (r"--set=broker.settings.offsets\.topic\.num\.partitions=4",
+              r"--set=broker.settings.transaction\.state\.log\.num\.partitions=4")
 # Each in the values of another role than the one that decides by it.
 ROUTED = (r"--set=broker.settings.num\.partitions=2", r"--set=broker.settings.transaction\.max\.timeout\.ms=20m",
           r"--set=groupCoordinator.settings.log\.retention\.ms=30d")
@@ -106,7 +112,7 @@ def check_routed(found: Cluster) -> None:
 def short(found):
     with namespace(found):
         dry_run(found)
-        seconds = install(found, registry.ENABLED, *ROUTED)
+        seconds = install(found, registry.ENABLED, *FEW_SHARDS, *ROUTED)
         said = found.helm("test", "semel", "--logs", "--timeout=5m").strip().splitlines()[-1]
         semel(found, "topic", "create", "kept")
         check_routed(found)
