@@ -119,7 +119,7 @@ long_year() {
   for seed in 1 2 3; do attempt "year $seed" scripts/year --seed $seed --upgrade-from ".tools/released/$last"; done
 }
 
-long_kube() { scripts/kube long && { [[ -n ${KUBE_TEST_CONFIG:-} ]] || scripts/kube volumes; }; }
+long_kube() { scripts/kube short && scripts/kube long && { [[ -n ${KUBE_TEST_CONFIG:-} ]] || scripts/kube volumes; }; }
 
 long_install() { tests/install/run; }
 

@@ -38,7 +38,12 @@ fn year_of_routine_stays_exact_and_quiet() -> Result<()> {
 
 #[test]
 fn packages_install() -> Result<()> {
-    run("tests/install/run", "quick")
+    run("tests/install/run", "quick archive chart")
+}
+
+#[test]
+fn packaged_examples_build_and_run() -> Result<()> {
+    run("tests/install/run", "quick examples")
 }
 
 /// The time limit is the test runner's, whose signal lets the script stop its nodes.

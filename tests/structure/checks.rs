@@ -81,6 +81,19 @@ fn changes_select_modules_that_exist() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn slow_tests_exist() -> Result<()> {
+    for name in include_str!("../../.config/slow-tests.txt").lines().filter(|line| !line.starts_with('#')) {
+        // The last part of a name may be a variant that a macro makes.
+        let function = name.trim_end_matches("::postgresql_server").trim_end_matches("::sqlite_file");
+        let function = function.rsplit("::").next().context("a name")?;
+        let mut grep = Command::new("grep");
+        grep.args(["-rqw", function, "tests/e2e", "tests/released", "--include=*.rs"]);
+        ensure!(grep.current_dir(tools::root()).status()?.success(), "there is no test {name}");
+    }
+    Ok(())
+}
+
 /// Runs a script with the functions of the checks, which keep their records in `target`.
 fn with_checks(target: &Path, script: &str) -> Result<Output> {
     let prelude = "set -euo pipefail; ROOT=$PWD; . scripts/lib.sh; . tests/checks.sh; . tests/long.sh";
