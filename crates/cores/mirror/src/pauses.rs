@@ -6,8 +6,6 @@ use semel_model::Offset;
 
 /// Producers have stopped when they have been silent for so many times their longest pause.
 const PAUSES: u32 = 3;
-/// So that a quiet night does not make the cutover wait for a day.
-const SILENCE_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// What a partition's leaders have seen of the source's end. Times are of the monotonic clock.
 #[derive(Debug)]
@@ -34,8 +32,8 @@ impl Pauses {
 
     /// How much longer the source must be silent for its producers to count as stopped.
     pub(crate) fn silence_left(&self, now: Duration) -> Duration {
-        let needed = self.longest.saturating_mul(PAUSES).min(SILENCE_MAX);
-        self.last.map_or(Duration::ZERO, |(_, since)| (since + needed).saturating_sub(now))
+        let needed = self.longest.saturating_mul(PAUSES);
+        self.last.map_or(Duration::ZERO, |(_, since)| since.saturating_add(needed).saturating_sub(now))
     }
 }
 
@@ -44,10 +42,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn silence_lasts_three_times_the_longest_pause_within_a_bound() {
+    fn silence_lasts_three_times_the_longest_pause() {
         let mut pauses = Pauses::after(Duration::ZERO);
         for (end, second, left) in
-            [(7, 0, 0), (7, 4, 0), (8, 5, 15), (9, 6, 15), (9, 16, 5), (9, 22, 0), (10, 9000, 900)]
+            [(7, 0, 0), (7, 4, 0), (8, 5, 15), (9, 6, 15), (9, 16, 5), (9, 22, 0), (10, 3606, 10_800)]
         {
             pauses.note(Offset(end), Duration::from_secs(second));
             assert_eq!(pauses.silence_left(Duration::from_secs(second)).as_secs(), left, "at {second}");

@@ -155,7 +155,7 @@ async fn prove_and_move(
 fn check_silence(image: &ClusterImage, observed: &Observation) -> Result<(), Error> {
     let slow = observed.reports.iter().filter(|(_, report)| !report.silence_left.is_zero());
     let names = slow.filter_map(|(id, _)| Some(format!("{}-{}", image.topic(id.topic)?.name, id.partition)));
-    let what = "producers to be silent for three times their longest pause, at most 15 minutes (if they have stopped, add --quiet-for 2s)";
+    let what = "producers to be silent for three times their longest pause (if they have stopped, add --quiet-for 2s)";
     none_of(what, &names.collect::<Vec<_>>())
 }
 
