@@ -1,5 +1,6 @@
 """A user of the cluster, by librdkafka. What it is told goes into the model, and what it reads is compared with that."""
 import time
+import zlib
 from collections.abc import Callable, Collection, Iterable
 from typing import Any
 
@@ -72,7 +73,12 @@ class Client:
             producer.poll(0)
 
     def record(self, partition: str, what: str) -> Record:
-        serial = self.model.next_serial()
+        serial, (topic, index) = self.model.next_serial(), split(partition)
+        if "semel.idempotency.keys" in self.model.topics[topic]:
+            # By librdkafka's own hash, or else each write would need every partition of the topic.
+            count = sum(split(other)[0] == topic for other in self.model.logs)
+            while zlib.crc32(f"key-{serial}".encode()) % count != index:
+                serial = self.model.next_serial()
         value = f"{partition} {what} {serial}".encode().ljust(VALUE_BYTES, b".")
         if self.model.logs[partition].is_compacted:
             # Some keys are written once, and the others are overwritten and deleted.

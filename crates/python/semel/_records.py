@@ -23,7 +23,10 @@ class Record:
 
 @dataclass(frozen=True)
 class Published:
-    """Where a record is stored. If it is a `duplicate` by its idempotency key, this is the position of the original."""
+    """Where a record is stored. If it is a `duplicate` by its idempotency key, this is the position of the original.
+
+    The offset is -1 if a Kafka client has stored the original in another partition.
+    """
 
     topic: str
     partition: int

@@ -1,16 +1,17 @@
 //! Which headers are keys with nothing set, and keys that a Kafka client sends to any partition.
 
-use std::thread;
+use std::{fs, thread};
 
 use anyhow::{Result, ensure};
 use semel_client::v1;
 use semel_kafka_wire::ErrorCode;
 use semel_tests::batch::Batch;
-use semel_tests::cluster::Cluster;
+use semel_tests::cluster::{Cluster, Node};
 use semel_tests::node::Dev;
+use semel_tests::programs::Programs;
 use semel_tests::typed::{Client, TRANSACTIONAL};
 use semel_tests::wire::LIMIT;
-use semel_tests::{clock, http, programs, wait};
+use semel_tests::{clock, http, programs, tools, wait};
 
 use super::writer::{Grpc, Writer, batch};
 
@@ -83,6 +84,79 @@ fn a_kafka_clients_key_is_stored_once_whichever_partitions_its_attempts_race_to(
         semel(&cluster, 0, "consume t -eq")?.lines().map(str::parse).collect::<Result<Vec<usize>, _>>()?;
     stored.sort_unstable();
     assert_eq!(stored, (0..ORDERS).collect::<Vec<_>>());
+    Ok(())
+}
+
+/// Sends a customer's order with an idempotency key: by kcat, which hashes with CRC-32, or by `semel produce`.
+fn send_order(cluster: &Cluster, client: &str, topic: &str, customer: &str, order: usize) -> Result<()> {
+    let (line, header) = (cluster.path("order"), format!("idempotency-key=order-{order}"));
+    fs::write(&line, format!("{customer}:{order}\n"))?;
+    let command = if client == "kcat" {
+        tools::kcat(&["-P", "-b", &cluster.kafka().to_string(), "-t", topic, "-K:", "-H", &header])
+    } else {
+        let mut semel = Programs::default().command("semel")?;
+        semel.args(["produce", topic, "-k:", "-H", &header, "--server", &cluster.grpc_of(0).to_string()]);
+        semel
+    };
+    tools::run(command, Some(&line), LIMIT)?.ok().map(drop)
+}
+
+#[test]
+fn kcat_and_semel_store_an_order_once_whichever_is_first() -> Result<()> {
+    const ORDERS: usize = 5;
+    let cluster = Cluster::of(1, 2, &[])?;
+    for clients @ [topic, _] in [["kcat", "semel"], ["semel", "kcat"]] {
+        semel(&cluster, 0, &format!("topic create {topic} -p 7 --set semel.idempotency.keys=true"))?;
+        for (client, order) in
+            clients.into_iter().flat_map(|client| (0..ORDERS).map(move |order| (client, order)))
+        {
+            send_order(&cluster, client, topic, &format!("customer-{order}"), order)?;
+        }
+        assert_eq!(
+            semel(&cluster, 0, &format!("consume {topic} -eq"))?.lines().count(),
+            ORDERS,
+            "{topic} first"
+        );
+    }
+    Ok(())
+}
+
+#[test]
+fn keys_from_before_the_setting_are_found_from_a_partition_that_has_none() -> Result<()> {
+    let cluster = Cluster::of(1, 1, &[])?;
+    semel(&cluster, 0, "topic create t -p 3")?;
+    send_order(&cluster, "kcat", "t", "a", 0)?;
+    semel(&cluster, 0, "topic alter t --set semel.idempotency.keys=true --yes")?;
+    wait::until("the key", LIMIT, || {
+        Ok((http::metric(cluster.http_of(Node::Broker(0)), "semel_idempotency_keys")? == 1.0).then_some(()))
+    })?;
+    send_order(&cluster, "semel", "t", "a", 0)?;
+    assert_eq!(semel(&cluster, 0, "consume t -eq")?, "0\n");
+    Ok(())
+}
+
+#[test]
+fn the_keys_of_one_partitioner_need_no_other_partition() -> Result<()> {
+    let mut cluster = Cluster::of(1, 2, &[])?;
+    // CRC-32 puts "a" into partition 0, and murmur2 into 1.
+    for (client, assign) in [("kcat", "0=1 1=2 2=2"), ("semel", "0=2 1=1 2=2")] {
+        let assign = assign.replace(' ', " --assign ");
+        semel(
+            &cluster,
+            0,
+            &format!("topic create {client} --assign {assign} --set semel.idempotency.keys=true"),
+        )?;
+        send_order(&cluster, client, client, "a", 0)?;
+    }
+    cluster.kill_broker(1)?;
+    for (client, partition) in [("kcat", 0), ("semel", 1)] {
+        [0, 1, 1].into_iter().try_for_each(|order| send_order(&cluster, client, client, "a", order))?;
+        assert_eq!(
+            semel(&cluster, 0, &format!("consume {client} -p {partition} -eq"))?,
+            "0\n1\n",
+            "{client}"
+        );
+    }
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! What a user is told about settings that are accepted, but do not protect records as it may seem.
 
 use anyhow::Result;
-use semel_tests::{batch::Batch, clock, node::Dev, typed::Client};
+use semel_tests::node::Dev;
 
 use crate::keys::writer::Writer;
 
@@ -50,30 +50,6 @@ fn semel_warns_once_of_idempotency_keys_that_a_topic_does_not_check() -> Result<
     process.stop()?;
     let lines = warnings(process.tail());
     assert!(matches!(&lines[..], [line] if line.contains("forgotten")), "{lines:?}");
-    Ok(())
-}
-
-#[test]
-fn semel_warns_of_idempotency_keys_whose_retry_may_go_to_another_partition() -> Result<()> {
-    let mut node = Dev::start()?;
-    node.semel("topic create hashed misplaced unkeyed single --set semel.idempotency.keys=true")?.ok()?;
-    for topic in ["hashed", "misplaced", "unkeyed"] {
-        node.semel(&format!("topic add-partitions {topic} --total 3"))?.ok()?;
-    }
-    let mut client = Client::open(node.kafka())?;
-    // Among three partitions, Java's hash of this key is 0.
-    let alice = Some(&b"alice"[..]);
-    for (topic, partition, key) in
-        [("hashed", 0, alice), ("single", 0, None), ("misplaced", 1, alice), ("unkeyed", 0, None)]
-    {
-        let record = ((key, Some(&b"v"[..])), vec![("idempotency-key", Some(&b"a"[..]))]);
-        client.produce_batch(9, None, topic, partition, &Batch::with_headers(clock::unix_ms(), &[record]))?;
-    }
-    let process = node.process()?;
-    process.stop()?;
-    let log = process.tail();
-    let lines: Vec<_> = log.lines().filter(|line| line.contains("to another partition than")).collect();
-    assert!(matches!(&lines[..], [one] if one.contains("misplaced")), "{lines:?}");
     Ok(())
 }
 

@@ -157,8 +157,6 @@ pub struct Inspected {
     pub batch: Batch,
     /// Its records with idempotency keys, in order; `None` if they were not looked for.
     pub keys: Option<Vec<KeyedRecord>>,
-    /// Whether one of those has no record key, so that its producer may choose another partition next time.
-    pub has_unplaced_key: bool,
     /// Where it may land.
     pub placement: Placement,
     /// The first 1,000 records with a header that is refused, by their place. The batch may be stored only if there is none.
@@ -191,7 +189,7 @@ pub fn inspect_visiting(
         compressed => compressed,
     };
     let mut keys = with_keys.then(Digests::default);
-    let (mut placement, mut invalid, mut has_unplaced_key) = (Placement::Anywhere, Vec::new(), false);
+    let (mut placement, mut invalid) = (Placement::Anywhere, Vec::new());
     let mut read_headers = |view: &RecordView<'_>| {
         if let Some(offset) = view.expected_offset()? {
             placement = placement.and(offset, view.offset_delta);
@@ -200,7 +198,6 @@ pub fn inspect_visiting(
             && let Some(key) = view.idempotency_key()?
         {
             keys.push(view, key);
-            has_unplaced_key |= view.key.is_none();
         }
         Ok(())
     };
@@ -219,7 +216,7 @@ pub fn inspect_visiting(
             return Err(BatchError::TooLarge { size: batch.size_in_bytes(), max: limits.message_bytes_max });
         }
     }
-    Ok(Inspected { batch, keys: keys.map(Digests::finish), has_unplaced_key, placement, invalid })
+    Ok(Inspected { batch, keys: keys.map(Digests::finish), placement, invalid })
 }
 
 impl Batch {

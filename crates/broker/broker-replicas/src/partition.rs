@@ -21,6 +21,7 @@ mod keys;
 mod mirrored;
 mod moved_keys;
 mod offsets;
+mod partitioners;
 mod readable;
 mod relocated;
 mod replicated;

@@ -38,7 +38,7 @@ pub struct TopicSettings {
     pub keys: KeyCheck,
     /// `semel.idempotency.window.ms`, if the topic keeps idempotency keys.
     pub idempotency_window: Option<Millis>,
-    /// Whether a Kafka client's keys are looked up in other partitions, which brokers of the previous release cannot answer.
+    /// Whether keys are looked up in other partitions, which brokers of the previous release cannot answer.
     pub asks_siblings: bool,
     /// The topic's number of partitions.
     pub(crate) partitions: usize,

@@ -33,7 +33,7 @@ pub struct Appended {
     /// Asked for, chosen by key, or sticky.
     pub partition: PartitionIndex,
     /// For a duplicate, the offset of the record that was stored first. `None`: a retry found the record in the log already,
-    /// too far back for the broker to say where.
+    /// too far back for the broker to say where, or the first is in another partition.
     pub offset: Option<Offset>,
     /// The broker's time, if the topic stamps records; else the record's own.
     pub timestamp: Timestamp,

@@ -539,6 +539,7 @@ impl ClusterImage {
                 self.mirrors.topics.remove(id);
                 self.marks.factors.remove(id);
                 self.marks.given_keys.remove(id);
+                self.marks.key_placements.remove(id);
                 self.marks.first_epochs.remove(id);
             }
             Record::TopicTrashed { id, deleted_at, until } => {

@@ -4,11 +4,23 @@
 //! only keys that were given as keys, through Semel's own interfaces. The first of them marks the topic, and only then do its replicas
 //! keep an index.
 
+use semel_model::Timestamp;
+
 use crate::{
     ClusterImage, Topic,
     config::{Effective, topic::SEMEL_IDEMPOTENCY_KEYS},
+    key_placement::Partitioners,
     version,
 };
+
+/// What a leader has the controller note before it stores a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyNote {
+    /// The topic gets its first given key.
+    Given,
+    /// These hashes explain the partition of a batch that came at this time.
+    Placed(Partitioners, Timestamp),
+}
 
 /// The keys that a topic checks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

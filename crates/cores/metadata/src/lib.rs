@@ -27,6 +27,7 @@ pub mod group_notes;
 pub mod health;
 pub mod history;
 pub mod image;
+pub mod key_placement;
 pub mod keys;
 pub mod listeners;
 pub mod marks;

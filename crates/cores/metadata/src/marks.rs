@@ -5,7 +5,10 @@ use std::{collections::BTreeSet, sync::Arc};
 use imbl::{OrdMap, OrdSet};
 use semel_model::{BrokerId, LeaderEpoch, TopicId, TopicPartition};
 
-use crate::{Broker, ClusterImage, Partition, min_isr, probes::Peer, replication::FactorOrigin};
+use crate::{
+    Broker, ClusterImage, Partition, key_placement::KeyPlacement, min_isr, probes::Peer,
+    replication::FactorOrigin,
+};
 
 /// One mark, set or cleared.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,6 +29,8 @@ pub enum Mark {
     Factor(TopicId, FactorOrigin),
     /// A topic was given an [idempotency key](crate::keys). It goes with the topic.
     GivenKeys(TopicId),
+    /// Where a topic's idempotency keys are. It goes with the topic.
+    KeyPlacement(TopicId, KeyPlacement),
     /// A topic began in this leader epoch, above those of a deleted one of its name. It goes with the topic.
     FirstEpoch(TopicId, LeaderEpoch),
 }
@@ -101,6 +106,7 @@ pub(crate) struct Marks {
     is_paused: bool,
     pub(crate) factors: OrdMap<TopicId, FactorOrigin>,
     pub(crate) given_keys: OrdSet<TopicId>,
+    pub(crate) key_placements: OrdMap<TopicId, KeyPlacement>,
     pub(crate) first_epochs: OrdMap<TopicId, LeaderEpoch>,
 }
 
@@ -120,6 +126,7 @@ impl Marks {
             Mark::Paused(is_set) => self.is_paused = is_set,
             Mark::Factor(id, origin) => _ = self.factors.insert(id, origin),
             Mark::GivenKeys(id) => _ = self.given_keys.insert(id),
+            Mark::KeyPlacement(id, placement) => _ = self.key_placements.insert(id, placement),
             Mark::FirstEpoch(id, epoch) => _ = self.first_epochs.insert(id, epoch),
         }
     }
@@ -134,6 +141,7 @@ impl Marks {
             .chain(self.is_paused.then_some(Mark::Paused(true)))
             .chain(self.factors.iter().map(|(id, origin)| Mark::Factor(*id, *origin)))
             .chain(self.given_keys.iter().copied().map(Mark::GivenKeys))
+            .chain(self.key_placements.iter().map(|(id, placement)| Mark::KeyPlacement(*id, *placement)))
             .chain(self.first_epochs.iter().map(|(id, epoch)| Mark::FirstEpoch(*id, *epoch)))
     }
 }
@@ -241,6 +249,12 @@ impl ClusterImage {
     #[must_use]
     pub fn has_given_keys(&self, topic: TopicId) -> bool {
         self.marks.given_keys.contains(&topic)
+    }
+
+    /// A topic's [`Mark::KeyPlacement`].
+    #[must_use]
+    pub fn key_placement(&self, topic: TopicId) -> Option<KeyPlacement> {
+        self.marks.key_placements.get(&topic).copied()
     }
 
     /// The lowest leader epoch that a record of the topic can have.

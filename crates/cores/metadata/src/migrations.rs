@@ -42,7 +42,7 @@ pub(crate) fn typed(record: &Record) -> Option<Record> {
 
 fn as_text(record: &Record) -> Option<Record> {
     match record {
-        Record::Mark(mark) => Some(mark_as_text(mark)),
+        Record::Mark(mark) => mark_as_text(mark),
         Record::GroupNote(id, note) => Some(Record::ConfigChange {
             resource: ConfigResource::Group(id.clone()),
             key: note.setting().into(),
@@ -52,7 +52,8 @@ fn as_text(record: &Record) -> Option<Record> {
     }
 }
 
-fn mark_as_text(mark: &Mark) -> Record {
+/// `None` for one that is only set at the level of typed records.
+fn mark_as_text(mark: &Mark) -> Option<Record> {
     let hex = u128::from_be_bytes;
     let (key, value) = match mark {
         Mark::Link(peer, fault) => {
@@ -85,9 +86,10 @@ fn mark_as_text(mark: &Mark) -> Record {
             (format!("first-epoch.{:x}", hex(id.to_bytes())), Some(epoch.0.to_string()))
         }
         Mark::GivenKeys(id) => (format!("keys.{:x}", hex(id.to_bytes())), Some("true".to_owned())),
+        Mark::KeyPlacement(..) => return None,
     };
     let resource = ConfigResource::Broker(MARKS);
-    Record::ConfigChange { resource, key: key.into(), value: value.map(Arc::from) }
+    Some(Record::ConfigChange { resource, key: key.into(), value: value.map(Arc::from) })
 }
 
 /// `None` for an unknown key. A value that cannot be read clears the mark.

@@ -3,11 +3,12 @@
 use semel_metadata::{
     Record,
     group_notes::{DeadLetterOwner, GroupNote, KeptPositions, MirrorOwner},
+    key_placement::{KeyPlacement, Partitioners},
     marks::{AutoMove, Goal, LinkFault, Mark},
     probes::Peer,
     replication::FactorOrigin,
 };
-use semel_model::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionIndex};
+use semel_model::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp};
 
 use crate::{
     internal::v1::{
@@ -57,6 +58,11 @@ pub(crate) fn encode_mark(mark: &Mark) -> MarkRecord {
         Mark::FirstEpoch(id, epoch) => {
             Stored::FirstEpoch(mark::FirstEpoch { topic_id: topic_id_bytes(*id), leader_epoch: epoch.0 })
         }
+        Mark::KeyPlacement(id, placement) => Stored::KeyPlacement(mark::KeyPlacement {
+            topic_id: topic_id_bytes(*id),
+            partitioners: placement.partitioners.0,
+            mixed_at_ms: placement.mixed_at.map(Timestamp::get),
+        }),
         Mark::Paused(is_paused) => Stored::Paused(*is_paused),
         Mark::Factor(id, origin) => Stored::Factor(mark::Factor {
             topic_id: topic_id_bytes(*id),
@@ -94,6 +100,13 @@ pub(crate) fn decode_mark(record: MarkRecord) -> Result<Record, MalformedMetadat
         }
         Stored::GivenKeys(id) => Mark::GivenKeys(topic_id(&id)?),
         Stored::FirstEpoch(one) => Mark::FirstEpoch(topic_id(&one.topic_id)?, LeaderEpoch(one.leader_epoch)),
+        Stored::KeyPlacement(one) => Mark::KeyPlacement(
+            topic_id(&one.topic_id)?,
+            KeyPlacement {
+                partitioners: Partitioners(one.partitioners),
+                mixed_at: one.mixed_at_ms.map(Timestamp),
+            },
+        ),
         Stored::Paused(is_paused) => Mark::Paused(is_paused),
         Stored::Factor(one) => Mark::Factor(
             topic_id(&one.topic_id)?,
@@ -180,6 +193,7 @@ mod tests {
             Mark::Paused(false),
             Mark::FirstEpoch(id.topic, LeaderEpoch(3)),
             Mark::GivenKeys(id.topic),
+            Mark::KeyPlacement(id.topic, KeyPlacement::after(None, Partitioners::NONE, Timestamp(5))),
             Mark::Factor(id.topic, FactorOrigin::Default),
             Mark::Factor(id.topic, FactorOrigin::Chosen),
         ] {

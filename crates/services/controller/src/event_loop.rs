@@ -85,8 +85,8 @@ pub(crate) enum Event {
     ReportLinks(Peer, Vec<Peer>, Caller),
     /// A change of automatic reassignments.
     ChangeAutoMoves(Box<ChangeAutoMoves>, Caller),
-    /// A topic gets its first idempotency key.
-    NoteGivenKeys(semel_model::TopicId, Caller),
+    /// A leader is about to store an idempotency key.
+    NoteKeys(semel_model::TopicId, semel_metadata::keys::KeyNote, Caller),
     /// The stream of a node that shows its life begins.
     StreamOpened(Member),
     /// It is over.
@@ -275,9 +275,9 @@ impl EventLoop {
                 let moment = self.moment();
                 self.node.change_auto_moves(&moment, &change, caller)?;
             }
-            Event::NoteGivenKeys(topic, caller) => {
+            Event::NoteKeys(topic, note, caller) => {
                 let moment = self.moment();
-                self.node.note_given_keys(&moment, topic, caller)?;
+                self.node.note_keys(&moment, topic, note, caller)?;
             }
             Event::StreamOpened(member) => {
                 let moment = self.moment();

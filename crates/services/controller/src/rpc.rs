@@ -11,6 +11,7 @@ use semel_control::{
     ops::unregister_broker::UnregisterBroker,
 };
 use semel_env::Clock;
+use semel_metadata::{key_placement::Partitioners, keys::KeyNote};
 use semel_model::{BrokerId, ControllerEpoch, ControllerId, MetadataIndex};
 use semel_proto::{
     internal::v1::{
@@ -134,14 +135,17 @@ fn stopped() -> Status {
 
 #[tonic::async_trait]
 impl ControllerService for ControllerRpc {
-    async fn note_given_keys(
+    async fn note_keys(
         &self,
-        request: tonic::Request<pb::NoteGivenKeysRequest>,
-    ) -> Result<Response<pb::NoteGivenKeysResponse>, Status> {
-        let topic = semel_proto::metadata::topic_id(&request.get_ref().topic_id)
-            .map_err(crate::convert::malformed)?;
-        self.ask_with(None, |caller| Event::NoteGivenKeys(topic, caller)).await?;
-        Ok(Response::new(pb::NoteGivenKeysResponse {}))
+        request: tonic::Request<pb::NoteKeysRequest>,
+    ) -> Result<Response<pb::NoteKeysResponse>, Status> {
+        let pb::NoteKeysRequest { topic_id, placed } = request.into_inner();
+        let topic = semel_proto::metadata::topic_id(&topic_id).map_err(crate::convert::malformed)?;
+        let note = placed.map_or(KeyNote::Given, |placed| {
+            KeyNote::Placed(Partitioners(placed.partitioners), semel_model::Timestamp(placed.at_ms))
+        });
+        self.ask_with(None, |caller| Event::NoteKeys(topic, note, caller)).await?;
+        Ok(Response::new(pb::NoteKeysResponse {}))
     }
 
     type HeartbeatStream = ReceiverStream<Result<pb::HeartbeatResponse, Status>>;

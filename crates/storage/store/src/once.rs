@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use semel_env::{Disk, DiskFile as _};
 use semel_log::ReadError;
-use semel_model::{Offset, ProducerId, Timestamp};
+use semel_model::{Offset, ProducerId};
 use semel_partition::idempotency::{
     Duplicate, Original, Rejection, dropped_from, find_duplicates, was_stored_at,
 };
@@ -64,17 +64,12 @@ impl<D: Disk> Store<D> {
     ///
     /// Errors: [`Refusal::Rejected`]; [`Refusal::Read`] and [`Refusal::Unreadable`] if the index or the log can't tell.
     pub(crate) fn deduplicate<'a>(&self, produced: &'a Produced) -> Result<Deduplicated<'a>, Refusal> {
-        let Produced { batch, conditions, now, .. } = produced;
+        let Produced { batch, conditions, .. } = produced;
         let log_end_offset = self.replica.log_end_offset();
         let mut keys = self.keys_of(produced)?;
         let duplicates = match &keys {
             Some(keys) => {
-                let mut originals = self.originals(keys, *now)?;
-                if let Some(elsewhere) = &conditions.elsewhere {
-                    for (original, record) in originals.iter_mut().zip(keys.iter()) {
-                        *original = original.or_else(|| elsewhere.originals.get(&record.key).copied());
-                    }
-                }
+                let originals = self.originals(keys, produced)?;
                 find_duplicates(batch.header.producer_id, log_end_offset, keys, &originals)?
             }
             None if conditions.requires_keys => return Err(Rejection::KeysOff.into()),
@@ -114,7 +109,7 @@ impl<D: Disk> Store<D> {
             Placement::Anywhere | Placement::At(_) | Placement::Nowhere => (base_offset, false),
         };
         let dropped = match self.keys_of(produced)? {
-            Some(keys) => dropped_from(answered, &keys, &self.originals(&keys, produced.now)?),
+            Some(keys) => dropped_from(answered, &keys, &self.originals(&keys, produced)?),
             None => Vec::new(),
         };
         Ok((
@@ -177,9 +172,14 @@ impl<D: Disk> Store<D> {
         })
     }
 
-    fn originals(&self, keys: &[KeyedRecord], now: Timestamp) -> Result<Vec<Option<Original>>, ReadError> {
-        let mut originals = vec![None; keys.len()];
-        for found in self.find_keys(keys, now)? {
+    fn originals(
+        &self,
+        keys: &[KeyedRecord],
+        produced: &Produced,
+    ) -> Result<Vec<Option<Original>>, ReadError> {
+        let elsewhere = |key| produced.conditions.elsewhere.as_ref()?.originals.get(&key).copied();
+        let mut originals: Vec<_> = keys.iter().map(|record| elsewhere(record.key)).collect();
+        for found in self.find_keys(keys, produced.now)? {
             originals[found.index] = Some(Original {
                 offset: found.offset,
                 content: found.content,

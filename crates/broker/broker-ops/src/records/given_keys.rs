@@ -10,7 +10,9 @@ use semel_metadata::{
 };
 use semel_node::controller_client::Repeat;
 use semel_proto::{
-    internal::v1::{NoteGivenKeysRequest, controller_service_client::ControllerServiceClient},
+    internal::v1::{
+        NoteKeysRequest, controller_service_client::ControllerServiceClient, note_keys_request::Placed,
+    },
     metadata::topic_id_bytes,
 };
 
@@ -42,7 +44,7 @@ impl Records {
         }
         let begin = async {
             if partition.settings().keys == KeyCheck::Unused {
-                self.note_given_keys(partition.id.topic).await?;
+                self.note_keys(partition.id.topic, None).await?;
             }
             while is_pending() {
                 tokio::time::sleep(POLL).await;
@@ -62,17 +64,16 @@ impl Records {
         loop {
             tokio::time::sleep(SEARCH_INTERVAL).await;
             for topic in self.partitions.topics_with_unnoted_keys() {
-                self.note_given_keys(topic).await;
+                self.note_keys(topic, None).await;
             }
         }
     }
 
     /// `None`: the controller cannot be reached.
-    async fn note_given_keys(&self, topic: semel_model::TopicId) -> Option<()> {
-        let request = &NoteGivenKeysRequest { topic_id: topic_id_bytes(topic) };
-        let call = |channel| async move {
-            ControllerServiceClient::new(channel).note_given_keys(request.clone()).await
-        };
+    pub(super) async fn note_keys(&self, topic: semel_model::TopicId, placed: Option<Placed>) -> Option<()> {
+        let request = &NoteKeysRequest { topic_id: topic_id_bytes(topic), placed };
+        let call =
+            |channel| async move { ControllerServiceClient::new(channel).note_keys(request.clone()).await };
         self.membership.controller.call_on(TIMEOUT, Repeat::Safe, call).await.ok().map(drop)
     }
 }

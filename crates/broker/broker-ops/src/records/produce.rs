@@ -262,7 +262,7 @@ impl Produce<'_> {
         let options = AppendOptions {
             principal: &self.principal,
             connection,
-            siblings: (connection.is_some() && partition.settings().asks_siblings).then_some(self.records),
+            siblings: (!self.keeps_duplicates && partition.settings().asks_siblings).then_some(self.records),
             is_slow: self.began.elapsed() > SLOW_REQUEST,
             acks: self.acks,
             claim: self.transaction.as_ref(),

@@ -1,15 +1,18 @@
-//! Looking a Kafka client's idempotency keys up in the other partitions of their topic; see [`SiblingKeys`].
+//! Looking idempotency keys up in the other partitions of their topic; see [`SiblingKeys`].
 
 use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::try_join_all;
 use semel_broker_replicas::{Failure, Sender, SiblingKeys, Siblings};
 use semel_kafka_wire::ErrorCode;
-use semel_model::{BrokerId, ProducerId, TopicId, TopicPartition};
+use semel_metadata::key_placement::{KeyPlacement, Partitioners};
+use semel_model::{BrokerId, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicPartition};
 use semel_partition::idempotency::Original;
 use semel_proto::{
     error::reason::IDEMPOTENCY_KEY_PENDING,
-    internal::v1::{FindOriginalsRequest, FindOriginalsResponse, find_originals_response},
+    internal::v1::{
+        FindOriginalsRequest, FindOriginalsResponse, find_originals_response, note_keys_request::Placed,
+    },
     metadata::topic_id_bytes,
 };
 use semel_runtime::budget::Principal;
@@ -25,10 +28,35 @@ use super::{
 const SETTLING_MAX: Duration = Duration::from_millis(500);
 const POLL: Duration = Duration::from_millis(10);
 
+fn unnoted() -> Failure {
+    let why = "the controller must note how idempotency keys are partitioned, and did not respond in time";
+    Failure::new(ErrorCode::NotEnoughReplicas, why)
+}
+
 impl Siblings for Records {
     fn have_keys_moved(&self, topic: TopicId) -> bool {
         let image = self.membership.metadata.image();
         image.topic(topic).is_some_and(|topic| !self.former_partition_counts(&image, topic).is_empty())
+    }
+
+    fn key_placement(&self, topic: TopicId) -> Option<KeyPlacement> {
+        self.membership.metadata.image().key_placement(topic)
+    }
+
+    fn have_keys(&self, own: TopicPartition) -> Result<bool, Failure> {
+        self.runtime.block_on(async {
+            let answers = self.ask_siblings(own, (ProducerId::NONE, ProducerEpoch::NONE), &[]).await?;
+            let has_keys = answers.iter().any(|answer| answer.has_keys);
+            if has_keys && !self.membership.reach_read_index().await { Err(unnoted()) } else { Ok(has_keys) }
+        })
+    }
+
+    fn note_placement(&self, topic: TopicId, followed: Partitioners, at: Timestamp) -> Result<(), Failure> {
+        let placed = Placed { partitioners: followed.0, at_ms: at.get() };
+        let is_noted = self.runtime.block_on(async {
+            self.note_keys(topic, Some(placed)).await.is_some() && self.membership.reach_read_index().await
+        });
+        if is_noted { Ok(()) } else { Err(unnoted()) }
     }
 
     fn find_originals(
@@ -68,7 +96,8 @@ impl Records {
                 let why = format!(
                     "{IDEMPOTENCY_KEY_PENDING}: a record with one of these keys is being stored in partition {lowest}"
                 );
-                return Err(Failure::new(ErrorCode::NotEnoughReplicas, why));
+                let failure = Failure::new(ErrorCode::NotEnoughReplicas, why);
+                return Err(Failure { reason: Some(IDEMPOTENCY_KEY_PENDING), ..failure });
             }
             sleep(POLL).await;
         }
@@ -123,10 +152,12 @@ impl Records {
         let partitions = ids.iter().map(|id| self.partitions.by_id(*id)).collect::<Result<Vec<_>, _>>()?;
         let Some(first) = partitions.first() else { return Ok(FindOriginalsResponse::default()) };
         let permit = self.key_lookups.of(Principal::User(first.topic.as_str().into())).acquire(1).await;
+        let placement = self.key_placement(first.id.topic);
         let told = tokio::task::spawn_blocking(move || {
             let (_permit, mut told) = (permit, FindOriginalsResponse::default());
+            told.has_keys = keys.is_empty() && partitions.iter().any(|one| one.idempotency_keys() > 0);
             for partition in &partitions {
-                let Some(originals) = SiblingKeys(partition).answer(sender, &keys)? else {
+                let Some(originals) = SiblingKeys(partition).answer(placement, sender, &keys)? else {
                     told.unsettled.push(partition.id.partition.get());
                     continue;
                 };

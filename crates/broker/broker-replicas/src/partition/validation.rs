@@ -13,7 +13,7 @@ use semel_record::{
 };
 use tokio::time::Instant;
 
-use super::{AppendOptions, Partition};
+use super::{AppendOptions, Partition, partitioners::Followed};
 use crate::{
     Failure, TopicSettings,
     schemas::{BatchValidation, SchemaFaults, SchemaRules},
@@ -38,10 +38,16 @@ pub(super) struct BatchCheck<'a> {
 
 impl BatchCheck<'_> {
     /// [`check_batch`](Self::check_batch), with the topic's schema validation in the same pass over the records.
-    pub(super) fn run(&self) -> Result<(Inspected, Option<SchemaFaults>), Failure> {
+    pub(super) fn run(&self, followed: &mut Followed) -> Result<(Inspected, Option<SchemaFaults>), Failure> {
         let Self { partition: Partition { metrics, topic, .. }, settings, options, .. } = self;
+        let has_partitioner = self.has_partitioner();
+        let mut note = |record: &RecordView<'_>| {
+            if has_partitioner {
+                followed.note(record);
+            }
+        };
         let Some((rules, validator)) = settings.schemas.zip(metrics.schemas.as_ref()) else {
-            let inspected = self.check_batch(|_| {})?;
+            let inspected = self.check_batch(note)?;
             let faults = settings.schemas.map(|_| SchemaFaults {
                 unchecked: (0..inspected.batch.header.record_count).collect(),
                 lookup_error: Some(format!("{} is not set on this broker", SEMEL_SCHEMA_REGISTRY_URL.name())),
@@ -51,6 +57,7 @@ impl BatchCheck<'_> {
         };
         let (mut validation, mut is_valid) = (validator.begin(topic.as_str(), rules), true);
         let inspected = self.check_batch(|record| {
+            note(record);
             is_valid = is_valid && validation.accepts(record);
         })?;
         if is_valid {
@@ -71,6 +78,11 @@ impl BatchCheck<'_> {
             faults.lookup_error = lookup.err();
         }
         Ok((inspected, Some(faults)))
+    }
+
+    /// Whether it matters how the sender has chosen the partition.
+    const fn has_partitioner(&self) -> bool {
+        self.options.siblings.is_some() && self.options.is_placed_freely() && self.settings.partitions > 1
     }
 
     /// Checks a batch and makes it what the topic stores: on this worker if that is quick, otherwise in the writer's turn. `visit` may see
@@ -126,14 +138,15 @@ impl BatchCheck<'_> {
     ) -> Result<Inspected, BatchError> {
         let (records, settings) = (self.records.clone(), self.settings);
         let with_keys = settings.keys == KeyCheck::All || self.options.demands.requires_keys;
-        let Partition { unchecked_keys, topic, id, .. } = self.partition;
-        let is_sample = self.options.connection.is_some() && unchecked_keys.is_due(self.options.now);
-        let mut inspected = if settings.schemas.is_none() && !is_sample {
+        let Partition { unchecked_keys, topic, .. } = self.partition;
+        let is_sample =
+            self.options.connection.is_some() && !with_keys && unchecked_keys.is_due(self.options.now);
+        let mut inspected = if settings.schemas.is_none() && !is_sample && !self.has_partitioner() {
             inspect_produced(records, limits, settings.compressed, with_keys)?
         } else {
             inspect_visiting(records, limits, settings.compressed, with_keys, |record| {
                 if is_sample {
-                    unchecked_keys.check(record, topic, id.partition, settings);
+                    unchecked_keys.check(record, topic);
                 }
                 visit(record);
             })?

@@ -201,10 +201,7 @@ impl ControllerService for Fake {
         unused()
     }
 
-    async fn note_given_keys(
-        &self,
-        _: Request<pb::NoteGivenKeysRequest>,
-    ) -> Reply<pb::NoteGivenKeysResponse> {
+    async fn note_keys(&self, _: Request<pb::NoteKeysRequest>) -> Reply<pb::NoteKeysResponse> {
         unused()
     }
 

@@ -46,17 +46,18 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
     }
 
     /// Answered like a [`request`](Self::request), with [`Reply::Done`].
-    pub fn note_given_keys(
+    pub fn note_keys(
         &mut self,
         moment: &Moment,
         topic: semel_model::TopicId,
+        note: semel_metadata::keys::KeyNote,
         token: T,
     ) -> Result<(), NodeError> {
         self.propose(
             moment,
             None,
             Token::Caller(token),
-            Box::new(|state, ctx| Ok(state.note_given_keys(ctx, topic))),
+            Box::new(|state, ctx| Ok(state.note_keys(ctx, topic, note))),
         )
     }
 

@@ -210,6 +210,7 @@ impl Plan {
         self.push(&Record::TopicCreated { name: topic.name.clone(), id });
         let marks = [
             from.image.has_given_keys(topic.id).then_some(Mark::GivenKeys(id)),
+            from.image.key_placement(topic.id).map(|placement| Mark::KeyPlacement(id, placement)),
             from.image.factor_origin(topic.id).map(|origin| Mark::Factor(id, origin)),
         ];
         marks.into_iter().flatten().for_each(|mark| self.push(&Record::Mark(mark)));
