@@ -91,7 +91,7 @@ impl OnceService for OnceApi {
         let ids = ids.collect::<Result<Vec<_>, Status>>()?;
         let keys = request.keys.as_chunks().0.iter().copied().map(u128::from_be_bytes).collect();
         let sender = (ProducerId(request.producer_id), ProducerEpoch(request.producer_epoch as i16));
-        Ok(Response::new(self.gate.get()?.records.tell_originals(&ids, sender, keys).await?))
+        Ok(Response::new(self.gate.get()?.records.tell_originals(&ids, sender, keys, request.attempts_before).await?))
     }
 }
 );

@@ -45,7 +45,9 @@ impl Siblings for Records {
 
     fn have_keys(&self, own: TopicPartition) -> Result<bool, Failure> {
         self.runtime.block_on(async {
-            let answers = self.ask_siblings(own, (ProducerId::NONE, ProducerEpoch::NONE), &[]).await?;
+            let answers = self
+                .ask_siblings(own, (ProducerId::NONE, ProducerEpoch::NONE), &[], &mut BTreeMap::new())
+                .await?;
             let has_keys = answers.iter().any(|answer| answer.has_keys);
             if has_keys && !self.membership.reach_read_index().await { Err(unnoted()) } else { Ok(has_keys) }
         })
@@ -86,9 +88,11 @@ impl Records {
         sender: Sender,
         keys: &[u128],
     ) -> Result<Vec<find_originals_response::Original>, Failure> {
-        let deadline = Instant::now() + SETTLING_MAX;
+        let (mut deadline, mut first_asked) = (None, BTreeMap::new());
         loop {
-            let answers = self.ask_siblings(own, sender, keys).await?;
+            let answers = self.ask_siblings(own, sender, keys, &mut first_asked).await?;
+            // From the first answer on, which a busy broker gives late.
+            let deadline = *deadline.get_or_insert_with(|| Instant::now() + SETTLING_MAX);
             let Some(lowest) = answers.iter().flat_map(|answer| &answer.unsettled).min() else {
                 return Ok(answers.into_iter().flat_map(|answer| answer.originals).collect());
             };
@@ -103,11 +107,13 @@ impl Records {
         }
     }
 
+    /// `first_asked` has each leader's `next_attempt` in its first response.
     async fn ask_siblings(
         &self,
         own: TopicPartition,
         sender: Sender,
         keys: &[u128],
+        first_asked: &mut BTreeMap<BrokerId, u64>,
     ) -> Result<Vec<FindOriginalsResponse>, Failure> {
         // Every Kafka client retries this code, and knows by it that nothing was stored.
         let unasked = |why: &str| {
@@ -123,6 +129,7 @@ impl Records {
             led.entry(leader).or_default().push(id.partition.get());
         }
         let keys: bytes::Bytes = keys.iter().flat_map(|key| key.to_be_bytes()).collect();
+        let leaders: Vec<_> = led.keys().copied().collect();
         let calls =
             led.into_iter().map(|(leader, partitions)| {
                 let request = FindOriginalsRequest {
@@ -131,11 +138,16 @@ impl Records {
                     keys: keys.clone(),
                     producer_id: sender.0.0,
                     producer_epoch: sender.1.0.into(),
+                    attempts_before: first_asked.get(&leader).copied(),
                 };
                 self.peers
                     .ask(leader, LOOKUP_TIMEOUT, |mut peer| async move { peer.find_originals(request).await })
             });
-        try_join_all(calls).await.map_err(|failure| unasked(&failure.to_grpc().message))
+        let answers = try_join_all(calls).await.map_err(|failure| unasked(&failure.to_grpc().message))?;
+        for (leader, answer) in leaders.into_iter().zip(&answers) {
+            first_asked.entry(leader).or_insert(answer.next_attempt);
+        }
+        Ok(answers)
     }
 
     /// For brokers: see `OnceService`.
@@ -144,20 +156,30 @@ impl Records {
         ids: &[TopicPartition],
         sender: Sender,
         keys: Vec<u128>,
+        attempts_before: Option<u64>,
     ) -> Result<FindOriginalsResponse, Failure> {
+        let next_attempt = SiblingKeys::next_attempt();
         // A leader that was replaced lacks the latest keys.
         if !self.membership.reach_read_index().await {
             return Err(Failure::new(ErrorCode::NotLeaderOrFollower, "another broker may be the leader now"));
         }
         let partitions = ids.iter().map(|id| self.partitions.by_id(*id)).collect::<Result<Vec<_>, _>>()?;
-        let Some(first) = partitions.first() else { return Ok(FindOriginalsResponse::default()) };
+        let Some(first) = partitions.first() else {
+            return Ok(FindOriginalsResponse { next_attempt, ..Default::default() });
+        };
         let permit = self.key_lookups.of(Principal::User(first.topic.as_str().into())).acquire(1).await;
         let placement = self.key_placement(first.id.topic);
         let told = tokio::task::spawn_blocking(move || {
-            let (_permit, mut told) = (permit, FindOriginalsResponse::default());
+            let (_permit, mut told) = (permit, FindOriginalsResponse { next_attempt, ..Default::default() });
             told.has_keys = keys.is_empty() && partitions.iter().any(|one| one.idempotency_keys() > 0);
             for partition in &partitions {
-                let Some(originals) = SiblingKeys(partition).answer(placement, sender, &keys)? else {
+                let Some(originals) = SiblingKeys(partition).answer(
+                    placement,
+                    attempts_before.unwrap_or(next_attempt),
+                    sender,
+                    &keys,
+                )?
+                else {
                     told.unsettled.push(partition.id.partition.get());
                     continue;
                 };

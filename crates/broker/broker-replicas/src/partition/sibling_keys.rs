@@ -2,11 +2,14 @@
 //!
 //! While its [`KeyPlacement`] says that they can't, nobody is asked. Otherwise a leader first announces the keys of a batch, and then asks the
 //! other leaders. So of two attempts at the same time, at least one sees the other. The one for the lower partition waits, and the other is
-//! refused and sent again.
+//! refused and sent again. No attempt waits for one that began after it first asked, so a stream of retries starves nobody.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Weak},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use semel_metadata::key_placement::{KeyPlacement, Partitioners};
@@ -17,6 +20,9 @@ use semel_store::produced::Elsewhere;
 
 use super::{Partition, ReplicaFaults};
 use crate::{failure::Failure, wakeups::blocking};
+
+/// Numbers the attempts of this process.
+static ATTEMPTS: AtomicU64 = AtomicU64::new(0);
 
 /// The producer of a batch.
 pub type Sender = (ProducerId, ProducerEpoch);
@@ -47,7 +53,8 @@ pub trait Siblings: Sync {
 /// The keys of the batches that are on their way into a log.
 #[derive(Debug, Default)]
 pub(super) struct Announced {
-    asking: Vec<Weak<BTreeSet<u128>>>,
+    /// Each with the number of its attempt.
+    asking: Vec<(u64, Weak<BTreeSet<u128>>)>,
     /// Empty, and shared by the batches that ask nobody.
     unnamed: Arc<BTreeSet<u128>>,
 }
@@ -127,8 +134,8 @@ impl SiblingKeys<'_> {
         let announced = Arc::new(keys.iter().map(|record| record.key).collect::<BTreeSet<_>>());
         {
             let all = &mut self.0.lock().announced.asking;
-            all.retain(|keys| keys.strong_count() > 0);
-            all.push(Arc::downgrade(&announced));
+            all.retain(|(_, keys)| keys.strong_count() > 0);
+            all.push((ATTEMPTS.fetch_add(1, Ordering::SeqCst), Arc::downgrade(&announced)));
         }
         let keys: Vec<_> = announced.iter().copied().collect();
         let sender = (header.producer_id, header.producer_epoch);
@@ -136,11 +143,17 @@ impl SiblingKeys<'_> {
         Ok(Elsewhere { announced, originals })
     }
 
+    /// The number of the next attempt that a partition announces.
+    pub fn next_attempt() -> u64 {
+        ATTEMPTS.load(Ordering::SeqCst)
+    }
+
     /// The originals of `keys` that this leader has, by their position. `None`: one is on its way here, not replicated yet, or in
-    /// an earlier transaction of `sender` whose marker has yet to come. Blocks.
+    /// an earlier transaction of `sender` whose marker has yet to come. Only `attempts_before` that number count. Blocks.
     pub fn answer(
         &self,
         placement: Option<KeyPlacement>,
+        attempts_before: u64,
         sender: Sender,
         keys: &[u128],
     ) -> Result<Option<Vec<(usize, Original)>>, Failure> {
@@ -151,7 +164,8 @@ impl SiblingKeys<'_> {
         let state = self.0.lock();
         let found = state.store.find_keys(&records, self.0.clock.now());
         let found = found.map_err(|cause| ReplicaFaults(self.0).read_failed(&cause.into()))?;
-        let mut announced = state.announced.asking.iter().filter_map(Weak::upgrade);
+        let earlier = state.announced.asking.iter().filter(|(attempt, _)| *attempt < attempts_before);
+        let mut announced = earlier.filter_map(|(_, keys)| keys.upgrade());
         let is_of_another_epoch = || {
             let mut producers = state.store.replica.active_producers();
             !producers.any(|row| (row.producer_id, row.producer_epoch) == sender)
