@@ -289,8 +289,13 @@ fn a_forgotten_id_begins_again() -> Result<()> {
     })?;
     ensure!(client.add_partition("idle", producer, "idle", 0)? == E::InvalidProducerIdMapping);
     ensure!(client.end(3, "idle", producer, true)?.0 == E::InvalidProducerIdMapping);
-    let again = client.init_transactions("idle")?;
-    ensure!(patiently("the partition", || client.add_partition("idle", again, "idle", 0))? == E::None);
+    // Until its transaction is open, the id may expire again.
+    let again = wait::until("an open transaction", wire::LIMIT, || {
+        let again = client.init_transactions("idle")?;
+        let code = patiently("the partition", || client.add_partition("idle", again, "idle", 0))?;
+        ensure!(matches!(code, E::None | E::InvalidProducerIdMapping), "{code:?}");
+        Ok((code == E::None).then_some(again))
+    })?;
     ensure!(client.produce_in(9, "idle", again, "idle", 0, 0)?.0 == E::None);
     ensure!(client.end(3, "idle", again, true)?.0 == E::None);
     ensure!(client.await_stable("idle", 0)? == 2, "one record and one marker");

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use semel_proto::v1::Subscription;
+use semel_proto::v1::{PublishRecord, Subscription};
 use semel_tests::cluster::{Cluster, Node};
 use semel_tests::programs::Programs;
 use semel_tests::{balancer, wait};
@@ -24,27 +24,29 @@ fn start(coordinators: usize) -> Result<Cluster> {
 fn what_a_dead_broker_had_open_holds_nobody_up() -> Result<()> {
     let mut cluster = start(1)?;
     let brokers = (0..3).map(|index| Stubs::new(cluster.grpc_of(index), None)).collect::<Result<Vec<_>>>()?;
-    // A batch that a new coordinator is not ready for counts too, and must not put its retry off for long.
     brokers[0].throttle("clients/slow", 100_000)?;
     brokers[0].create("orders", (1, 3), &[KEYS])?;
     brokers[0].create("in", (3, 3), &[])?;
     let leader = cluster.leader_of("orders", 0)?;
     let (victim, other) = ((leader + 1) % 3, (leader + 2) % 3);
 
+    // A batch that a new coordinator is not ready for would count against the quota too, and put its retry off.
+    brokers[0].create("warm-up", (2, 3), &[])?;
+    let spread = [0, 1].map(|index| PublishRecord { partition: Some(index), ..record("warm-up", index) });
+    brokers[victim].publish(spread.into(), true)?;
+
     // The victim has a group's partitions, and a transaction whose later batches wait for a quota.
     brokers[victim].publish(vec![record("in", "first")], false)?;
     let mut member = brokers[victim].subscribe(subscription("g", "in"))?;
     member.until_records(1)?;
-    let large = |key| semel_proto::v1::PublishRecord {
-        value_text: Some("x".repeat(400_000)),
-        ..keyed("orders", key)
-    };
+    let large = |key| PublishRecord { value_text: Some("x".repeat(400_000)), ..keyed("orders", key) };
     let orders = Vec::from(["a", "b", "c", "d", "e", "f", "g", "h"].map(large));
     let (slow, sent) = (brokers[victim].with("client-id", "slow")?, orders.clone());
     let cut_off = thread::spawn(move || slow.publish(sent, true));
-    wait::until("the first batch", LIMIT, || {
-        Ok(brokers[leader].end_offset("orders")?.filter(|end| *end > 0))
+    wait::until("the first batch", 6 * LIMIT, || {
+        Ok((cut_off.is_finished() || brokers[leader].end_offset("orders")? > Some(0)).then_some(()))
     })?;
+    ensure!(!cut_off.is_finished(), "the Publish has ended too early: {:?}", cut_off.join());
     cluster.kill_broker(victim)?;
     ensure!(cut_off.join().expect("no panic").is_err());
 

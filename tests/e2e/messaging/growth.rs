@@ -86,13 +86,20 @@ fn an_overtaken_attempt_is_refused_also_after_a_restart() -> Result<()> {
         (40..60).map(|order| PublishRecord { partition: Some(0), ..keyed("t", order) }).collect(),
         false,
     )?;
-    let key = Some(moved.as_bytes());
-    let mut late =
-        Batch::with_headers(clock::unix_ms(), &[((None, key), vec![("idempotency-key", key)])]).encode();
-    // Placed by hash, among one partition.
-    late[12..16].copy_from_slice(&(-2_i32).to_be_bytes());
+    let late = |key: &str| {
+        let key = Some(key.as_bytes());
+        let mut late =
+            Batch::with_headers(clock::unix_ms(), &[((None, key), vec![("idempotency-key", key)])]).encode();
+        // Placed by hash, among one partition.
+        late[12..16].copy_from_slice(&(-2_i32).to_be_bytes());
+        stubs.produce("t", 0, late)
+    };
+    assert_eq!(late(&moved)?.duplicates.len(), 1);
+    // Its repeat may still be on its way to another partition.
+    let has_left = |order: usize| partition_for_key(order.to_string().as_bytes(), 4).get() != 0;
+    let unstored = (100..200).find(|order| has_left(*order) && is_back(*order)).context("a new key")?;
     assert_eq!(
-        super::refusal(stubs.produce("t", 0, late), tonic::Code::Aborted)?.reason,
+        super::refusal(late(&unstored.to_string()), tonic::Code::Aborted)?.reason,
         "IDEMPOTENCY_KEY_MOVED"
     );
     assert_eq!(stubs.values("t", 5)?.len(), 60);
