@@ -109,7 +109,7 @@ def plan(paths: Iterable[str]) -> list[list[str]]:
     for path in paths:
         if not add(selection, path, packages):
             print(f"{path} can affect any check, so all of them run", file=sys.stderr)
-            return WHOLE
+            return [*WHOLE, ["simulator"], ["kube"]]
         for source in included.get(path, ()):
             selection.tested.add(next(one.name for one in packages if source.startswith(one.folder)))
     rebuilt = with_dependents(selection.libraries, packages)

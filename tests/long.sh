@@ -11,7 +11,7 @@ long_released() { scripts/tools released && chosen 'test(::long_)' --ignore-defa
 long_unit() {
   local only_long=(--ignore-default-filter -E 'test(/(^|::)long_/)')
   attempt "long unit tests" unit "${only_long[@]}"
-  attempt "long tests of the simulator" simulator "${only_long[@]}"
+  attempt "all tests of the simulator" simulator --ignore-default-filter
 }
 
 long_e2e() { e2e; }
