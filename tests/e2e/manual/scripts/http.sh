@@ -3,6 +3,10 @@ serve node semel dev --data ./semel-data
 
 semel topic create orders
 curl -fsS http://127.0.0.1:9490/v1/topics/orders/records -H 'Idempotency-Key: order-123' -d '2 lamps'
+# A slow machine loads a new coordinator's shards for longer than a request waits.
+curl -fsS --retry 60 --retry-delay 1 http://127.0.0.1:9490/v1/topics/orders/batches -H 'Idempotency-Key: first' \
+  -d '{"records": [{"value": "a"}, {"value": "b"}]}'
+semel txn list --timeout 120
 
 run docs/how-to/http/publish-a-record.sh
 printed "$(<"$BLOCKS/docs/how-to/http/publish-a-record.json")"
