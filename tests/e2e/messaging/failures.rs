@@ -30,7 +30,7 @@ fn what_a_dead_broker_had_open_holds_nobody_up() -> Result<()> {
     let leader = cluster.leader_of("orders", 0)?;
     let (victim, other) = ((leader + 1) % 3, (leader + 2) % 3);
 
-    // A batch that a new coordinator is not ready for would count against the quota too, and put its retry off.
+    // A new coordinator would use up much of the Publish's time.
     brokers[0].create("warm-up", (2, 3), &[])?;
     let spread = [0, 1].map(|index| PublishRecord { partition: Some(index), ..record("warm-up", index) });
     brokers[victim].publish(spread.into(), true)?;
@@ -43,7 +43,7 @@ fn what_a_dead_broker_had_open_holds_nobody_up() -> Result<()> {
     let orders = Vec::from(["a", "b", "c", "d", "e", "f", "g", "h"].map(large));
     let (slow, sent) = (brokers[victim].with("client-id", "slow")?, orders.clone());
     let cut_off = thread::spawn(move || slow.publish(sent, true));
-    wait::until("the first batch", 6 * LIMIT, || {
+    wait::until("the first batch", LIMIT, || {
         Ok((cut_off.is_finished() || brokers[leader].end_offset("orders")? > Some(0)).then_some(()))
     })?;
     ensure!(!cut_off.is_finished(), "the Publish has ended too early: {:?}", cut_off.join());

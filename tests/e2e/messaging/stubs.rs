@@ -188,7 +188,8 @@ impl Stubs {
         use v1::list_offsets_request::{Position, Query, query::At};
         let query =
             Query { topic: topic.to_owned(), partition: 0, at: Some(At::Position(Position::Latest.into())) };
-        let request = self.request(v1::ListOffsetsRequest { queries: vec![query], isolation: 0 });
+        let isolation = v1::Isolation::ReadUncommitted.into();
+        let request = self.request(v1::ListOffsetsRequest { queries: vec![query], isolation });
         let listed = RUNTIME.block_on(LogServiceClient::new(self.channel.clone()).list_offsets(request))?;
         Ok(listed.into_inner().answers.pop().filter(|found| found.error.is_none()).map(|found| found.offset))
     }
