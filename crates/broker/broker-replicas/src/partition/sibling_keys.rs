@@ -2,7 +2,7 @@
 //!
 //! While its [`KeyPlacement`] says that they can't, nobody is asked. Otherwise a leader first announces the keys of a batch, and then asks the
 //! other leaders. So of two attempts at the same time, at least one sees the other. The one for the lower partition waits, and the other is
-//! refused and sent again. No attempt waits for one that began after it first asked, so a stream of retries starves nobody.
+//! refused and sent again. No attempt waits for one that began after it first asked.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
