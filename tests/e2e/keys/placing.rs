@@ -136,6 +136,20 @@ fn keys_from_before_the_setting_are_found_from_a_partition_that_has_none() -> Re
 }
 
 #[test]
+fn a_given_key_is_found_from_a_partition_that_was_named() -> Result<()> {
+    let node = Dev::start()?;
+    node.semel("topic create t -p 3 --set semel.idempotency.keys=true")?.ok()?;
+    let line = node.scratch().join("order");
+    fs::write(&line, "order\n")?;
+    for partition in ["--partition=0", "--partition=1", "--partition=2", "--timeout=1m"] {
+        tools::run(node.command(["produce", "t", "--idempotency-key=k", partition])?, Some(&line), LIMIT)?
+            .ok()?;
+    }
+    assert_eq!(node.semel("consume t -eq")?.ok()?, "order\n");
+    Ok(())
+}
+
+#[test]
 fn the_keys_of_one_partitioner_need_no_other_partition() -> Result<()> {
     let mut cluster = Cluster::of(1, 2, &[])?;
     // CRC-32 puts "a" into partition 0, and murmur2 into 1.

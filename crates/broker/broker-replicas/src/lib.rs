@@ -55,10 +55,10 @@ pub use news::{Inbox, Subscription, Update};
 pub use partition::{
     Aborted, Acks, Append, AppendOptions, Appended, Appender, Asked, AtHoles, Claim, Coordinated, Demands,
     Duplicate, Ending, Fed, Found, HoldCost, Holes, Integrity, Isolation, KeyExport, KeyFence, KeyImport,
-    LogStart, Markers, MirroredLog, Partition, Position, ProducerTransfer, Protocol, Read, ReadSpec,
-    ReadableRecords, ReaderHolds, RecordCounter, ReplicaFaults, Resync, Sender, ServedBy, SiblingKeys,
-    Siblings, Slice, Splice, Stored, TierCatchUp, TierStatus, TieredLog, TieredPartition, TieredReads,
-    TieredScanner, Watermarks, Written, appended, storage_failure,
+    KeysHere, LogStart, Markers, MirroredLog, Partition, Position, ProducerTransfer, Protocol, Read,
+    ReadSpec, ReadableRecords, ReaderHolds, RecordCounter, ReplicaFaults, Resync, Sender, ServedBy,
+    SiblingKeys, Siblings, Slice, Splice, Stored, TierCatchUp, TierStatus, TieredLog, TieredPartition,
+    TieredReads, TieredScanner, Watermarks, Written, appended, storage_failure,
 };
 pub use partitions::{DirectoryInfo, Partitions, Parts, ReplicaFetchers, ReplicaInfo, UnusableDir};
 pub use patience::lock_patiently;

@@ -74,7 +74,7 @@ pub use self::{
     offsets::{Found, Position},
     readable::{ReadableRecords, RecordCounter},
     replicated::Resync,
-    sibling_keys::{Sender, SiblingKeys, Siblings},
+    sibling_keys::{KeysHere, Sender, SiblingKeys, Siblings},
     tiered::{TierCatchUp, TierStatus, TieredLog, TieredPartition, TieredReads},
     tiered_scans::TieredScanner,
     verified::Integrity,

@@ -27,6 +27,12 @@ impl Partitioners {
         self.0 & others.0 == others.0
     }
 
+    /// Those that `others` has too.
+    #[must_use]
+    pub const fn shared_with(self, others: Self) -> Self {
+        Self(self.0 & others.0)
+    }
+
     /// The set without `others`.
     #[must_use]
     pub const fn without(self, others: Self) -> Self {
@@ -54,7 +60,7 @@ impl KeyPlacement {
     pub fn after(known: Option<Self>, followed: Partitioners, now: Timestamp) -> Self {
         let Self { partitioners, mixed_at } =
             known.unwrap_or(Self { partitioners: Partitioners::ALL, mixed_at: None });
-        match Partitioners(partitioners.0 & followed.0) {
+        match partitioners.shared_with(followed) {
             Partitioners::NONE => Self {
                 partitioners: if followed == Partitioners::NONE { partitioners } else { followed },
                 mixed_at: mixed_at.max(Some(now)),

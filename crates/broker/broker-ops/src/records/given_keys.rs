@@ -6,7 +6,7 @@ use semel_broker_replicas::Failure;
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{
     acl::{Operation, Resource},
-    keys::KeyCheck,
+    keys::{KeyCheck, KeyNote},
 };
 use semel_node::controller_client::Repeat;
 use semel_proto::{
@@ -44,7 +44,7 @@ impl Records {
         }
         let begin = async {
             if partition.settings().keys == KeyCheck::Unused {
-                self.note_keys(partition.id.topic, None).await?;
+                self.note_keys(partition.id.topic, KeyNote::Given).await?;
             }
             while is_pending() {
                 tokio::time::sleep(POLL).await;
@@ -64,13 +64,17 @@ impl Records {
         loop {
             tokio::time::sleep(SEARCH_INTERVAL).await;
             for topic in self.partitions.topics_with_unnoted_keys() {
-                self.note_keys(topic, None).await;
+                self.note_keys(topic, KeyNote::Given).await;
             }
         }
     }
 
     /// `None`: the controller cannot be reached.
-    pub(super) async fn note_keys(&self, topic: semel_model::TopicId, placed: Option<Placed>) -> Option<()> {
+    pub(super) async fn note_keys(&self, topic: semel_model::TopicId, note: KeyNote) -> Option<()> {
+        let placed = match note {
+            KeyNote::Given => None,
+            KeyNote::Placed(followed, at) => Some(Placed { partitioners: followed.0, at_ms: at.get() }),
+        };
         let request = &NoteKeysRequest { topic_id: topic_id_bytes(topic), placed };
         let call =
             |channel| async move { ControllerServiceClient::new(channel).note_keys(request.clone()).await };

@@ -1,18 +1,22 @@
 //! Looking idempotency keys up in the other partitions of their topic; see [`SiblingKeys`].
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use futures::future::try_join_all;
 use semel_broker_replicas::{Failure, Sender, SiblingKeys, Siblings};
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::key_placement::{KeyPlacement, Partitioners};
+use semel_metadata::{
+    key_placement::{KeyPlacement, Partitioners},
+    keys::KeyNote,
+};
 use semel_model::{BrokerId, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicPartition};
 use semel_partition::idempotency::Original;
 use semel_proto::{
     error::reason::IDEMPOTENCY_KEY_PENDING,
-    internal::v1::{
-        FindOriginalsRequest, FindOriginalsResponse, find_originals_response, note_keys_request::Placed,
-    },
+    internal::v1::{FindOriginalsRequest, FindOriginalsResponse, find_originals_response},
     metadata::topic_id_bytes,
 };
 use semel_runtime::budget::Principal;
@@ -24,8 +28,9 @@ use super::{
     moved_keys::{LOOKUP_KEYS_MAX, LOOKUP_TIMEOUT},
 };
 
-/// For how long a batch waits for an attempt in a higher partition to be stored or refused.
-const SETTLING_MAX: Duration = Duration::from_millis(500);
+/// How often a batch asks whether an attempt in a higher partition is stored or refused. That attempt needs a lookup too, so a limit
+/// in time would fail both on a busy broker.
+const ROUNDS_MAX: usize = 50;
 const POLL: Duration = Duration::from_millis(10);
 
 fn unnoted() -> Failure {
@@ -54,9 +59,9 @@ impl Siblings for Records {
     }
 
     fn note_placement(&self, topic: TopicId, followed: Partitioners, at: Timestamp) -> Result<(), Failure> {
-        let placed = Placed { partitioners: followed.0, at_ms: at.get() };
         let is_noted = self.runtime.block_on(async {
-            self.note_keys(topic, Some(placed)).await.is_some() && self.membership.reach_read_index().await
+            self.note_keys(topic, KeyNote::Placed(followed, at)).await.is_some()
+                && self.membership.reach_read_index().await
         });
         if is_noted { Ok(()) } else { Err(unnoted()) }
     }
@@ -88,15 +93,19 @@ impl Records {
         sender: Sender,
         keys: &[u128],
     ) -> Result<Vec<find_originals_response::Original>, Failure> {
-        let (mut deadline, mut first_asked) = (None, BTreeMap::new());
+        let (deadline, mut first_asked, mut rounds) = (Instant::now() + LOOKUP_TIMEOUT, BTreeMap::new(), 0);
         loop {
             let answers = self.ask_siblings(own, sender, keys, &mut first_asked).await?;
-            // From the first answer on, which a busy broker gives late.
-            let deadline = *deadline.get_or_insert_with(|| Instant::now() + SETTLING_MAX);
-            let Some(lowest) = answers.iter().flat_map(|answer| &answer.unsettled).min() else {
+            rounds += 1;
+            let originals = answers.iter().flat_map(|answer| &answer.originals);
+            let decided: BTreeSet<_> =
+                originals.filter(|one| one.open_in.is_none()).map(|one| one.index).collect();
+            let unsettled = answers.iter().flat_map(|answer| &answer.unsettled);
+            let contested = unsettled.filter(|(index, _)| !decided.contains(*index));
+            let Some(lowest) = contested.map(|(_, partition)| partition).min() else {
                 return Ok(answers.into_iter().flat_map(|answer| answer.originals).collect());
             };
-            if *lowest < own.partition.get() || Instant::now() >= deadline {
+            if *lowest < own.partition.get() || rounds == ROUNDS_MAX || Instant::now() >= deadline {
                 let why = format!(
                     "{IDEMPOTENCY_KEY_PENDING}: a record with one of these keys is being stored in partition {lowest}"
                 );
@@ -173,17 +182,13 @@ impl Records {
             let (_permit, mut told) = (permit, FindOriginalsResponse { next_attempt, ..Default::default() });
             told.has_keys = keys.is_empty() && partitions.iter().any(|one| one.idempotency_keys() > 0);
             for partition in &partitions {
-                let Some(originals) = SiblingKeys(partition).answer(
-                    placement,
-                    attempts_before.unwrap_or(next_attempt),
-                    sender,
-                    &keys,
-                )?
-                else {
-                    told.unsettled.push(partition.id.partition.get());
-                    continue;
-                };
-                told.originals.extend(originals.into_iter().map(|(index, one)| {
+                let attempts_before = attempts_before.unwrap_or(next_attempt);
+                let here = SiblingKeys(partition).answer(placement, attempts_before, sender, &keys)?;
+                // The partitions are in ascending order.
+                for index in here.unsettled {
+                    told.unsettled.entry(index as u32).or_insert(partition.id.partition.get());
+                }
+                told.originals.extend(here.originals.into_iter().map(|(index, one)| {
                     find_originals_response::Original {
                         index: index as u32,
                         content: one.content,

@@ -8,10 +8,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::MutexGuard;
-use semel_client_core::producer::hashed_among;
 use semel_kafka_wire::ErrorCode;
 use semel_log::ReadError;
-use semel_metadata::key_placement::Partitioners;
 use semel_model::{LeaderEpoch, Offset, ProducerId, Timestamp, causes::one_line};
 pub use semel_partition::idempotency::Duplicate;
 use semel_partition::{Acks, idempotency::Rejection};
@@ -26,7 +24,7 @@ use tokio::sync::oneshot;
 
 use super::{
     DiskStore, Partition, ReplicaFaults, SiblingKeys, Siblings, State, admission::Admission,
-    partitioners::Followed, sibling_keys::Placed, validation::BatchCheck,
+    partitioners::Followed, validation::BatchCheck,
 };
 use crate::{
     failure::Failure,
@@ -66,13 +64,6 @@ pub struct AppendOptions<'a> {
     pub leader_epoch: Option<LeaderEpoch>,
     /// When the request came.
     pub now: Timestamp,
-}
-
-impl AppendOptions<'_> {
-    /// Whether its keys are plain headers, whose sender may have chosen the partition in any way.
-    pub(super) const fn is_placed_freely(&self) -> bool {
-        !self.demands.requires_keys
-    }
 }
 
 /// Where a batch stands in the log.
@@ -205,26 +196,19 @@ impl Appender<'_> {
     pub fn append(&self, records: &Bytes, options: AppendOptions<'_>) -> Result<Append, Failure> {
         let AppendOptions { principal, connection, acks, claim, demands, now, .. } = options;
         let (settings, admission) = (self.0.settings.load(), Admission { partition: self.0, principal });
-        let mut followed = Followed::new(self.0.id.partition, settings.partitions);
-        let (Inspected { batch, keys, placement, .. }, faults) =
-            BatchCheck { partition: self.0, settings: &settings, records, options }.run(&mut followed)?;
+        let mut followed = Followed::new(self.0.id.partition, settings.partitions, records, &options);
+        let (Inspected { batch, keys, placement, .. }, faults) = BatchCheck {
+            partition: self.0,
+            settings: &settings,
+            records,
+            options,
+            has_partitioner: followed.is_open,
+        }
+        .run(&mut followed)?;
         let placement = demands.expected_offset.map_or(placement, |offset| placement.and(offset, 0));
         let elsewhere = match (options.siblings, keys.as_deref()) {
             (Some(siblings), Some(keys @ [_, ..])) => {
-                let placed = if options.is_placed_freely() {
-                    let may_have_moved = siblings.have_keys_moved(self.0.id.topic);
-                    Some(Placed { followed: followed.partitioners, may_have_moved, now })
-                } else {
-                    // A partition that the application has named is the only one for a given key.
-                    hashed_among(&batch.header).map(|among| Placed {
-                        followed: Partitioners::MURMUR2,
-                        may_have_moved: among < settings.partitions,
-                        now,
-                    })
-                };
-                placed
-                    .map(|placed| SiblingKeys(self.0).find(siblings, placed, &batch.header, keys))
-                    .transpose()?
+                Some(SiblingKeys(self.0).find(siblings, &followed, now, &batch.header, keys)?)
             }
             _ => None,
         };

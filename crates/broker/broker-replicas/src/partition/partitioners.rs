@@ -1,25 +1,41 @@
 //! Which clients' hashes explain the partition of a batch with idempotency keys.
 
-use semel_client_core::producer::partition_for_key;
+use semel_client_core::producer::{hashed_among, partition_for_key};
 use semel_metadata::key_placement::Partitioners;
 use semel_model::PartitionIndex;
-use semel_record::RecordView;
+use semel_record::{BatchHeader, RecordView};
+
+use super::AppendOptions;
 
 /// The hashes that would have put all records so far into one partition.
 pub(super) struct Followed {
     pub(super) partitioners: Partitioners,
+    /// Set if the sender has placed given keys by Semel's rule, which also finds those that have moved: whether it knew all partitions.
+    pub(super) is_up_to_date: Option<bool>,
+    /// Whether the records have to be looked at.
+    pub(super) is_open: bool,
     here: PartitionIndex,
     partitions: usize,
 }
 
 impl Followed {
-    pub(super) const fn new(here: PartitionIndex, partitions: usize) -> Self {
-        Self { partitioners: Partitioners::ALL, here, partitions }
+    pub(super) fn new(
+        here: PartitionIndex,
+        partitions: usize,
+        batch: &[u8],
+        options: &AppendOptions<'_>,
+    ) -> Self {
+        let matters = options.siblings.is_some();
+        let header = (matters && options.demands.requires_keys).then(|| BatchHeader::parse(batch).ok());
+        let is_up_to_date = header.flatten().as_ref().and_then(hashed_among).map(|among| among >= partitions);
+        let partitioners = if is_up_to_date.is_some() { Partitioners::MURMUR2 } else { Partitioners::ALL };
+        let is_open = matters && is_up_to_date.is_none() && partitions > 1;
+        Self { partitioners, is_up_to_date, is_open, here, partitions }
     }
 
     /// Rules out those that would put `record` elsewhere, if it has an idempotency key.
     pub(super) fn note(&mut self, record: &RecordView<'_>) {
-        if self.partitions < 2 || record.headers().len() == 0 {
+        if !self.is_open || record.headers().len() == 0 {
             return;
         }
         let left = match record.key {
@@ -27,7 +43,7 @@ impl Followed {
             // Only Semel's clients hash the idempotency key.
             None => {
                 let Ok(Some(key)) = record.idempotency_key() else { return };
-                self.explaining(key, Partitioners(self.partitioners.0 & Partitioners::MURMUR2.0))
+                self.explaining(key, self.partitioners.shared_with(Partitioners::MURMUR2))
             }
         };
         if left != self.partitioners && matches!(record.idempotency_key(), Ok(Some(_))) {

@@ -2,7 +2,7 @@
 //!
 //! While its [`KeyPlacement`] says that they can't, nobody is asked. Otherwise a leader first announces the keys of a batch, and then asks the
 //! other leaders. So of two attempts at the same time, at least one sees the other. The one for the lower partition waits, and the other is
-//! refused and sent again. No attempt waits for one that began after it first asked.
+//! refused and sent again. No attempt waits for one that began after it first asked, or for a key that already has a committed original.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,7 +18,7 @@ use semel_partition::idempotency::Original;
 use semel_record::{BatchHeader, idempotency::KeyedRecord};
 use semel_store::produced::Elsewhere;
 
-use super::{Partition, ReplicaFaults};
+use super::{Partition, ReplicaFaults, partitioners::Followed};
 use crate::{failure::Failure, wakeups::blocking};
 
 /// Numbers the attempts of this process.
@@ -59,13 +59,13 @@ pub(super) struct Announced {
     unnamed: Arc<BTreeSet<u128>>,
 }
 
-/// How a batch has come to its partition.
-#[derive(Clone, Copy)]
-pub(super) struct Placed {
-    pub(super) followed: Partitioners,
-    /// Partitions were added, and its producer has not looked in the earlier ones.
-    pub(super) may_have_moved: bool,
-    pub(super) now: Timestamp,
+/// What a leader knows of some idempotency keys, which are named by their positions.
+#[derive(Debug, Default)]
+pub struct KeysHere {
+    /// Those that are stored and replicated.
+    pub originals: Vec<(usize, Original)>,
+    /// Those that are on their way here, not replicated yet, or in an earlier transaction of the sender whose marker has yet to come.
+    pub unsettled: BTreeSet<usize>,
 }
 
 /// Tells a partition's keys to the leaders of its siblings, and asks for theirs.
@@ -76,11 +76,14 @@ impl SiblingKeys<'_> {
     pub(super) fn find(
         &self,
         siblings: &dyn Siblings,
-        placed: Placed,
+        followed: &Followed,
+        now: Timestamp,
         header: &BatchHeader,
         keys: &[KeyedRecord],
     ) -> Result<Elsewhere, Failure> {
-        let Placed { followed, may_have_moved, now } = placed;
+        let may_have_moved =
+            followed.is_up_to_date.map_or_else(|| siblings.have_keys_moved(self.0.id.topic), |is_so| !is_so);
+        let followed = followed.partitioners;
         let can_only_be_here = || {
             let placement = siblings.key_placement(self.0.id.topic);
             placement.is_some_and(|one| followed.contains(one.partitioners) && !self.is_mixed(one, now))
@@ -98,7 +101,7 @@ impl SiblingKeys<'_> {
         }
         self.0.leadership()?;
         let found = blocking(|| {
-            self.note(siblings, placed)?;
+            self.note(siblings, followed, now)?;
             unasked().map_or_else(|| self.ask(siblings, header, keys), Ok)
         });
         // What its producer has sent behind it must not overtake its retry.
@@ -112,7 +115,7 @@ impl SiblingKeys<'_> {
         self.0.settings().idempotency_window.is_some_and(|window| placement.is_mixed(window, now))
     }
 
-    fn note(&self, siblings: &dyn Siblings, Placed { followed, now, .. }: Placed) -> Result<(), Failure> {
+    fn note(&self, siblings: &dyn Siblings, followed: Partitioners, now: Timestamp) -> Result<(), Failure> {
         let known = || siblings.key_placement(self.0.id.topic);
         let has_keys =
             known().is_none() && (self.0.idempotency_keys() > 0 || siblings.have_keys(self.0.id)?);
@@ -131,15 +134,22 @@ impl SiblingKeys<'_> {
         header: &BatchHeader,
         keys: &[KeyedRecord],
     ) -> Result<Elsewhere, Failure> {
-        let announced = Arc::new(keys.iter().map(|record| record.key).collect::<BTreeSet<_>>());
+        let sender = (header.producer_id, header.producer_epoch);
+        let mut keys: BTreeSet<_> = keys.iter().map(|record| record.key).collect();
+        let all: Vec<_> = keys.iter().copied().collect();
+        // Those count even if they expire before the append, as nobody else is told of them.
+        let here = self.answer(None, 0, sender, &all)?.originals.into_iter();
+        let mut originals: BTreeMap<_, _> =
+            here.filter(|(_, one)| one.open_in.is_none()).map(|(index, one)| (all[index], one)).collect();
+        keys.retain(|key| !originals.contains_key(key));
+        let announced = Arc::new(keys);
         {
             let all = &mut self.0.lock().announced.asking;
             all.retain(|(_, keys)| keys.strong_count() > 0);
             all.push((ATTEMPTS.fetch_add(1, Ordering::SeqCst), Arc::downgrade(&announced)));
         }
         let keys: Vec<_> = announced.iter().copied().collect();
-        let sender = (header.producer_id, header.producer_epoch);
-        let originals = siblings.find_originals(self.0.id, sender, &keys)?;
+        originals.append(&mut siblings.find_originals(self.0.id, sender, &keys)?);
         Ok(Elsewhere { announced, originals })
     }
 
@@ -148,44 +158,45 @@ impl SiblingKeys<'_> {
         ATTEMPTS.load(Ordering::SeqCst)
     }
 
-    /// The originals of `keys` that this leader has, by their position. `None`: one is on its way here, not replicated yet, or in
-    /// an earlier transaction of `sender` whose marker has yet to come. Only `attempts_before` that number count. Blocks.
+    /// What this leader knows of `sender`'s `keys`. Only `attempts_before` that number count. Blocks.
     pub fn answer(
         &self,
         placement: Option<KeyPlacement>,
         attempts_before: u64,
         sender: Sender,
         keys: &[u128],
-    ) -> Result<Option<Vec<(usize, Original)>>, Failure> {
+    ) -> Result<KeysHere, Failure> {
         let leader_epoch = self.0.leadership()?;
         let records: Vec<_> =
             keys.iter().map(|&key| KeyedRecord { offset_delta: 0, key, content: 0 }).collect();
         let is_mixed = placement.is_some_and(|one| self.is_mixed(one, self.0.clock.now()));
-        let state = self.0.lock();
+        let (state, mut here) = (self.0.lock(), KeysHere::default());
         let found = state.store.find_keys(&records, self.0.clock.now());
         let found = found.map_err(|cause| ReplicaFaults(self.0).read_failed(&cause.into()))?;
         let earlier = state.announced.asking.iter().filter(|(attempt, _)| *attempt < attempts_before);
-        let mut announced = earlier.filter_map(|(_, keys)| keys.upgrade());
-        let is_of_another_epoch = || {
+        for coming in earlier.filter_map(|(_, keys)| keys.upgrade()) {
+            here.unsettled.extend((0..keys.len()).filter(|index| coming.contains(&keys[*index])));
+        }
+        // Those began before the topic was mixed, so they are soon stored.
+        if is_mixed && Arc::strong_count(&state.announced.unnamed) > 1 {
+            here.unsettled.extend(0..keys.len());
+        }
+        let is_own = |open_in| open_in == Some(sender.0);
+        let is_ending = found.iter().any(|one| is_own(one.open_transaction)) && {
             let mut producers = state.store.replica.active_producers();
             !producers.any(|row| (row.producer_id, row.producer_epoch) == sender)
         };
-        let is_ending =
-            found.iter().any(|one| one.open_transaction == Some(sender.0)) && is_of_another_epoch();
-        // Those began before the topic was mixed, so they are soon stored.
-        let has_unnamed = is_mixed && Arc::strong_count(&state.announced.unnamed) > 1;
-        let is_settled = !is_ending
-            && !has_unnamed
-            && found.iter().all(|one| one.offset < state.store.replica.high_watermark())
-            && !announced.any(|coming| keys.iter().any(|key| coming.contains(key)));
+        for one in found {
+            if one.offset >= state.store.replica.high_watermark() || is_ending && is_own(one.open_transaction)
+            {
+                here.unsettled.insert(one.index);
+            } else {
+                let (content, open_in) = (one.content, one.open_transaction);
+                here.originals.push((one.index, Original { offset: Elsewhere::OFFSET, content, open_in }));
+            }
+        }
         drop(state);
         self.0.leads(leader_epoch)?;
-        let originals = found.iter().map(|one| {
-            (
-                one.index,
-                Original { offset: Elsewhere::OFFSET, content: one.content, open_in: one.open_transaction },
-            )
-        });
-        Ok(is_settled.then(|| originals.collect()))
+        Ok(here)
     }
 }

@@ -34,18 +34,15 @@ pub(super) struct BatchCheck<'a> {
     pub(super) settings: &'a TopicSettings,
     pub(super) records: &'a Bytes,
     pub(super) options: AppendOptions<'a>,
+    /// Whether it matters how the sender has chosen the partition.
+    pub(super) has_partitioner: bool,
 }
 
 impl BatchCheck<'_> {
     /// [`check_batch`](Self::check_batch), with the topic's schema validation in the same pass over the records.
     pub(super) fn run(&self, followed: &mut Followed) -> Result<(Inspected, Option<SchemaFaults>), Failure> {
         let Self { partition: Partition { metrics, topic, .. }, settings, options, .. } = self;
-        let has_partitioner = self.has_partitioner();
-        let mut note = |record: &RecordView<'_>| {
-            if has_partitioner {
-                followed.note(record);
-            }
-        };
+        let mut note = |record: &RecordView<'_>| followed.note(record);
         let Some((rules, validator)) = settings.schemas.zip(metrics.schemas.as_ref()) else {
             let inspected = self.check_batch(note)?;
             let faults = settings.schemas.map(|_| SchemaFaults {
@@ -80,15 +77,10 @@ impl BatchCheck<'_> {
         Ok((inspected, Some(faults)))
     }
 
-    /// Whether it matters how the sender has chosen the partition.
-    const fn has_partitioner(&self) -> bool {
-        self.options.siblings.is_some() && self.options.is_placed_freely() && self.settings.partitions > 1
-    }
-
     /// Checks a batch and makes it what the topic stores: on this worker if that is quick, otherwise in the writer's turn. `visit` may see
     /// a record twice.
     fn check_batch(&self, mut visit: impl FnMut(&RecordView<'_>)) -> Result<Inspected, Failure> {
-        let Self { partition: Partition { metrics, topic, .. }, settings, records, options } = self;
+        let Self { partition: Partition { metrics, topic, .. }, settings, records, options, .. } = self;
         // The cost of a payload depends on its schema, so even a small batch may be slow.
         if settings.schemas.is_some_and(SchemaRules::checks_payloads) {
             let step = || Some(self.check_in_full(&mut visit));
@@ -141,7 +133,7 @@ impl BatchCheck<'_> {
         let Partition { unchecked_keys, topic, .. } = self.partition;
         let is_sample =
             self.options.connection.is_some() && !with_keys && unchecked_keys.is_due(self.options.now);
-        let mut inspected = if settings.schemas.is_none() && !is_sample && !self.has_partitioner() {
+        let mut inspected = if settings.schemas.is_none() && !is_sample && !self.has_partitioner {
             inspect_produced(records, limits, settings.compressed, with_keys)?
         } else {
             inspect_visiting(records, limits, settings.compressed, with_keys, |record| {
