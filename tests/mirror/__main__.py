@@ -1,4 +1,4 @@
-"""Mirrors between real clusters, checked with librdkafka and raw requests. Without names, every scenario but `streams` runs.
+"""Mirrors between real clusters, checked with librdkafka and raw requests. Without names, every scenario but `streams` and `fence` run.
 
   scripts/tools java python
   .tools/clients/bin/python -m tests.mirror [SCENARIO...]
@@ -17,24 +17,27 @@ from tests.rig import ROOT
 from tests.rig.cluster import Cluster
 
 from .bystanders import bystanders
-from .clusters import DEV, SEPARATE, WITH_REGISTRY, FarKafka, Kafka
+from .clusters import DEV, OPEN_AUTHORIZER, SEPARATE, WITH_REGISTRY, FarKafka, Kafka
 from .command import Mirror
 from .copying import changes, codecs, gaps, throttle
 from .failures import disaster, recreated
+from .fence import fence
 from .moving import producer_ids, purges, round_trip, writers
 from .streams import streams
 from .waves import waves
 
 # The scenarios of a stage run at the same time, from one source. The later ones kill it.
-STAGES = [[round_trip, writers, producer_ids, codecs, gaps, changes, throttle, recreated, purges, waves, bystanders], [disaster], [streams]]
+STAGES = [[round_trip, writers, producer_ids, codecs, gaps, changes, throttle, recreated, purges, waves, bystanders], [fence], [disaster],
+          [streams]]
 SCENARIOS = {scenario.__name__: scenario for stage in STAGES for scenario in stage}
 
 
 def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter,
                                      epilog="\n".join(f"{name:13} {scenario.__doc__}" for name, scenario in SCENARIOS.items()))
-    parser.add_argument("names", nargs="*", metavar="SCENARIO", default=[name for name in SCENARIOS if name != "streams"])
+    parser.add_argument("names", nargs="*", metavar="SCENARIO", default=[name for name in SCENARIOS if name not in ("streams", "fence")])
     parser.add_argument("--source", choices=("kafka", "kafka3", "kafka2", "semel", "far"), default="kafka")
+    parser.add_argument("--authorizer", action="store_true", help="the source enforces ACLs, and admits everyone where it has none")
     parser.add_argument("--separate", action="store_true", help="copy to three brokers, instead of `semel dev`")
     parser.add_argument("--programs", type=Path, default=os.environ.get("SEMEL_BIN_DIR", ROOT / "target/debug"))
     parser.add_argument("--work", type=Path, help="a new directory that keeps the data and the logs")
@@ -69,12 +72,14 @@ def main() -> int:
             source = FarKafka(stack, work / "source", programs)
         else:
             source = Kafka(stack, work / "source", options.source.removeprefix("kafka"))
+        for node in source.nodes if options.authorizer else []:
+            node.settings |= OPEN_AUTHORIZER
         stack.enter_context(source)
         targets: dict[str, Cluster] = {}
 
         def mirror_of(name: str) -> Mirror:
             # These kill their target.
-            owner = name if name in ("producer_ids", "streams", "waves", "bystanders") else "target"
+            owner = name if name in ("producer_ids", "streams", "waves", "bystanders", "fence") else "target"
             if owner not in targets:
                 shape, settings = SEPARATE if options.separate or name == "streams" else DEV
                 if options.source == "far":

@@ -23,6 +23,7 @@ KAFKA_SETTINGS = {
 DEV = Dev(flags=["--no-console", "--no-registry", "--no-rest"]), QUICK_SETTINGS
 SEPARATE = Separate(controller_keys={"default-replication-factor": 3}), QUICK_SETTINGS | {"min.insync.replicas": 2}
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
+OPEN_AUTHORIZER = {"authorizer.class.name": AUTHORIZER["authorizer.class.name"], "allow.everyone.if.no.acl.found": "true"}
 WITH_REGISTRY = Dev(flags=["--no-console", "--no-rest"], listeners=["registry"]), QUICK_SETTINGS
 
 

@@ -19,6 +19,16 @@ fn topics_move_from_semel_and_back() -> Result<()> {
 }
 
 #[test]
+fn a_cutover_shuts_the_producers_of_kafka_out() -> Result<()> {
+    run("kafka", &["--authorizer", "fence"])
+}
+
+#[test]
+fn long_a_cutover_shuts_the_producers_of_semel_out() -> Result<()> {
+    run("semel", &["--authorizer", "fence"])
+}
+
+#[test]
 fn long_every_scenario_from_kafka_4() -> Result<()> {
     run("kafka", &[])
 }

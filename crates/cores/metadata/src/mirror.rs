@@ -101,6 +101,8 @@ pub struct Mirror {
     pub alarm: Option<String>,
     /// The ACLs that it has created, and deletes when the source does.
     pub acls: Vec<Acl>,
+    /// The ACLs that it may have created at the source, to shut producers out.
+    pub fence: Vec<Acl>,
     /// Of the last move, as the API returns it.
     pub evidence: Vec<u8>,
 }
@@ -239,6 +241,8 @@ pub enum MirrorChange {
     SyncTopics(Vec<SourceTopic>),
     /// Makes these the ACLs that it has copied.
     SyncAcls(Vec<Acl>),
+    /// Sets [`Mirror::fence`].
+    Fence(Vec<Acl>),
     /// Stops a topic for a reason that was found in this partition and leader epoch.
     Stop(TopicPartition, LeaderEpoch, String),
     /// Resumes the stopped topics.

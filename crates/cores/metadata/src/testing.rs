@@ -98,6 +98,7 @@ pub fn mirror_of(source_cluster_id: &str, phase: Phase) -> Mirror {
         trouble: None,
         alarm: None,
         acls: Vec::new(),
+        fence: Vec::new(),
         evidence: Vec::new(),
     }
 }

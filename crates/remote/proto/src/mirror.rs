@@ -110,6 +110,7 @@ pub(crate) fn mirror_record(name: &str, mirror: Option<&Mirror>) -> pb::MirrorRe
         trouble: mirror.trouble,
         alarm: mirror.alarm,
         acls: mirror.acls.iter().map(Into::into).collect(),
+        fence: mirror.fence.iter().map(Into::into).collect(),
         evidence: mirror.evidence.into(),
     }
 }
@@ -125,6 +126,7 @@ pub(crate) fn mirror(record: pb::MirrorRecord) -> Result<Record, MalformedMetada
         trouble: record.trouble,
         alarm: record.alarm,
         acls: acls(&record.acls)?,
+        fence: acls(&record.fence)?,
         evidence: record.evidence.into(),
     };
     Ok(Record::Mirror(record.name.into(), Some(Arc::new(mirror))))
@@ -195,6 +197,9 @@ impl From<ChangeMirror> for pb::ChangeMirrorRequest {
             MirrorChange::SyncAcls(all) => {
                 Change::SyncAcls(request::Acls { acls: all.iter().map(Into::into).collect() })
             }
+            MirrorChange::Fence(all) => {
+                Change::Fence(request::Acls { acls: all.iter().map(Into::into).collect() })
+            }
             MirrorChange::Stop(id, epoch, reason) => Change::Stop(request::Stop {
                 topic_id: topic_id_bytes(id.topic),
                 partition: id.partition.0,
@@ -237,6 +242,7 @@ impl TryFrom<pb::ChangeMirrorRequest> for ChangeMirror {
                 MirrorChange::SyncTopics(all.topics.into_iter().map(topic).collect::<Result<_, _>>()?)
             }
             Change::SyncAcls(all) => MirrorChange::SyncAcls(acls(&all.acls)?),
+            Change::Fence(all) => MirrorChange::Fence(acls(&all.acls)?),
             Change::Stop(stop) => MirrorChange::Stop(
                 partition_id(&stop.topic_id, stop.partition)?,
                 LeaderEpoch(stop.leader_epoch),

@@ -168,6 +168,14 @@ impl Shell for SimShell<'_> {
         Ok(())
     }
 
+    async fn raise_fence(&self, _: bool) -> CallResult<Vec<String>> {
+        Ok(Vec::new())
+    }
+
+    async fn settle_fence(&self) -> CallResult<()> {
+        Ok(())
+    }
+
     async fn copy_topics(&mut self, _: &Mirror) -> CallResult<Vec<String>> {
         Ok(Vec::new())
     }

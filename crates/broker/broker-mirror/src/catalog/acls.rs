@@ -1,13 +1,9 @@
-//! Reads the source's ACLs.
+//! Which of the source's ACLs should exist here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use semel_kafka_wire::{
-    ApiKey, ErrorCode,
-    messages::describe_acls::{AclDescription, DescribeAclsRequest, DescribeAclsResource},
-};
 use semel_metadata::{
-    acl::{Acl, Entry, Operation, Pattern, PatternType, Permission, ResourceType},
+    acl::{Acl, ResourceType},
     config::broker::ALLOW_EVERYONE_IF_NO_ACL_FOUND,
     mirror::Mirror,
 };
@@ -17,14 +13,8 @@ use semel_mirror::catalog::{
     selection::Selection,
 };
 
-use super::{
-    Side, ask, broker_settings, coordinators::Coordinators, metadata_of, mirrored_names, newest,
-    steady_broker,
-};
+use super::{Side, broker_settings, coordinators::Coordinators, mirrored_names, source_acls::read};
 use crate::{kafka_client::Cluster, node::Node};
-
-/// In a filter.
-const ANY: i8 = 1;
 
 /// The principals that a rollback would lock out of the mirror's topics, as after their ACLs were tidied away.
 pub(crate) async fn locked_out(
@@ -103,46 +93,4 @@ pub(super) async fn copies(
         is_open_by_default: broker_settings(node).value(ALLOW_EVERYONE_IF_NO_ACL_FOUND),
     };
     select(source, &scope)
-}
-
-/// All ACLs of the source. It has none if it has no authorizer.
-pub(super) async fn read(cluster: &Cluster) -> Result<Vec<Acl>, String> {
-    if newest(cluster, ApiKey::DescribeAcls).await?.is_none() {
-        return Ok(Vec::new());
-    }
-    let request = DescribeAclsRequest {
-        resource_type_filter: ANY,
-        resource_name_filter: None,
-        pattern_type_filter: ANY,
-        principal_filter: None,
-        host_filter: None,
-        operation: ANY,
-        permission_type: ANY,
-    };
-    let broker = steady_broker(&metadata_of(cluster, Some(&[])).await?);
-    let response = ask(cluster, broker, 1..=3, request).await?;
-    match response.error_code {
-        ErrorCode::None => Ok(response.resources.iter().flat_map(|of| of.acls.iter().filter_map(move |one| acl(of, one))).collect()),
-        ErrorCode::SecurityDisabled => Ok(Vec::new()),
-        ErrorCode::ClusterAuthorizationFailed => {
-            Err("the mirror's user may not read the source's ACLs: allow it DESCRIBE on the cluster, or use --no-acls".to_owned())
-        }
-        code => Err(format!("cannot read the source's ACLs ({code}): if it manages rights in another way, use --no-acls")),
-    }
-}
-
-/// `None` for a vendor's own resources and operations, which no request to this cluster is about.
-fn acl(resource: &DescribeAclsResource, one: &AclDescription) -> Option<Acl> {
-    let pattern = Pattern {
-        kind: ResourceType::of(resource.resource_type.into())?,
-        pattern_type: PatternType::of(resource.pattern_type.into())?,
-        name: resource.resource_name.as_str().into(),
-    };
-    let entry = Entry {
-        principal: one.principal.as_str().into(),
-        host: one.host.as_str().into(),
-        operation: Operation::of(one.operation.into())?,
-        permission: Permission::of(one.permission_type.into())?,
-    };
-    Some(Acl { pattern, entry }).filter(|acl| acl.validate().is_ok())
 }

@@ -8,6 +8,7 @@ mod group_copier;
 mod groups;
 mod owners;
 mod plan;
+pub(crate) mod source_acls;
 mod topics;
 mod transactions;
 

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use crate::kafka_client::{
     Connection, Error, Metadata, Position, Target,
     connection::ResponseLimits,
-    credentials::{self, Credentials},
+    credentials::{self, Credentials, Login},
     handshake::{self, first_success},
     metadata,
 };
@@ -163,6 +163,17 @@ impl Cluster {
     /// Whether the credentials file has a SASL login and no `bootstrap.servers`, so that the login is sent to any address.
     pub async fn logs_in_anywhere(&self) -> Result<bool, Error> {
         credentials::allow_any_server(&self.endpoint).await
+    }
+
+    /// The principal that it logs in as, if the credentials file shows that.
+    pub async fn principal(&self) -> Result<Option<String>, Error> {
+        Ok(match Credentials::load(&self.endpoint).await? {
+            Credentials { login: Some(Login::Plain { user, .. } | Login::Scram { user, .. }), .. } => {
+                Some(format!("User:{user}"))
+            }
+            Credentials { login: None, tls: None } => Some(format!("User:{}", semel_model::ANONYMOUS)),
+            _ => None,
+        })
     }
 
     async fn list_offsets_at(

@@ -138,6 +138,14 @@ impl Shell for Supervisor {
         self.sync_topics(mirror).await
     }
 
+    async fn raise_fence(&self, is_dry_run: bool) -> CallResult<Vec<String>> {
+        Self::raise_fence(self, is_dry_run).await
+    }
+
+    async fn settle_fence(&self) -> CallResult<()> {
+        Self::settle_fence(self).await
+    }
+
     fn evidence(
         &self,
         mirror: &Mirror,
@@ -148,7 +156,10 @@ impl Shell for Supervisor {
         let (now, copied) = (self.node.clock.now(), Some(self.status.lock().copied));
         let mut evidence = Evidence { time_ms: now.0, copied, ..evidence::of(image, &self.name, observed) };
         match basis {
-            Basis::Proven { quiet, warnings, active_groups } => {
+            Basis::Proven { quiet, warnings, active_groups, fenced } => {
+                for topic in &mut evidence.topics {
+                    topic.source_fenced = fenced.binary_search(&topic.name).is_ok();
+                }
                 let unmirrored = catalog::unmirrored_topics(&self.node, mirror);
                 evidence.quiet_ms = quiet.as_millis() as u32;
                 evidence.warnings.extend(warnings);

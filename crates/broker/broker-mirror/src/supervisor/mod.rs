@@ -2,6 +2,7 @@
 
 mod cutover;
 mod evidence;
+mod fence;
 mod purges;
 mod state;
 mod sync;

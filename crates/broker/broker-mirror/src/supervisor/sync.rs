@@ -38,6 +38,7 @@ impl Supervisor {
         let image = self.node.image();
         let Some(mirror) = image.mirror(&self.name) else { return };
         let (mut problems, mut blindness) = (Vec::new(), None);
+        problems.extend(self.settle_fence().await.err());
         let reports = Reports::gather(&self.node, &image, &self.name).await;
         match mirror.phase {
             Phase::Promoting | Phase::RollingBack => {

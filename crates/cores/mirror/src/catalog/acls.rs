@@ -6,7 +6,7 @@ use semel_metadata::acl::{ANY, Acl, Operation, Pattern, PatternType, Permission,
 
 use super::selection::Selection;
 
-const EVERYONE: &str = "User:*";
+pub(super) const EVERYONE: &str = "User:*";
 /// Narrowing multiplies ACLs by topics.
 const COPIES_MAX: usize = 100_000;
 

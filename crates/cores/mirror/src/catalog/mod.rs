@@ -3,6 +3,7 @@
 pub mod acls;
 pub mod commits;
 pub mod deletion;
+pub mod fence;
 pub mod findings;
 pub mod groups;
 pub mod kept;

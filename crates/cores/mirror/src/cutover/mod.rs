@@ -1,7 +1,7 @@
 //! One attempt to move a mirror's topics, in either direction.
 //!
-//! A move waits until the [`proof`] holds, copies what goes with the records, closes the logs here, repeats the proof, and has the
-//! controller complete it. An attempt keeps no state: after one was dropped, [`reopen`] undoes what the metadata shows of it.
+//! A move waits until the [`proof`] holds, copies what goes with the records, closes the logs here, shuts the source's producers out, repeats
+//! the proof, and has the controller complete it. An attempt keeps no state: after one was dropped, [`reopen`] undoes what the metadata shows of it.
 
 mod request;
 mod shell;
@@ -45,6 +45,9 @@ pub async fn attempt(
     is_abandoned: &(dyn Fn() -> bool + Sync),
 ) -> Result<Outcome, Error> {
     let mut moved = match request.action(&shell.image(), shell.name(), mirror)? {
+        Action::None if request.rollback => {
+            return Ok(shell.settle_fence().await.map(|()| Outcome::AlreadyMoved)?);
+        }
         Action::None => return Ok(Outcome::AlreadyMoved),
         Action::Prove => prove_and_move(shell, mirror, request, is_abandoned).await,
         Action::Force => force(shell, mirror, request.dry_run).await,
@@ -69,7 +72,8 @@ pub async fn reopen(shell: &impl Shell, mirror: &Mirror) -> CallResult<()> {
         Phase::RollingBack => Phase::CopyingBack,
         _ => return Ok(()),
     };
-    shell.change(mirror.revision, MirrorChange::Enter(phase)).await.map(drop)
+    shell.change(mirror.revision, MirrorChange::Enter(phase)).await?;
+    shell.settle_fence().await
 }
 
 /// Returns the evidence.
@@ -136,17 +140,20 @@ async fn prove_and_move(
     };
     let quiet = shell.now().monotonic - since;
     let last_look = async {
+        let fenced = if request.rollback { Vec::new() } else { shell.raise_fence(request.dry_run).await? };
         let last = check_coordinators(shell, mirror, from, &groups).await?;
         let active_groups = last.tied().filter(|id| last.active.contains(id)).cloned().collect();
-        Ok::<_, Error>((active_groups, shell.now().monotonic - since, observe(shell, &image).await?))
+        Ok::<_, Error>((fenced, active_groups, shell.now().monotonic - since, observe(shell, &image).await?))
     };
-    let (active_groups, elapsed, last) = timeout(shell, CLOSED_MAX, last_look)
+    let (fenced, active_groups, elapsed, last) = timeout(shell, CLOSED_MAX, last_look)
         .await
         .ok_or_else(|| "the last look has timed out".to_owned())??;
     let positions = proof::prove(&image, shell.name(), &first, &last, elapsed)?;
-    let evidence = shell.evidence(mirror, &image, &last, Basis::Proven { quiet, warnings, active_groups });
+    let evidence =
+        shell.evidence(mirror, &image, &last, Basis::Proven { quiet, warnings, active_groups, fenced });
     if !request.dry_run {
         advance(shell, revision, MirrorChange::Complete(positions, evidence.clone())).await?;
+        shell.settle_fence().await?;
     }
     Ok(evidence)
 }

@@ -64,6 +64,11 @@ pub trait Shell {
     /// Creates the topics and partitions that the destination lacks. Returns the problems of single topics.
     async fn copy_topics(&mut self, mirror: &Mirror) -> CallResult<Vec<String>>;
 
+    /// Shuts producers out of the source's topics, where that is possible. Returns those topics, sorted.
+    async fn raise_fence(&self, is_dry_run: bool) -> CallResult<Vec<String>>;
+    /// Lets them in again, as far as the mirror's phase needs it.
+    async fn settle_fence(&self) -> CallResult<()>;
+
     /// Encodes the evidence of a move, as [`Mirror::evidence`] stores it.
     fn evidence(
         &self,
@@ -87,6 +92,8 @@ pub enum Basis {
         warnings: Vec<String>,
         /// The groups with members in the cluster that is left.
         active_groups: Vec<String>,
+        /// The topics that the source lets no producer write to, sorted.
+        fenced: Vec<String>,
     },
     /// The operator has forced it.
     Forced,

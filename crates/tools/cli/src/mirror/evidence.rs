@@ -38,12 +38,23 @@ pub(super) fn render(evidence: &Evidence) -> String {
         ]);
     }
     format!(
-        "{dry_run}{action} at {}: {proof}\n\n{}\noffsets are sums over the partitions; --output json shows each\n{}{}",
+        "{dry_run}{action} at {}: {proof}\n\n{}\noffsets are sums over the partitions; --output json shows each\n{}{}{}",
         time::format(Timestamp(evidence.time_ms)),
         table.render(),
         labelled(if evidence.forced { "copied earlier" } else { "in sync" }, evidence.copied.map(copied)),
+        labelled("at the source", (!evidence.rollback && !evidence.forced).then(|| fence(&evidence.topics))),
         labelled("warning", &evidence.warnings),
     )
+}
+
+fn fence(topics: &[Topic]) -> String {
+    match topics.iter().filter(|topic| !topic.source_fenced).count() {
+        0 => "ACLs shut producers out".to_owned(),
+        open => format!(
+            "producers can still write to {}, and what they write is not copied",
+            many(open as i64, "topic")
+        ),
+    }
 }
 
 /// `target` is the mirror's name with the flags that reach its cluster.
@@ -71,6 +82,7 @@ pub(super) fn json(evidence: &Evidence) -> Value {
         json!({
             "name": one.name, "start_offsets": one.start_offsets, "compared_offsets": one.compared_offsets,
             "end_offsets": one.end_offsets, "source_end_offsets": one.source_end_offsets, "compacted": one.compacted,
+            "source_fenced": one.source_fenced,
         })
     };
     json!({

@@ -48,7 +48,7 @@ fn an_unknown_end_of_the_source_is_not_added_up() {
         compared_offsets: vec![30, 0],
         end_offsets: vec![40, 60],
         source_end_offsets: vec![45, -1],
-        compacted: false,
+        ..Default::default()
     };
     let text = evidence::render(&Evidence { forced: true, topics: vec![topic], ..Default::default() });
     let words = text.split_whitespace().collect::<Vec<_>>().join(" ");

@@ -17,7 +17,7 @@ use semel_mirror::catalog::{
 
 use super::{Check, LACKS_READ, refused};
 use crate::{
-    catalog::{acls, ask, coordinators::unless},
+    catalog::{acls, ask, coordinators::unless, source_acls},
     kafka_client::To,
 };
 
@@ -75,7 +75,7 @@ impl Check<'_> {
         if self.spec.skip_acls {
             return;
         }
-        let source = match acls::read(self.cluster).await {
+        let source = match source_acls::read(self.cluster).await {
             Ok(source) => source,
             Err(why) => return found.add(Blocker, "acls_unreadable", &why),
         };

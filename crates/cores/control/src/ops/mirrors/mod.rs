@@ -78,6 +78,14 @@ impl Control {
                 return Err(Error::InvalidRequest(format!("mirror '{name}' already exists")));
             }
             (MirrorChange::Update(spec), _) => mirror.spec = spec,
+            // Unless the source is failing, its producers are let in again within moments.
+            (MirrorChange::Delete(_), Copying | Promoting | RolledBack)
+                if !mirror.fence.is_empty() && mirror.trouble.is_none() =>
+            {
+                return Err(Error::InvalidRequest(format!(
+                    "mirror '{name}' has yet to remove the ACLs that shut the source's producers out: try again"
+                )));
+            }
             (MirrorChange::Delete(window), phase) => {
                 return self.delete_mirror(changes, name, phase, window).map(|()| None);
             }
@@ -111,6 +119,7 @@ impl Control {
                     });
                 }
             }
+            (MirrorChange::Fence(acls), _) => mirror.fence = acls,
             (MirrorChange::Trouble(text), _) => mirror.trouble = Some(text).filter(|text| !text.is_empty()),
             (MirrorChange::Alarm(text), Promoted | CopyingBack) => mirror.alarm = Some(text),
             (MirrorChange::Enter(CopyingBack), Promoted) if mirror.is_forced || mirror.alarm.is_some() => {
@@ -231,6 +240,7 @@ fn create(
         trouble: None,
         alarm: None,
         acls: Vec::new(),
+        fence: Vec::new(),
         evidence: Vec::new(),
     })
 }

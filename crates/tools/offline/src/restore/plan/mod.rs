@@ -264,7 +264,8 @@ impl Plan {
                     continue;
                 }
             };
-            let mut mirror = Mirror { phase, trouble: None, is_forced: false, ..Mirror::clone(mirror) };
+            let mut mirror =
+                Mirror { phase, trouble: None, is_forced: false, fence: Vec::new(), ..Mirror::clone(mirror) };
             mirror.spec.paused = true;
             mirror.spec.replication_factor =
                 mirror.spec.replication_factor.min(self.layout.brokers.len().try_into().unwrap_or(i32::MAX));
