@@ -1,6 +1,7 @@
 //! `semel backup`: what a restored cluster has, in any size, and what is refused.
 
 mod ordinary_days;
+mod positions;
 
 use std::fs;
 use std::net::SocketAddr;
@@ -70,12 +71,17 @@ impl Store {
         })
     }
 
-    /// Destroys the node, and starts the restored one at its addresses.
+    /// Without a gap in the offsets, unless `flags` has one.
     pub(crate) fn replace(&self, node: &mut Dev, flags: &str) -> Result<Value> {
+        let gap = if flags.contains("--offset-gap") { "" } else { "--offset-gap 0" };
+        self.replace_as_given(node, &format!("{gap} {flags}"))
+    }
+
+    /// Destroys the node, and starts the restored one at its addresses.
+    pub(crate) fn replace_as_given(&self, node: &mut Dev, flags: &str) -> Result<Value> {
         node.kill()?;
         fs::remove_dir_all(node.data())?;
-        let gap = if flags.contains("--offset-gap") { "" } else { "--offset-gap 0" };
-        let report = self.json(&format!("restore --to {} {gap} {flags}", node.data().display()))?;
+        let report = self.json(&format!("restore --to {} {flags}", node.data().display()))?;
         node.launch()?;
         Ok(report)
     }
@@ -242,11 +248,10 @@ fn a_position_from_an_abandoned_restore_skips_nothing_in_the_next() -> Result<()
     semel(at, "produce t", "a")?;
     let cut = store.next_cut()?;
     let mut restore = || {
-        node.kill()?;
-        fs::remove_dir_all(node.data())?;
-        let (id, to) = (text(&cut["cluster_id"]), node.data());
-        store.json(&format!("restore --cluster-id={id} --cut {} --to {}", cut["cut"], to.display()))?;
-        node.launch()
+        store.replace_as_given(
+            &mut node,
+            &format!("--cluster-id={} --cut {}", text(&cut["cluster_id"]), cut["cut"]),
+        )
     };
     restore()?;
     semel(at, "produce t", "b\nc")?;

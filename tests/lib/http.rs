@@ -14,6 +14,15 @@ pub fn get(address: SocketAddr, path: &str) -> Result<(u16, String)> {
     exchange(address, &format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n"))
 }
 
+/// The server-sent events of a stream that ends by itself.
+///
+/// # Errors
+/// As [`get`].
+pub fn events(address: SocketAddr, path: &str) -> Result<String> {
+    let request = format!("GET {path} HTTP/1.0\r\nHost: localhost\r\nAccept: text/event-stream\r\n\r\n");
+    Ok(exchange(address, &request)?.1)
+}
+
 /// The status and the body of a request such as `PUT /config`, with a body of JSON.
 ///
 /// # Errors

@@ -50,6 +50,9 @@ pub struct ReadOptions {
     pub partition: PartitionIndex,
     /// Inclusive.
     pub from: Offset,
+    /// The `log_id` of the response that `from` came from, or empty. With it, the reader ends with `OFFSET_OUT_OF_RANGE` if the topic was
+    /// created again since, or a restore has lost records before `from`.
+    pub log_id: String,
     /// Exclusive; `None`: no end.
     pub until: Option<Offset>,
     /// Whether to end at the high watermark (or last stable offset) rather than wait for more.
@@ -76,6 +79,7 @@ impl ReadOptions {
             topic: topic.to_owned(),
             partition,
             from,
+            log_id: String::new(),
             until: None,
             stop_at_end: false,
             isolation: Isolation::default(),
@@ -155,6 +159,7 @@ impl Cluster {
         let reading = Reading {
             cluster: self.clone(),
             next: options.from,
+            log_id: options.log_id.clone(),
             end: None,
             failures: 0,
             failing_since: Duration::ZERO,
@@ -172,6 +177,8 @@ struct Reading {
     options: ReadOptions,
     to: mpsc::Sender<Result<v1::FetchResponse, Error>>,
     next: Offset,
+    /// The log that `next` is from; empty if that is unknown.
+    log_id: String,
     /// Where the log ended in the last answer of this stream: HW or LSO, by isolation.
     end: Option<Offset>,
     /// In a row, without an answer in between.
@@ -270,6 +277,7 @@ impl Reading {
                     }
                     self.failures = 0;
                     self.next = next;
+                    self.log_id.clone_from(&answer.log_id);
                     self.end = Some(Offset(match self.options.isolation {
                         Isolation::ReadUncommitted => answer.high_watermark,
                         Isolation::ReadCommitted => answer.last_stable_offset,
@@ -334,8 +342,18 @@ impl Reading {
             end_offset: options.until.map(Offset::get),
             max_bytes: options.max_bytes,
             stop_at_end: options.stop_at_end,
+            log_id: self.log_id.clone(),
         };
-        let answers = self.cluster.settle(&route.address, client.fetch(request)).await?;
+        let call = async {
+            let response = client.fetch(request).await?;
+            let log_id = response.metadata().get(semel_proto::LOG_ID_HEADER).cloned();
+            Ok(response.map(|answers| (log_id, answers)))
+        };
+        let (log_id, answers) = self.cluster.settle(&route.address, call).await?;
+        // One that was sent has yet to be checked, and only an answer shows that it has passed.
+        if self.log_id.is_empty() {
+            self.log_id.extend(log_id.as_ref().and_then(|id| id.to_str().ok()));
+        }
         Ok((route.address, answers))
     }
 }

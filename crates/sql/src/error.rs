@@ -1,8 +1,10 @@
 //! Why a sink, a relay or a verification ended, and which failures time may cure.
 
-use std::{error::Error as StdError, time::Duration};
+use std::{collections::BTreeMap, error::Error as StdError, time::Duration};
 
-use semel_client::{ConsumerConfigError, ConsumerError, Offset, TopicPartition, TransactionError};
+use semel_client::{
+    ConsumerConfigError, ConsumerError, Offset, PartitionIndex, TopicPartition, TransactionError,
+};
 use semel_model::causes;
 use sqlx::{error::DatabaseError, sqlite::SqliteError};
 
@@ -53,14 +55,34 @@ pub enum Error {
         /// Its end, exclusive.
         end: Offset,
     },
-    /// The topic was deleted and made again, or this is another cluster.
+    /// The topic was deleted and made again, or this is another cluster, or another restore of the sink's cluster.
     #[error(
-        "the database has positions in another topic named {topic}: if this is the right cluster, delete that topic's rows in \
-         semel_sink_positions to read the new one from its beginning"
+        "the database has positions in another topic named {topic}, or in another restore of it. If this is the right cluster, change \
+         that topic's rows in semel_sink_positions: for a new topic, delete them to read it from its beginning; after a restore, set \
+         topic_id to '{log_id}', and next_offset to the first offset to apply"
     )]
     TopicReplaced {
         /// Its name.
         topic: String,
+        /// The id of its log.
+        log_id: String,
+    },
+    /// The cluster was restored from a backup, and has lost records that the sink has applied.
+    #[error(
+        "topic {topic} was restored from a backup, and has lost records that the sink has applied: those from the offsets below on, and \
+         transactions that were open at the cut. If they will be produced again, undo their effects first. If a sink of release 0.1 has \
+         already continued after the restore, leave next_offset as it is. To continue, run: {}",
+        crate::sink::log::remedy(sink, topic, log_id, continue_at)
+    )]
+    TopicRestored {
+        /// The sink's name.
+        sink: String,
+        /// The topic's name.
+        topic: String,
+        /// The id of its restored log.
+        log_id: String,
+        /// For each partition in which the sink is ahead, the offset from which it neither repeats nor skips a record.
+        continue_at: BTreeMap<PartitionIndex, Offset>,
     },
     /// No sink of this name has read anything.
     #[error("this database has no positions of a sink named {sink}")]

@@ -1,6 +1,7 @@
 -- For PostgreSQL. For SQLite read BLOB for BYTEA and INTEGER for BIGSERIAL.
 
 -- How far each sink has come. Whoever takes a partition over raises its epoch.
+-- `topic_id` is the topic's log id, which changes when the cluster is restored.
 CREATE TABLE IF NOT EXISTS semel_sink_positions (
     sink            TEXT   NOT NULL,
     topic           TEXT   NOT NULL,

@@ -1,6 +1,6 @@
 //! `ExactlyOnceSink` and `semel sink verify`. The database refuses negative numbers.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use semel_client::{DEAD_LETTER_ERROR, Isolation, PartitionIndex, ProducerRecord, TransactionalConfig};
 use semel_tests::wait;
 use serde_json::Value;
@@ -18,45 +18,49 @@ on_both!(
 
 const ROWS: [&str; 2] = ["--rows", "SELECT 'in', part, place FROM applied;"];
 
-/// The steps of docs/reference/backups.md.
+/// The steps of docs/how-to/databases.md. With a `gap` that is set, the sink keeps its newer rows.
+fn continues_after_a_restore(gap: &str) -> Result<()> {
+    let store = crate::backup_restore::Store::new()?;
+    let mut stage = Stage::on(store.node("")?, None)?;
+    let relay = |stage: &Stage, number: i64| {
+        stage.sql(&format!(
+            "INSERT INTO semel_outbox (topic, record_value) VALUES ('out', CAST('{number}' AS BLOB))"
+        ))?;
+        stage.semel(&["outbox", "relay", "outbox", "--exit"])?.ok()
+    };
+    stage.write(0..4)?;
+    relay(&stage, 1)?;
+    let (cut, sink) = (store.next_cut()?, stage.worker("sink")?);
+    stage.write(4..8)?;
+    stage.has_applied(0..8)?;
+    drop(sink);
+    store.replace_as_given(&mut stage.node, &format!("--cut {} {gap}", cut["cut"]))?;
+    stage.write(8..20)?;
+    let keeps = !gap.is_empty();
+    if !keeps {
+        ends_with(stage.worker("sink")?, "was restored from a backup")?;
+        stage.has_applied(0..8)?;
+        let refusal = stage.semel(&["sink", "verify", "sink"])?.stderr;
+        let (_, statement) = refusal.split_once("run: ").with_context(|| refusal.clone())?;
+        stage.sql("DELETE FROM applied WHERE place >= 3")?;
+        stage.sql(statement)?;
+    }
+    let _sink = stage.worker("sink")?;
+    stage.has_applied((0..20).filter(|number| keeps || !(4..8).contains(number)))?;
+    assert_eq!(stage.verify(&ROWS)?, [0, 0, if keeps { 4 } else { 0 }]);
+    relay(&stage, 3)?;
+    assert_eq!(stage.numbers("out")?, [1, 3]);
+    Ok(())
+}
+
 #[test]
-fn long_a_sink_and_an_outbox_continue_after_the_cluster_is_restored() -> Result<()> {
-    super::worker::or(|| {
-        for gap in [1_000_000, 0] {
-            let store = crate::backup_restore::Store::new()?;
-            let mut stage = Stage::on(store.node("")?, None)?;
-            let relay = |stage: &Stage, number: i64| {
-                stage.sql(&format!(
-                    "INSERT INTO semel_outbox (topic, record_value) VALUES ('out', CAST('{number}' AS BLOB))"
-                ))?;
-                stage.semel(&["outbox", "relay", "outbox", "--exit"])?.ok()
-            };
-            stage.write(0..4)?;
-            relay(&stage, 1)?;
-            let (cut, sink) = (store.next_cut()?, stage.worker("sink")?);
-            stage.write(4..8)?;
-            relay(&stage, 2)?;
-            stage.has_applied(0..8)?;
-            drop(sink);
-            store.replace(&mut stage.node, &format!("--cut {} --offset-gap {gap}", cut["cut"]))?;
-            if gap == 0 {
-                ends_with(stage.worker("sink")?, "but the log has")?;
-                for statement in [
-                    "DELETE FROM applied WHERE place >= 3",
-                    "UPDATE semel_sink_positions SET next_offset = 3, epoch = epoch + 1 WHERE next_offset > 3",
-                ] {
-                    stage.sql(statement)?;
-                }
-            }
-            stage.write(8..20)?;
-            let _sink = stage.worker("sink")?;
-            stage.has_applied((0..20).filter(|number| gap > 0 || !(4..8).contains(number)))?;
-            assert_eq!(stage.verify(&ROWS)?, [0, 0, if gap > 0 { 4 } else { 0 }]);
-            relay(&stage, 3)?;
-            assert_eq!(stage.numbers("out")?, [1, 3]);
-        }
-        Ok(())
-    })
+fn a_sink_that_is_ahead_of_a_restore_stops_and_says_how_to_continue() -> Result<()> {
+    super::worker::or(|| continues_after_a_restore(""))
+}
+
+#[test]
+fn a_sink_continues_behind_a_gap_that_was_set() -> Result<()> {
+    super::worker::or(|| continues_after_a_restore("--offset-gap 1000000"))
 }
 
 fn killed_at_every_step(stage: &mut Stage) -> Result<()> {

@@ -47,6 +47,7 @@ fn a_job_keeps_its_idempotency_key_when_its_queue_is_made_again() -> Result<()> 
     let key_in = |name| anyhow::Ok(Queue::create(&stubs, name, from_earliest())?.next()?.idempotency_key);
     let first = key_in("q")?;
     node.semel("queue delete q --yes")?.ok()?;
+    node.semel("topic purge __queue.q --yes")?.ok()?;
     ensure!(node.semel("queue create q --topic in")?.stderr.contains("say where to start"));
     ensure!(key_in("q")? == first && key_in("other")? != first);
     Ok(())

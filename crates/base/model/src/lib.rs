@@ -19,6 +19,7 @@ pub mod epoch;
 pub mod hold;
 pub mod input;
 pub mod invariant;
+pub mod lineage;
 pub mod offset;
 pub mod producer;
 pub mod random;

@@ -34,6 +34,7 @@ pub(crate) struct AdminApi {
 
 /// A topic as clients see it.
 pub(crate) fn describe_topic(image: &ClusterImage, topic: &Topic) -> v1::Topic {
+    let lineage = image.lineage(topic.id);
     v1::Topic {
         name: topic.name.as_str().to_owned(),
         topic_id: topic.id.to_string(),
@@ -53,6 +54,7 @@ pub(crate) fn describe_topic(image: &ClusterImage, topic: &Topic) -> v1::Topic {
             })
             .collect(),
         error: None,
+        restored: (!lineage.former.is_empty()).then(|| (&lineage).into()),
     }
 }
 

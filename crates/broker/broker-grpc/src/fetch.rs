@@ -16,7 +16,7 @@ use semel_broker_ops::{
 };
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::CoordinatorKind;
-use semel_model::{Offset, OffsetRange};
+use semel_model::{Offset, OffsetRange, TopicId};
 use semel_node::transport::grpc::ResponseShare;
 use semel_proto::v1;
 use semel_record::{BatchError, DecodeLimits};
@@ -53,6 +53,9 @@ pub(crate) struct Reading {
     quotas: Arc<Quotas>,
     /// The next to be read, inclusive.
     offset: Offset,
+    /// The log that the reader's first offset is from.
+    offset_from: Option<TopicId>,
+    pub(crate) log_id: String,
     /// Exclusive.
     end: Offset,
     decoded: bool,
@@ -109,7 +112,12 @@ impl Reading {
         );
         fetch.check()?;
         let decoded = request.encoding() != v1::fetch_request::Encoding::Batches;
+        let malformed = || Failure::new(ErrorCode::InvalidRequest, "log_id must be that of a response");
+        let offset_from =
+            (!request.log_id.is_empty()).then(|| TopicId::parse(&request.log_id).ok_or_else(malformed));
         Ok(Self {
+            offset_from: offset_from.transpose()?,
+            log_id: fetch.log_id().map(|id| id.to_string()).unwrap_or_default(),
             fetch,
             context,
             quotas: ops.quotas.clone(),
@@ -139,6 +147,7 @@ impl Reading {
     }
 
     async fn send_all(&mut self, to: &mpsc::Sender<Queued<v1::FetchResponse>>) -> Result<(), Failure> {
+        self.check_log().await?;
         let (mut decoding, mut reserved) = (None, None);
         while self.offset < self.end {
             // Waits for the reader before it reads on.
@@ -184,6 +193,11 @@ impl Reading {
         Ok(())
     }
 
+    async fn check_log(&self) -> Result<(), Failure> {
+        let Some(log_id) = self.offset_from else { return Ok(()) };
+        self.fetch.check_log(log_id).await
+    }
+
     async fn reserve(&self) -> Option<Permit> {
         Some(self.memory.as_ref()?.0.acquire(self.read_bytes).await)
     }
@@ -199,6 +213,7 @@ impl Reading {
         wait: Option<Duration>,
         room: Arc<Semaphore>,
     ) -> Result<(Option<Permit>, v1::FetchResponse, OwnedSemaphorePermit), Failure> {
+        self.check_log().await?;
         let waited = async {
             match wait {
                 Some(wait) => tokio::time::sleep(wait).await,
@@ -240,6 +255,7 @@ impl Reading {
             high_watermark: read.high_watermark.get(),
             last_stable_offset: read.last_stable_offset.get(),
             log_start_offset: read.log_start_offset.get(),
+            log_id: self.log_id.clone(),
             ..Default::default()
         };
         let Some(slice) = read.slice else {

@@ -58,10 +58,17 @@ impl LogService for LogApi {
     async fn fetch(&self, request: Request<v1::FetchRequest>) -> Result<Response<<Self as LogService>::FetchStream>, Status> {
         let (memory, (context, request)) = (request.extensions().get().cloned(), split(request));
         let reading = Reading::new(&self.gate, memory, &context, request)?;
+        let log_id = reading.log_id.parse().ok();
         // One message ahead of HTTP/2's own window, while the next is made.
         let (sender, receiver) = mpsc::channel(1);
         tokio::spawn(CLIENT_THREADS.run((&context).into(), reading.run(sender)));
-        Ok(Response::new(Box::pin(ReceiverStream::new(receiver).map(|(message, _memory)| message))))
+        let messages = ReceiverStream::new(receiver).map(|(message, _memory)| message);
+        let mut response = Response::<<Self as LogService>::FetchStream>::new(Box::pin(messages));
+        // At the end of a partition there is no message to tell it.
+        if let Some(log_id) = log_id {
+            response.metadata_mut().insert(semel_proto::LOG_ID_HEADER, log_id);
+        }
+        Ok(response)
     }
 
     async fn fetch_many(

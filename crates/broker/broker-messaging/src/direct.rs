@@ -9,7 +9,7 @@ use semel_metadata::{
     acl::{Operation, Resource},
     config::topic::{SEMEL_HTTP_HEADERS, SEMEL_HTTP_IDEMPOTENCY_KEY},
 };
-use semel_model::{PartitionIndex, TopicId, TopicPartition};
+use semel_model::{PartitionIndex, TopicPartition, lineage::Lineage};
 use semel_node::transport::grpc::ResponseShare;
 use semel_proto::v1::{self, Error, list_offsets_request::Position};
 use semel_runtime::budget::{Principal, Share};
@@ -163,10 +163,10 @@ impl PartitionReader {
         }
     }
 
-    /// The id of its topic.
+    /// Which positions are valid in its topic.
     #[must_use]
-    pub const fn topic_id(&self) -> TopicId {
-        self.partition.topic
+    pub fn lineage(&self) -> Lineage {
+        self.call.node.image().lineage(self.partition.topic)
     }
 
     /// The index of its partition.

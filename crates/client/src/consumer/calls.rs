@@ -6,7 +6,7 @@ use semel_client_core::consumer::{
     Aborted, At, Fetched, Heartbeat, Join, Joined, Member, MemberSubscription, Partitions, Position, Reason,
     Refused, Request, Response, Sync, TopicPartition,
 };
-use semel_model::{LeaderEpoch, Millis, Offset, ProducerId};
+use semel_model::{LeaderEpoch, Millis, Offset, ProducerId, TopicId};
 use semel_proto::v1::{
     self, ErrorCode, GroupPartitions, join_group_request::Protocol, sync_group_request::Assignment,
 };
@@ -204,6 +204,7 @@ pub(super) fn fetched(answer: v1::FetchResponse, isolation: Isolation) -> Fetche
             Isolation::ReadCommitted => answer.last_stable_offset,
         }),
         log_start_offset: Offset(answer.log_start_offset),
+        log_id: TopicId::parse(&answer.log_id),
         batches: answer.batches,
     }
 }

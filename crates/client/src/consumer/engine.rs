@@ -152,9 +152,11 @@ pub(super) async fn run(shared: Arc<Shared>, calls: Calls) {
         for output in todo.outputs {
             match output {
                 Output::Send {
-                    id, request: Request::Fetch { partition, offset, max_bytes, wait }, ..
+                    id,
+                    request: Request::Fetch { partition, offset, log_id, max_bytes, wait },
+                    ..
                 } => {
-                    fetches.begin(id, partition, offset, max_bytes, wait);
+                    fetches.begin(id, partition, offset, log_id, max_bytes, wait);
                 }
                 Output::Send { id, request, timeout } => {
                     let (calls, timeout) = (calls.clone(), timeout.duration());

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use semel_client_core::consumer::{Reason, Refused, RequestId, Response, TopicPartition};
-use semel_model::{Millis, Offset};
+use semel_model::{Millis, Offset, TopicId};
 use semel_proto::v1::{self, ErrorCode, fetch_many_response::Outcome, fetch_request::Encoding};
 use tokio::{sync::mpsc, task::JoinSet};
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -75,6 +75,7 @@ impl Fetches {
         id: RequestId,
         partition: TopicPartition,
         offset: Offset,
+        log_id: Option<TopicId>,
         max_bytes: usize,
         wait: Millis,
     ) {
@@ -82,6 +83,7 @@ impl Fetches {
             topic: partition.topic.to_string(),
             partition: partition.partition.get(),
             offset: offset.get(),
+            log_id: log_id.map(|id| id.to_string()).unwrap_or_default(),
             isolation: self.calls.isolation.to_proto().into(),
             encoding: Encoding::Batches.into(),
             max_bytes: i32::try_from(max_bytes).unwrap_or(i32::MAX),

@@ -140,6 +140,19 @@ impl ConsumerHandle {
         self.shared.with(|core, _| core.position(partition))
     }
 
+    /// The id of the log that the position is in, which changes when the topic is restored or created again. `None`: the partition is not
+    /// assigned, or nothing was read since the last seek.
+    ///
+    /// ```no_run
+    /// # fn example(consumer: semel_client::Consumer) {
+    /// println!("{:?}", consumer.log_id(&semel_client::TopicPartition::new("orders", 0)));
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn log_id(&self, partition: &TopicPartition) -> Option<String> {
+        self.shared.with(|core, _| core.log_id(partition)).map(|id| id.to_string())
+    }
+
     /// Offsets between the position and the partition's end as last heard of.
     ///
     /// ```no_run

@@ -51,6 +51,7 @@ fn describe(name: &str, topic: &FakeTopic) -> v1::Topic {
         internal: false,
         partitions: partitions.collect(),
         error: None,
+        restored: None,
     }
 }
 

@@ -541,6 +541,7 @@ impl ClusterImage {
                 self.marks.given_keys.remove(id);
                 self.marks.key_placements.remove(id);
                 self.marks.first_epochs.remove(id);
+                self.marks.lineages.remove(id);
             }
             Record::TopicTrashed { id, deleted_at, until } => {
                 let topic = self.take_topic(*id).map(Arc::unwrap_or_clone);

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use imbl::{OrdMap, OrdSet};
-use semel_model::{BrokerId, LeaderEpoch, TopicId, TopicPartition};
+use semel_model::{BrokerId, LeaderEpoch, Timestamp, TopicId, TopicPartition, lineage::Lineage};
 
 use crate::{
     Broker, ClusterImage, Partition, key_placement::KeyPlacement, min_isr, probes::Peer,
@@ -33,6 +33,10 @@ pub enum Mark {
     KeyPlacement(TopicId, KeyPlacement),
     /// A topic began in this leader epoch, above those of a deleted one of its name. It goes with the topic.
     FirstEpoch(TopicId, LeaderEpoch),
+    /// A topic was restored from a backup. It goes with the topic.
+    Restored(TopicId, Lineage),
+    /// When a work queue of this name was last deleted.
+    DeletedQueue(Arc<str>, Option<Timestamp>),
 }
 
 /// A node's broken links.
@@ -108,6 +112,8 @@ pub(crate) struct Marks {
     pub(crate) given_keys: OrdSet<TopicId>,
     pub(crate) key_placements: OrdMap<TopicId, KeyPlacement>,
     pub(crate) first_epochs: OrdMap<TopicId, LeaderEpoch>,
+    pub(crate) lineages: OrdMap<TopicId, Lineage>,
+    deleted_queues: OrdMap<Arc<str>, Timestamp>,
 }
 
 impl Marks {
@@ -128,6 +134,9 @@ impl Marks {
             Mark::GivenKeys(id) => _ = self.given_keys.insert(id),
             Mark::KeyPlacement(id, placement) => _ = self.key_placements.insert(id, placement),
             Mark::FirstEpoch(id, epoch) => _ = self.first_epochs.insert(id, epoch),
+            Mark::Restored(id, lineage) => drop(self.lineages.insert(id, lineage)),
+            Mark::DeletedQueue(name, Some(at)) => _ = self.deleted_queues.insert(name, at),
+            Mark::DeletedQueue(name, None) => _ = self.deleted_queues.remove(&name),
         }
     }
 
@@ -143,6 +152,8 @@ impl Marks {
             .chain(self.given_keys.iter().copied().map(Mark::GivenKeys))
             .chain(self.key_placements.iter().map(|(id, placement)| Mark::KeyPlacement(*id, *placement)))
             .chain(self.first_epochs.iter().map(|(id, epoch)| Mark::FirstEpoch(*id, *epoch)))
+            .chain(self.lineages.iter().map(|(id, lineage)| Mark::Restored(*id, lineage.clone())))
+            .chain(self.deleted_queues.iter().map(|(name, at)| Mark::DeletedQueue(name.clone(), Some(*at))))
     }
 }
 
@@ -261,6 +272,23 @@ impl ClusterImage {
     #[must_use]
     pub fn first_epoch(&self, topic: TopicId) -> LeaderEpoch {
         self.marks.first_epochs.get(&topic).copied().unwrap_or(LeaderEpoch::FIRST)
+    }
+
+    /// Which positions are valid in a topic.
+    #[must_use]
+    pub fn lineage(&self, topic: TopicId) -> Lineage {
+        self.marks.lineages.get(&topic).cloned().unwrap_or_else(|| Lineage::original(topic))
+    }
+
+    /// The names of the work queues that were deleted last, each with its time. One may be in use again.
+    pub fn deleted_queues(&self) -> impl ExactSizeIterator<Item = (&Arc<str>, Timestamp)> {
+        self.marks.deleted_queues.iter().map(|(name, at)| (name, *at))
+    }
+
+    /// Whether `name` is one of the [`deleted_queues`](Self::deleted_queues).
+    #[must_use]
+    pub fn was_queue_deleted(&self, name: &str) -> bool {
+        self.marks.deleted_queues.contains_key(name)
     }
 
     /// Whether an automatic move may replace a partition's replica on `broker`. In an operator's reassignment it may only choose

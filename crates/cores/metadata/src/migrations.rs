@@ -4,7 +4,10 @@
 
 use std::sync::Arc;
 
-use semel_model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
+use semel_model::{
+    BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, TopicPartition,
+    lineage::{FormerLog, Kept, Lineage},
+};
 
 use crate::{
     ClusterImage, ConfigResource, CoordinatorId, Record,
@@ -86,10 +89,38 @@ fn mark_as_text(mark: &Mark) -> Option<Record> {
             (format!("first-epoch.{:x}", hex(id.to_bytes())), Some(epoch.0.to_string()))
         }
         Mark::GivenKeys(id) => (format!("keys.{:x}", hex(id.to_bytes())), Some("true".to_owned())),
+        Mark::Restored(id, lineage) => {
+            (format!("restored.{:x}", hex(id.to_bytes())), Some(lineage_as_text(lineage)))
+        }
+        Mark::DeletedQueue(name, at) => (format!("deleted-queue.{name}"), at.map(|at| at.0.to_string())),
         Mark::KeyPlacement(..) => return None,
     };
     let resource = ConfigResource::Broker(MARKS);
     Some(Record::ConfigChange { resource, key: key.into(), value: value.map(Arc::from) })
+}
+
+/// `LOG_ID FORMER_ID,STABLE-END,STABLE-END FORMER_ID,STABLE-END`
+fn lineage_as_text(lineage: &Lineage) -> String {
+    let mut text = lineage.log_id.to_string();
+    for log in &*lineage.former {
+        text += &format!(" {}", log.log_id);
+        text.extend(log.kept.iter().map(|Kept { stable, end }| format!(",{stable}-{end}")));
+    }
+    text
+}
+
+fn lineage_from_text(text: &str) -> Option<Lineage> {
+    let kept = |offsets: &str| {
+        let (stable, end) = offsets.split_once('-')?;
+        Some(Kept { stable: Offset(stable.parse().ok()?), end: Offset(end.parse().ok()?) })
+    };
+    let former = |log: &str| {
+        let mut words = log.split(',');
+        let log_id = TopicId::parse(words.next()?)?;
+        Some(FormerLog { log_id, kept: words.map(kept).collect::<Option<_>>()? })
+    };
+    let mut logs = text.split(' ');
+    Some(Lineage { log_id: TopicId::parse(logs.next()?)?, former: logs.map(former).collect::<Option<_>>()? })
 }
 
 /// `None` for an unknown key. A value that cannot be read clears the mark.
@@ -128,6 +159,10 @@ fn mark_from_text(key: &str, value: Option<&str>) -> Option<Mark> {
         ["paused"] => Mark::Paused(value.is_some()),
         ["first-epoch", topic] => {
             Mark::FirstEpoch(TopicId::from_bytes(bytes(topic)?), LeaderEpoch(value?.parse().ok()?))
+        }
+        ["restored", topic] => Mark::Restored(TopicId::from_bytes(bytes(topic)?), lineage_from_text(value?)?),
+        ["deleted-queue", ref name @ ..] => {
+            Mark::DeletedQueue(name.join(".").into(), value.and_then(|at| at.parse().ok()).map(Timestamp))
         }
         ["keys", topic] => Mark::GivenKeys(TopicId::from_bytes(bytes(topic)?)),
         ["factor", topic] => Mark::Factor(
@@ -168,6 +203,18 @@ mod tests {
             (Mark::Drained(BrokerId(0), true), "drained.0", "true"),
             (Mark::Move(id, Some(moved)), "move.ab.7", "repair 3 4"),
             (Mark::Paused(true), "paused", "true"),
+            (Mark::DeletedQueue("a.b".into(), Some(Timestamp(5))), "deleted-queue.a.b", "5"),
+            (
+                Mark::Restored(
+                    id.topic,
+                    Lineage::original(id.topic).restored(
+                        TopicId::ZERO,
+                        vec![Kept { stable: Offset(2), end: Offset(4) }, Kept::up_to(Offset(0))],
+                    ),
+                ),
+                "restored.ab",
+                "AAAAAAAAAAAAAAAAAAAAAA AAAAAAAAAAAAAAAAAAAAqw,2-4,0-0",
+            ),
         ] {
             let resource = ConfigResource::Broker(MARKS);
             let text = Record::ConfigChange { resource, key: key.into(), value: Some(value.into()) };
@@ -176,7 +223,7 @@ mod tests {
             image.apply(MetadataIndex(1), &text);
         }
         assert!(image.is_drained(BrokerId(0)) && image.are_auto_moves_paused());
-        for (level, typed_count) in [(TYPED_RECORDS - 1, 0), (TYPED_RECORDS, 6)] {
+        for (level, typed_count) in [(TYPED_RECORDS - 1, 0), (TYPED_RECORDS, 8)] {
             image.apply(MetadataIndex(1), &Record::FeatureLevel { name: "metadata.version".into(), level });
             let records = image.records();
             assert_eq!(

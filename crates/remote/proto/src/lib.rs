@@ -15,6 +15,7 @@ pub mod error;
 pub mod files;
 #[cfg(feature = "internal")]
 mod history;
+mod lineage;
 #[cfg(feature = "internal")]
 pub mod metadata;
 #[cfg(feature = "internal")]
@@ -31,6 +32,9 @@ mod tier;
 mod unary;
 #[cfg(feature = "internal")]
 pub mod version;
+
+/// The header of a Fetch stream that has the `log_id` of its messages.
+pub const LOG_ID_HEADER: &str = "semel-log-id";
 
 #[allow(
     missing_docs,

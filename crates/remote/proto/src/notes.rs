@@ -63,6 +63,13 @@ pub(crate) fn encode_mark(mark: &Mark) -> MarkRecord {
             partitioners: placement.partitioners.0,
             mixed_at_ms: placement.mixed_at.map(Timestamp::get),
         }),
+        Mark::Restored(id, lineage) => {
+            Stored::Restored(mark::Restored { topic_id: topic_id_bytes(*id), lineage: Some(lineage.into()) })
+        }
+        Mark::DeletedQueue(name, at) => Stored::DeletedQueue(mark::DeletedQueue {
+            name: name.to_string(),
+            deleted_at_ms: at.map(Timestamp::get),
+        }),
         Mark::Paused(is_paused) => Stored::Paused(*is_paused),
         Mark::Factor(id, origin) => Stored::Factor(mark::Factor {
             topic_id: topic_id_bytes(*id),
@@ -107,6 +114,12 @@ pub(crate) fn decode_mark(record: MarkRecord) -> Result<Record, MalformedMetadat
                 mixed_at: one.mixed_at_ms.map(Timestamp),
             },
         ),
+        Stored::Restored(one) => {
+            let missing = MalformedMetadata::Missing { message: "MarkRecord.Restored", field: "lineage" };
+            let lineage = one.lineage.and_then(|lineage| lineage.parse()).ok_or(missing)?;
+            Mark::Restored(topic_id(&one.topic_id)?, lineage)
+        }
+        Stored::DeletedQueue(one) => Mark::DeletedQueue(one.name.into(), one.deleted_at_ms.map(Timestamp)),
         Stored::Paused(is_paused) => Mark::Paused(is_paused),
         Stored::Factor(one) => Mark::Factor(
             topic_id(&one.topic_id)?,
@@ -172,7 +185,10 @@ pub(crate) fn decode_group_note(record: GroupNoteRecord) -> Result<Record, Malfo
 #[cfg(test)]
 mod tests {
     use semel_metadata::CoordinatorId;
-    use semel_model::{TopicId, TopicPartition};
+    use semel_model::{
+        TopicId, TopicPartition,
+        lineage::{Kept, Lineage},
+    };
 
     use super::*;
 
@@ -193,6 +209,13 @@ mod tests {
             Mark::Paused(false),
             Mark::FirstEpoch(id.topic, LeaderEpoch(3)),
             Mark::GivenKeys(id.topic),
+            Mark::Restored(
+                id.topic,
+                Lineage::original(id.topic)
+                    .restored(TopicId::ZERO, vec![Kept { stable: Offset(2), end: Offset(4) }]),
+            ),
+            Mark::DeletedQueue("a.b".into(), Some(Timestamp(5))),
+            Mark::DeletedQueue("a.b".into(), None),
             Mark::KeyPlacement(id.topic, KeyPlacement::after(None, Partitioners::NONE, Timestamp(5))),
             Mark::Factor(id.topic, FactorOrigin::Default),
             Mark::Factor(id.topic, FactorOrigin::Chosen),

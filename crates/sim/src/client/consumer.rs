@@ -426,7 +426,9 @@ impl Consumer {
 
     fn carry(&mut self, output: Output, world: &mut World) {
         match output {
-            Output::Send { id, request: Request::Fetch { partition, offset, max_bytes, wait }, .. } => {
+            Output::Send {
+                id, request: Request::Fetch { partition, offset, max_bytes, wait, .. }, ..
+            } => {
                 let stale = self.fetches.stale(&partition);
                 let leader = self.finding.known(&partition.topic, partition.partition, stale, world);
                 self.fetches.begin(id, partition, (offset, max_bytes, wait), leader);
@@ -671,5 +673,6 @@ fn fetched(answer: message::Fetched) -> Fetched {
         next_offset: answer.next_offset,
         end_offset: answer.end,
         log_start_offset: answer.log_start_offset,
+        log_id: None,
     }
 }

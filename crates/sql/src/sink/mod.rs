@@ -9,6 +9,7 @@
 //! The group only says who should read. Who may write, the row says: safety needs nothing else.
 
 mod config;
+pub(crate) mod log;
 pub(crate) mod table;
 
 use std::{
@@ -26,12 +27,15 @@ use semel_client::{
 };
 use semel_client_core::consumer::trials::{self, Blame, Handled, Trials, Verdict};
 use semel_env::{Entropy as _, RealEntropy};
-use semel_model::Millis;
+use semel_model::{Millis, TopicId};
 use sqlx::Pool;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use self::table::{Claim, Rows, Span};
 pub use self::{config::SinkConfig, table::positions};
+use self::{
+    log::Log,
+    table::{Claim, Rows, Span},
+};
 use crate::{
     DEFAULT_TIMEOUT, Database, Error,
     database::create_missing,
@@ -265,16 +269,23 @@ impl<DB: Database> ExactlyOnceSink<DB> {
 
     async fn claim(&mut self, partition: &TopicPartition) -> Result<Claim, Error> {
         let (cluster, topic) = (&self.cluster, &*partition.topic);
-        let topic_id = cluster.admin().describe_topic(topic).await?.topic_id;
+        let log = Log::of(cluster, topic).await?;
         let stable = cluster.offsets(topic, partition.partition, Isolation::ReadCommitted).await?;
-        let key = (partition.clone(), topic_id.clone());
+        let key = (partition.clone(), log.id.clone());
         let first = match self.config.consumer.reset {
             Reset::Latest => self.firsts.get(&key).map_or(stable.end, |first| stable.start.max(*first)),
             _ => stable.start,
         };
         let mut work = self.pool.begin(self.config.idle_timeout).await?;
-        let claim = Rows { sink: &self.name, partition }.claim::<DB>(&mut work, &topic_id, first).await?;
-        let claim = claim.ok_or_else(|| Error::TopicReplaced { topic: topic.to_owned() })?;
+        let rows = Rows { sink: &self.name, partition };
+        let (claim, read_from) = rows.claim::<DB>(&mut work, &log.id, first).await?;
+        if read_from != log.id {
+            if let Err(outlived) = log.check(&read_from, partition.partition, claim.next) {
+                work.rollback().await?;
+                return Err(log.refusal(&self.pool, &self.name, outlived).await);
+            }
+            rows.move_to_log::<DB>(&mut work, &log.id).await?;
+        }
         self.firsts.insert(key, claim.first);
         tracing::trace!(step = "claiming");
         work.commit().await?;
@@ -439,6 +450,12 @@ impl<DB: Database> ExactlyOnceSink<DB> {
     async fn begin(&mut self, handled: &Handled) -> Result<Option<Begun<DB>>, Error> {
         let partition = &handled.partition;
         let Some(claim) = self.claims.get(partition) else { return Ok(None) };
+        // The cluster was restored under the sink, and a new claim moves the row to the new log.
+        if self.consumer.log_id(partition).is_some_and(|id| TopicId::parse(&id) != claim.log_id) {
+            self.go_back(partition);
+            self.claims.set(partition, None);
+            return Ok(None);
+        }
         let mut work = self.pool.begin(self.config.idle_timeout).await?;
         if (Rows { sink: &self.name, partition }).advance::<DB>(&mut work, claim, handled.last.next()).await?
         {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use semel_client::{Offset, TopicPartition};
+use semel_model::TopicId;
 use sqlx::Pool;
 
 use crate::{
@@ -45,7 +46,8 @@ pub(super) async fn stored_positions<DB: Database>(
 /// A row of the positions.
 pub(crate) struct Progress {
     pub(crate) partition: TopicPartition,
-    pub(crate) topic_id: String,
+    /// The column `topic_id`.
+    pub(crate) log_id: String,
     /// Where the sink once began.
     pub(crate) first: Offset,
     pub(crate) next: Offset,
@@ -63,6 +65,8 @@ pub(crate) struct Span {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Claim {
     pub(super) epoch: i64,
+    /// The log that the offsets are in; `None` if the cluster's id for it is malformed.
+    pub(super) log_id: Option<TopicId>,
     pub(super) first: Offset,
     pub(super) next: Offset,
 }
@@ -77,7 +81,7 @@ fn read_progress<DB: Database>(rows: &[DB::Row]) -> sqlx::Result<Vec<Progress>> 
         let index = index.map_err(|error| sqlx::Error::Decode(error.into()))?;
         Ok(Progress {
             partition: TopicPartition::new(required(DB::text(row, 0))?, index),
-            topic_id: required(DB::text(row, 2))?,
+            log_id: required(DB::text(row, 2))?,
             first: offset::<DB>(row, 3)?,
             next: offset::<DB>(row, 4)?,
         })
@@ -93,21 +97,22 @@ pub(crate) struct Rows<'a> {
 }
 
 impl<'a> Rows<'a> {
-    /// Raises the epoch, which fences every earlier writer; a new partition begins at `first`. `None`: the row is of another topic.
+    /// Raises the epoch, which fences every earlier writer; a new partition begins at `first` of `log_id`. Also returns the log id of the row.
     pub(super) async fn claim<DB: Database>(
         self,
         work: &mut Session<DB>,
-        topic_id: &'a str,
+        log_id: &'a str,
         first: Offset,
-    ) -> sqlx::Result<Option<Claim>> {
+    ) -> sqlx::Result<(Claim, String)> {
         let sql = "INSERT INTO semel_sink_positions AS old (sink, topic, partition_index, topic_id, epoch, first_offset, next_offset) \
                    VALUES ($1, $2, $3, $4, 0, $5, $5) \
-                   ON CONFLICT (sink, topic, partition_index) DO UPDATE SET epoch = old.epoch + 1 WHERE old.topic_id = $4 \
-                   RETURNING epoch, first_offset, next_offset";
-        let values = self.with([topic_id.into(), first.get().into()]);
-        let Some(row) = work.rows(sql, &values).await?.pop() else { return Ok(None) };
+                   ON CONFLICT (sink, topic, partition_index) DO UPDATE SET epoch = old.epoch + 1 \
+                   RETURNING epoch, first_offset, next_offset, topic_id";
+        let values = self.with([log_id.into(), first.get().into()]);
+        let row = work.rows(sql, &values).await?.pop().ok_or(sqlx::Error::RowNotFound)?;
         let claim = Claim {
             epoch: required(DB::number(&row, 0))?,
+            log_id: TopicId::parse(log_id),
             first: offset::<DB>(&row, 1)?,
             next: offset::<DB>(&row, 2)?,
         };
@@ -115,7 +120,17 @@ impl<'a> Rows<'a> {
             // Whoever deletes a position begins anew, and so do the epochs.
             work.rows(&format!("DELETE FROM semel_sink_journal {WHERE}"), &self.with([])).await?;
         }
-        Ok(Some(claim))
+        Ok((claim, required(DB::text(&row, 3))?))
+    }
+
+    /// Makes the position one in `log_id`.
+    pub(super) async fn move_to_log<DB: Database>(
+        self,
+        work: &mut Session<DB>,
+        log_id: &'a str,
+    ) -> sqlx::Result<()> {
+        let sql = format!("UPDATE semel_sink_positions SET topic_id = $4 {WHERE}");
+        work.rows(&sql, &self.with([log_id.into()])).await.map(drop)
     }
 
     /// Moves the position and locks its row; `false`: the row is not as `claim` has it. The offset is compared too, for a commit

@@ -13,7 +13,10 @@ use crate::{
     DEFAULT_TIMEOUT, Database, Error,
     database::Value,
     session::TimedPool,
-    sink::table::{self, Progress, Rows, Span},
+    sink::{
+        log::Log,
+        table::{self, Progress, Rows, Span},
+    },
 };
 
 /// Offsets whose rows are in memory at once.
@@ -36,7 +39,7 @@ pub enum Evidence {
 /// Holds a sink's database against the committed records of the log, partition by partition. It changes nothing, and the sink may
 /// run meanwhile. Each wait for the database ends after [`DEFAULT_TIMEOUT`].
 ///
-/// Errors: [`Error::UnknownSink`], [`Error::TopicReplaced`], [`Error::OutOfRange`], and the database's and the cluster's.
+/// Errors: [`Error::UnknownSink`], [`Error::TopicReplaced`], [`Error::TopicRestored`], [`Error::OutOfRange`], and the database's and the cluster's.
 ///
 /// ```no_run
 /// # async fn example(cluster: semel_client::Cluster, pool: sqlx::PgPool) -> Result<(), semel_sql::Error> {
@@ -77,6 +80,10 @@ pub async fn verify_with_timeout<DB: Database>(
     // Positions first: what is read later has everything up to them.
     for progress in table::progress(pool, sink).await? {
         let partition = &progress.partition;
+        let log = Log::of(cluster, &partition.topic).await?;
+        if let Err(outlived) = log.check(&progress.log_id, partition.partition, progress.next) {
+            return Err(log.refusal(pool, sink, outlived).await);
+        }
         let mut unread = still_there(cluster, &progress).await?;
         let mut tally =
             Tally::new(partition.clone(), unread.clone(), is_compacted(cluster, &partition.topic).await?);
@@ -108,10 +115,7 @@ pub async fn verify_with_timeout<DB: Database>(
 
 /// What the log has left of what the sink has read.
 async fn still_there(cluster: &Cluster, progress: &Progress) -> Result<Range<Offset>, Error> {
-    let Progress { partition, topic_id, first, next } = progress;
-    if cluster.admin().describe_topic(&partition.topic).await?.topic_id != *topic_id {
-        return Err(Error::TopicReplaced { topic: partition.topic.to_string() });
-    }
+    let Progress { partition, first, next, .. } = progress;
     Ok(crate::sink::log_start(cluster, partition, *next).await?.max(*first).min(*next)..*next)
 }
 

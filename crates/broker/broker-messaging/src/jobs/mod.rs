@@ -304,12 +304,9 @@ impl Jobs {
         }
         let says_start =
             asked.skip_existing.is_some() || asked.start_time_ms.is_some() || asked.start_group.is_some();
-        if current.is_none()
-            && !says_start
-            && image.trash().any(|gone| queue::name_of(&gone.topic) == Some(name))
-        {
+        if current.is_none() && !says_start && image.was_queue_deleted(name) {
             let why = format!(
-                "a queue {name} was deleted a short time ago, and a new one would run its finished jobs again: say where to start, \
+                "a queue {name} was deleted, and a new one would run its finished jobs again: say where to start, \
                  with `semel queue create {name} --from earliest` or `--from latest`, or with skip_existing"
             );
             return Err(Error::new(ErrorCode::PolicyViolation, why));

@@ -1,8 +1,8 @@
 //! The id of a server-sent event, from which a stream resumes.
 //!
 //! ```text
-//! 3q2-7wAAQACAAAAAAAAAAQ:41        one partition: its topic's id, and the last offset that was read
-//! 3q2-7wAAQACAAAAAAAAAAQ.42.0.17   a whole topic: its id, and the next offset of each partition
+//! 3q2-7wAAQACAAAAAAAAAAQ:41        one partition: its log id, and the last offset that was read
+//! 3q2-7wAAQACAAAAAAAAAAQ.42.0.17   a whole topic: its log id, and the next offset of each partition
 //! 41                               only in a request: an offset of whichever topic has the name
 //! ```
 
@@ -22,7 +22,7 @@ pub(crate) const PARTITIONS_MAX: usize = 256;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct EventId {
     /// `None` if a request gives only an offset.
-    pub(crate) topic: Option<TopicId>,
+    pub(crate) log_id: Option<TopicId>,
     /// Whether it has the form for a whole topic.
     pub(crate) is_of_topic: bool,
     /// Not empty.
@@ -45,26 +45,26 @@ impl EventId {
 
     fn parse(text: &str) -> Option<Self> {
         let after = |last: &str| Some(vec![last.parse::<i64>().ok()?.checked_add(1)?]);
-        let (topic, next_offsets) = match (text.split_once('.'), text.split_once(':')) {
+        let (log_id, next_offsets) = match (text.split_once('.'), text.split_once(':')) {
             (None, None) => (None, after(text)?),
-            (None, Some((topic, last))) => (Some(TopicId::parse(topic)?), after(last)?),
-            (Some((topic, offsets)), _) => (
-                Some(TopicId::parse(topic)?),
+            (None, Some((id, last))) => (Some(TopicId::parse(id)?), after(last)?),
+            (Some((id, offsets)), _) => (
+                Some(TopicId::parse(id)?),
                 offsets.split('.').map(|one| one.parse().ok()).collect::<Option<_>>()?,
             ),
         };
         let is_valid = next_offsets.len() <= PARTITIONS_MAX && next_offsets.iter().all(|offset| *offset >= 0);
-        is_valid.then_some(Self { topic, is_of_topic: text.contains('.'), next_offsets })
+        is_valid.then_some(Self { log_id, is_of_topic: text.contains('.'), next_offsets })
     }
 }
 
 impl fmt::Display for EventId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Some(topic) = self.topic else { return write!(f, "{}", self.next_offsets[0] - 1) };
+        let Some(log_id) = self.log_id else { return write!(f, "{}", self.next_offsets[0] - 1) };
         if !self.is_of_topic {
-            return write!(f, "{topic}:{}", self.next_offsets[0] - 1);
+            return write!(f, "{log_id}:{}", self.next_offsets[0] - 1);
         }
-        write!(f, "{topic}")?;
+        write!(f, "{log_id}")?;
         self.next_offsets.iter().try_for_each(|offset| write!(f, ".{offset}"))
     }
 }

@@ -26,7 +26,7 @@ pub(crate) fn refuse_resumption(id: &EventId, problem: Problem) -> Result<Respon
         return Ok(event_response(retry_comment(&problem).into()));
     }
     // Streams of one partition were released with these statuses, and a browser needs 401 to ask for a login.
-    if id.topic.is_none() || problem.status == StatusCode::UNAUTHORIZED {
+    if id.log_id.is_none() || problem.status == StatusCode::UNAUTHORIZED {
         return Err(problem);
     }
     Ok(event_response(problem_event(&problem).into()))

@@ -8,6 +8,7 @@ use std::{collections::VecDeque, io::Write as _, time::Duration};
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hyper::StatusCode;
+use semel_model::{Offset, PartitionIndex, TopicId, lineage::Outlived};
 use semel_proto::v1;
 use semel_runtime::budget::Share;
 use serde::Serialize;
@@ -38,6 +39,7 @@ const ID_BYTES_MAX: usize = 1 << 20;
 pub(crate) struct Feed {
     request: ApiRequest,
     encoding: Encoding,
+    log_id: TopicId,
     /// How many more records the request takes.
     remaining: usize,
     /// Whether it reads all partitions, including those that are added later.
@@ -93,6 +95,7 @@ impl Feed {
             cursors: cursors.try_collect().await?,
             request,
             encoding: options.encoding,
+            log_id: reader.lineage().log_id,
             remaining: options.limit.unwrap_or(usize::MAX),
             is_whole_topic: partition.is_none(),
             has_whole_topic_ids,
@@ -235,7 +238,7 @@ impl Feed {
 
     fn id(&self) -> EventId {
         EventId {
-            topic: Some(self.cursors[0].reader.topic_id()),
+            log_id: Some(self.log_id),
             is_of_topic: self.has_whole_topic_ids,
             next_offsets: self.cursors.iter().map(|cursor| cursor.offset).collect(),
         }
@@ -264,11 +267,29 @@ fn partition_count(reader: &PartitionReader) -> Result<usize, Problem> {
 }
 
 fn resumed_starts(id: &EventId, reader: &PartitionReader, count: usize) -> Result<Vec<Start>, Problem> {
-    if id.topic.is_some_and(|topic| topic != reader.topic_id()) {
-        let detail = "Last-Event-ID is from another topic, or from an earlier topic of this name";
-        return Err(Problem::new(StatusCode::GONE, "INCONSISTENT_TOPIC_ID", detail));
+    let lineage = reader.lineage();
+    let log_id = id.log_id.unwrap_or(lineage.log_id);
+    let (mut kept, mut is_ahead) = (EventId { log_id: Some(lineage.log_id), ..id.clone() }, false);
+    for (index, next) in (reader.index()..).zip(&mut kept.next_offsets) {
+        match lineage.check(log_id, PartitionIndex(index), Offset(*next)) {
+            Ok(()) => {}
+            Err(Outlived::Restored { continue_at }) => (*next, is_ahead) = (continue_at.0, true),
+            Err(Outlived::Replaced) => {
+                let detail = "Last-Event-ID is from another topic, an earlier topic of this name, or another restore of it";
+                return Err(Problem::new(StatusCode::GONE, "INCONSISTENT_TOPIC_ID", detail));
+            }
+        }
     }
-    if id.next_offsets.len() > count {
+    // A restore loses the partitions that were added after its cut.
+    kept.next_offsets.truncate(count);
+    if is_ahead {
+        let detail = format!(
+            "the topic was restored from a backup, and has lost events that this stream has sent: to continue with its new records, \
+             resume at {kept}"
+        );
+        return Err(Problem::new(StatusCode::GONE, "TOPIC_RESTORED", detail));
+    }
+    if id.next_offsets.len() > count && log_id == lineage.log_id {
         return Err(Problem::unavailable("Last-Event-ID has partitions that this broker does not know yet"));
     }
     Ok((0..count).map(|index| Start::Offset(id.next_offsets.get(index).copied().unwrap_or(0))).collect())

@@ -7,7 +7,7 @@ use semel_broker_replicas::{
 };
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{acl::Operation, config::broker::REMOTE_FETCH_MAX_WAIT_MS};
-use semel_model::{BrokerId, LeaderEpoch, Offset};
+use semel_model::{BrokerId, LeaderEpoch, Offset, TopicId, lineage::Outlived};
 use semel_node::access::Denied;
 use semel_runtime::changes::ChangeSet;
 use tokio::{sync::Notify, time::Instant};
@@ -141,6 +141,40 @@ impl Fetch {
         self.targets
             .iter()
             .try_for_each(|(partition, _)| partition.as_ref().map(drop).map_err(Failure::clone))
+    }
+
+    /// The id of the log that the reader of a single partition reads.
+    #[must_use]
+    pub fn log_id(&self) -> Option<TopicId> {
+        let [(Ok(partition), _)] = &self.targets[..] else { return None };
+        Some(self.records.membership.metadata.image().lineage(partition.id.topic).log_id)
+    }
+
+    /// For the reader of a single partition, whose offset is from the log `log_id`. Errors: OFFSET_OUT_OF_RANGE if it has outlived that log.
+    pub async fn check_log(&self, log_id: TopicId) -> Result<(), Failure> {
+        let [(Ok(partition), FetchPosition { offset, .. })] = &self.targets[..] else { return Ok(()) };
+        let (membership, id) = (&self.records.membership, partition.id);
+        let Err(outlived) =
+            membership.metadata.image().lineage(id.topic).check(log_id, id.partition, *offset)
+        else {
+            return Ok(());
+        };
+        // It may be this broker that has the earlier topic.
+        if !membership.reach_read_index().await || membership.metadata.image().topic(id.topic).is_none() {
+            return Err(Failure::new(ErrorCode::NotLeaderOrFollower, "another broker may be the leader now"));
+        }
+        let why = match outlived {
+            Outlived::Replaced => format!(
+                "offset {offset} is from an earlier topic named {}, or from another restore of it: choose where to start again",
+                partition.topic
+            ),
+            Outlived::Restored { continue_at } => format!(
+                "{} was restored from a backup, and has lost records that were already read: to continue with its new records, start \
+                 again at offset {continue_at}, without the log id",
+                partition.name()
+            ),
+        };
+        Err(Failure::new(ErrorCode::OffsetOutOfRange, why))
     }
 
     /// Moves the reader of a single partition on.

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use semel_model::{Millis, Offset, PartitionIndex, ProducerId, Timestamp};
+use semel_model::{Millis, Offset, PartitionIndex, ProducerId, Timestamp, TopicId};
 
 use super::commits::{CommitError, CommitId};
 
@@ -117,6 +117,8 @@ pub enum Request {
         partition: TopicPartition,
         /// Inclusive.
         offset: Offset,
+        /// The log that the offset is from. The leader answers [`Reason::OutOfRange`] if the offset has outlived it.
+        log_id: Option<TopicId>,
         /// At the most, but for a single larger batch.
         max_bytes: usize,
         /// After this long the answer comes without records.
@@ -304,6 +306,8 @@ pub struct Fetched {
     pub end_offset: Offset,
     /// The oldest offset that is there.
     pub log_start_offset: Offset,
+    /// The log that these offsets belong to.
+    pub log_id: Option<TopicId>,
 }
 
 /// An aborted transaction.

@@ -8,7 +8,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use semel_model::Offset;
+use semel_model::{Offset, TopicId};
 use semel_record::BatchError;
 
 use super::{
@@ -58,6 +58,8 @@ pub(super) struct Partition {
     /// Read ahead.
     chunks: VecDeque<Chunk>,
     fetch_from: Offset,
+    /// The log that it was last read from, unless it has got a position from elsewhere since.
+    pub(super) log_id: Option<TopicId>,
     /// The one request about this partition's place or records that is under way.
     pub(super) asking: Option<RequestId>,
     /// In a row; the next attempt waits.
@@ -84,6 +86,7 @@ impl Partition {
             is_queued: false,
             chunks: VecDeque::new(),
             fetch_from: Offset(0),
+            log_id: None,
             asking: None,
             failures: 0,
             is_refused: false,
@@ -111,6 +114,7 @@ impl Partition {
     /// Goes on somewhere else: the next commit says so, even if it is behind the last.
     pub(super) fn jump(&mut self, to: Place) {
         self.place = to;
+        self.log_id.take_if(|_| to != Place::Known);
         self.committed = None;
         self.jumps += 1;
     }
@@ -162,7 +166,7 @@ impl Partition {
     }
 
     pub(super) fn take_in(&mut self, fetched: Fetched) {
-        self.end = Some(fetched.end_offset);
+        (self.end, self.log_id) = (Some(fetched.end_offset), fetched.log_id);
         if fetched.next_offset <= self.fetch_from {
             return;
         }

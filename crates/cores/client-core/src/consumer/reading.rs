@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use semel_model::{Millis, Offset, Timestamp};
+use semel_model::{Millis, Offset, Timestamp, TopicId};
 
 use super::{
     CommitError, CommitId, Consumer, Partitions, Purpose, Seek, Subscription,
@@ -25,6 +25,7 @@ impl Consumer {
         let not_assigned = || Error::NotAssigned { partition: of.clone() };
         let partition = self.partitions.get_mut(of).ok_or_else(not_assigned)?;
         partition.read_again();
+        partition.log_id = None;
         match to {
             Seek::Offset(offset) => {
                 partition.jump(Place::Known);
@@ -48,7 +49,7 @@ impl Consumer {
             let Some(partition) = self.partitions.get_mut(&of) else { continue };
             partition.go_back();
             if !is_decided && self.config.group_id.is_some() {
-                partition.place = Place::Committed;
+                (partition.place, partition.log_id) = (Place::Committed, None);
             }
             self.stop_asking(&of);
             self.ask(&of);
@@ -102,6 +103,12 @@ impl Consumer {
     #[must_use]
     pub fn position(&self, of: &TopicPartition) -> Option<Offset> {
         self.partitions.get(of).filter(|one| one.place == Place::Known).map(|one| one.position)
+    }
+
+    /// The log that the position is in; `None`: not assigned, or nothing was read since the last seek.
+    #[must_use]
+    pub fn log_id(&self, of: &TopicPartition) -> Option<TopicId> {
+        self.partitions.get(of)?.log_id
     }
 
     /// Offsets between the position and the end as last heard, which may include some that are never seen; `None`: not known.
@@ -305,8 +312,8 @@ impl Consumer {
                 }
                 // The first answer comes at once: it tells where the partition ends.
                 let wait = if partition.end.is_some() { FETCH_WAIT } else { Millis(1) };
-                let (partition, offset) = (of.clone(), partition.fetch_from());
-                let request = Request::Fetch { partition, offset, max_bytes: share, wait };
+                let (partition, offset, log_id) = (of.clone(), partition.fetch_from(), partition.log_id);
+                let request = Request::Fetch { partition, offset, log_id, max_bytes: share, wait };
                 (request, self.config.request_timeout.max(Millis(FETCH_WAIT.0 * 2)))
             }
         };

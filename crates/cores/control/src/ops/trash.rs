@@ -4,7 +4,7 @@
 
 use std::cmp::Reverse;
 
-use semel_metadata::{Partition, Record, Topic};
+use semel_metadata::{Partition, Record, Topic, marks::Mark, queue};
 use semel_model::{BrokerId, MetadataIndex, Millis, PartitionIndex, Timestamp, TopicId, TopicPartition};
 use semel_rsm::{Ctx, Outcome};
 
@@ -17,6 +17,8 @@ use crate::{
 
 /// The most topics in the trash; beyond it, or beyond the cluster's limit of partitions, the oldest are removed early.
 const TOPICS_MAX: usize = 10_000;
+/// The most names of deleted queues that are remembered; beyond it, the oldest are forgotten.
+const QUEUE_NAMES_MAX: usize = 10_000;
 
 /// A deleted topic to bring back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +50,9 @@ pub struct LeftTrash {
 /// Deletes a topic; it can be restored for `window`.
 pub(crate) fn delete(changes: &mut Changes<'_>, id: TopicId, now: Timestamp, window: Millis) {
     let image = changes.image().clone();
+    if let Some(name) = image.topic(id).and_then(queue::name_of) {
+        remember_queue(changes, name, now);
+    }
     if window.0 <= 0 {
         return changes.push(Record::TopicRemoved { id });
     }
@@ -65,6 +70,16 @@ pub(crate) fn delete(changes: &mut Changes<'_>, id: TopicId, now: Timestamp, win
             changes.push(Record::PartitionState(state.to_state(of)));
         }
     }
+}
+
+/// A new queue of this name could run the finished jobs again, for as long as their records last.
+fn remember_queue(changes: &mut Changes<'_>, name: &str, now: Timestamp) {
+    let names = || changes.image().deleted_queues();
+    let oldest = (names().len() >= QUEUE_NAMES_MAX).then(|| names().min_by_key(|(_, at)| *at)).flatten();
+    if let Some(oldest) = oldest.map(|(oldest, _)| oldest.clone()) {
+        changes.push(Record::Mark(Mark::DeletedQueue(oldest, None)));
+    }
+    changes.push(Record::Mark(Mark::DeletedQueue(name.into(), Some(now))));
 }
 
 /// A broker may lack records of the topics for which `is_lost` holds. It stays the last in sync unless its disk `is_new`.

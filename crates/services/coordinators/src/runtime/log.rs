@@ -193,6 +193,7 @@ impl ShardLog {
             end_offset: None,
             max_bytes: READ_BYTES,
             stop_at_end,
+            log_id: String::new(),
         }
     }
 

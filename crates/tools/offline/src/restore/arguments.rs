@@ -125,7 +125,8 @@ pub struct RestoreArgs {
     /// The replication factor of every topic [default: as in the cut, but at most the number of brokers]
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u16).range(1..))]
     pub(crate) replication_factor: Option<u16>,
-    /// Skip this many offsets at the end of each partition, so that readers who store their positions outside Semel miss no new record
+    /// Skip this many offsets at the end of each partition, so that readers who store their positions outside Semel miss no new record.
+    /// If you set it, sinks and event streams that had read past the cut continue without an error
     /// [default: a billion, and 10,000 for each second since the cut, up to ten billion]
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(i64).range(0..=GAP_MAX))]
     pub(crate) offset_gap: Option<i64>,

@@ -396,18 +396,20 @@ impl World {
             next_offset,
             end_offset: log.end(),
             log_start_offset: Offset(0),
+            log_id: None,
         }))
     }
 
     fn arrive(&mut self, event: Event) {
         match event {
             Event::ToCluster(caller, request) => match request {
-                Request::Fetch { partition, offset, max_bytes, wait } => {
+                Request::Fetch { partition, offset, log_id, max_bytes, wait } => {
                     let answer = self.fetch(&partition, offset, max_bytes);
                     let is_empty = matches!(&answer, Ok(Response::Fetched(one)) if one.next_offset == offset);
                     if is_empty {
                         // Answered when its time is over, or asked again when there is something.
-                        self.polls.insert(caller, Request::Fetch { partition, offset, max_bytes, wait });
+                        self.polls
+                            .insert(caller, Request::Fetch { partition, offset, log_id, max_bytes, wait });
                         self.schedule(wait.0 as u64, Event::ToConsumer(caller, answer));
                     } else {
                         self.send_back(caller, answer);

@@ -6,10 +6,11 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use semel_metadata::{
     ClusterImage, Partition, Record, Topic,
+    marks::Mark,
     mirror::{ChangeMirror, Mirror, MirrorChange, MirrorSpec, MirroredTopic, Phase, Position, Progress},
 };
 use semel_model::{
-    BrokerEpoch, BrokerId, LeaderEpoch, MetadataIndex, Millis, ProducerId, TopicId, TopicName,
+    BrokerEpoch, BrokerId, LeaderEpoch, MetadataIndex, Millis, ProducerId, TopicId, TopicName, lineage::Kept,
 };
 use semel_rsm::{Ctx, Outcome};
 
@@ -291,6 +292,12 @@ fn complete(
             topic.cut_offsets = positions.iter().map(|one| one.end).collect();
         }
     });
+    // A reader that is further along has seen what was written after another cutover, which a restore has undone.
+    let lineage = changes.image().lineage(topic.id);
+    if from.precedes_cutover() && !lineage.former.is_empty() {
+        let copied: Vec<_> = positions.iter().map(|one| Kept::up_to(one.end)).collect();
+        changes.push(Record::Mark(Mark::Restored(topic.id, lineage.limited_to(&copied))));
+    }
     for (id, state) in topic.iter().filter(|_| from.precedes_cutover()) {
         let next = Partition { leader_epoch, partition_epoch: state.partition_epoch.next(), ..state.clone() };
         changes.push(Record::PartitionState(next.to_state(id)));

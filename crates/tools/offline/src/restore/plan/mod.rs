@@ -22,8 +22,8 @@ use semel_metadata::{
     tier::{self, TierPointer},
 };
 use semel_model::{
-    BrokerEpoch, BrokerId, ControllerEpoch, MetadataIndex, Millis, PartitionEpoch, ProducerId, Timestamp,
-    TopicId, TopicName, TopicPartition,
+    BrokerEpoch, BrokerId, ControllerEpoch, MetadataIndex, Millis, Offset, PartitionEpoch, ProducerId,
+    Timestamp, TopicId, TopicName, TopicPartition, lineage::Kept,
 };
 use sha2::{Digest as _, Sha256};
 
@@ -145,6 +145,7 @@ impl Plan {
         );
         plan.add_notes(&data.image, &users.image);
         plan.seal(arguments, &data.image);
+        plan.add_lineages(arguments, &data.image);
         Ok(plan)
     }
 
@@ -161,6 +162,11 @@ impl Plan {
             self.cut.number
         );
         note(&advice, replaced);
+    }
+
+    /// The next offsets of a mirror's copy belong to its source, which also ends the transactions.
+    pub(crate) fn is_writable(&self, topic: TopicId) -> bool {
+        self.image.mirrored(topic).is_none_or(|mirrored| !mirrored.cut_offsets.is_empty())
     }
 
     /// The keys and values that follow a partition's saved records.
@@ -275,6 +281,26 @@ impl Plan {
         for (id, topic) in source.topics().filter_map(|topic| Some((topic.id, source.mirrored(topic.id)?))) {
             let mirror = topic.mirror.clone().filter(|name| self.image.mirror(name).is_some());
             self.push(&Record::MirroredTopic(id, Arc::new(MirroredTopic { mirror, ..topic.clone() })));
+        }
+    }
+
+    /// Gives each topic a new log id, so that a reader who has seen records from after the cut gets an error. Whoever sets a gap has
+    /// chosen that such readers continue.
+    fn add_lineages(&mut self, arguments: &RestoreArgs, source: &ClusterImage) {
+        let mut kept = BTreeMap::<_, Vec<_>>::new();
+        for SavedPartition { id, copy, .. } in &self.partitions {
+            kept.entry(id.topic).or_default().push(match arguments.offset_gap {
+                // A mirror copies the same records again. Its cutover sets the limit.
+                _ if !self.is_writable(id.topic) => Kept::up_to(Offset(i64::MAX)),
+                Some(gap @ 1..) => Kept::up_to(copy.end.plus(gap)),
+                _ => Kept { stable: copy.last_stable_offset, end: copy.end },
+            });
+        }
+        // Nobody has a position in a topic with a new id.
+        kept.retain(|topic, _| self.image.topic(*topic).is_some());
+        for (topic, kept) in kept {
+            let log_id = digest(&format!("{} {topic}", self.cluster_id));
+            self.push(&Record::Mark(Mark::Restored(topic, source.lineage(topic).restored(log_id, kept))));
         }
     }
 

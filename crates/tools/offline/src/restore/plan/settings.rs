@@ -79,6 +79,9 @@ impl Plan {
                 _ => {}
             }
         }
+        for (name, at) in source.deleted_queues() {
+            self.push(&Record::Mark(semel_metadata::marks::Mark::DeletedQueue(name.clone(), Some(at))));
+        }
         let brokers = self.layout.brokers.len();
         for name in COUNTS {
             if source.cluster_configs().get(name).and_then(|value| value.trim().parse().ok()) > Some(brokers)

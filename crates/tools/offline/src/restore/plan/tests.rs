@@ -1,7 +1,7 @@
 use clap::Parser;
 use semel_bucket::backup::{CutManifest, PartitionCopy};
 use semel_metadata::{Configs, config::FileOwner, testing};
-use semel_model::{LeaderEpoch, Offset, PartitionIndex};
+use semel_model::{LeaderEpoch, PartitionIndex};
 
 use super::*;
 

@@ -123,14 +123,10 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    /// The next offsets of a mirror's copy belong to its source, which also ends the transactions.
-    fn is_writable(&self, saved: &SavedPartition) -> bool {
-        self.plan.image.mirrored(saved.id.topic).is_none_or(|topic| !topic.cut_offsets.is_empty())
-    }
-
     /// Nobody has a position in a topic with a new id.
     fn has_gap(&self, saved: &SavedPartition) -> bool {
-        self.plan.offset_gap > 0 && self.is_writable(saved) && self.plan.image.topic(saved.id.topic).is_some()
+        let topic = saved.id.topic;
+        self.plan.offset_gap > 0 && self.plan.is_writable(topic) && self.plan.image.topic(topic).is_some()
     }
 
     /// Returns the producers whose transactions it aborted.
@@ -149,7 +145,7 @@ impl Writer<'_> {
             saved.tier.iter().map(|pointer| pointer.last_epoch).fold(copy.last_epoch, LeaderEpoch::max);
         replicas.skip_to(copy.end, epoch)?;
         let mut aborted = Vec::new();
-        if self.is_writable(saved) {
+        if self.plan.is_writable(saved.id.topic) {
             let first = replicas.first_open(copy.start).map(|offset| (saved.name.to_string(), offset.0));
             self.first_aborted.lock().unwrap_or_else(PoisonError::into_inner).extend(first);
             aborted = replicas.abort_open(epoch, self.plan.cut.time)?;
