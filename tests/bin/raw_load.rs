@@ -87,6 +87,9 @@ enum Task {
         /// Gives the header another name, so that it is no key.
         #[arg(long)]
         no_keys: bool,
+        /// Leaves the record keys out, so that an idempotency key could be in any partition.
+        #[arg(long)]
+        no_record_keys: bool,
     },
     /// Reads all partitions from their start until `--bytes` have come or all is read.
     Fetch {
@@ -181,8 +184,8 @@ fn main() -> Result<()> {
             let record = value.as_ref().map_or(record, Vec::len);
             produce(&target, Produce { value, record, batch, bytes, acks, inflight, per_request })?
         }
-        Task::Keyed { target, record, records, first, batches, no_keys } => {
-            let mut request = KeyedRequest::new(&target.topic, records, record, !no_keys);
+        Task::Keyed { target, record, records, first, batches, no_keys, no_record_keys } => {
+            let mut request = KeyedRequest::new(&target.topic, records, record, !no_keys, !no_record_keys);
             let (mut conn, start) = (target.leader()?, clock::now());
             request.send(&mut conn, target.partitions.try_into()?, first..first + batches)?;
             let records = batches * records as u64;

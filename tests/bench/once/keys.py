@@ -33,10 +33,12 @@ def throughput(run: Any, records: int, partitions: int, durability: str) -> Roun
         return {"mb_per_s": got["bytes"] / got["seconds"] / 1e6, "cpu_s_per_gb": (server.cpu_s() - before) / (got["bytes"] / 1e9)}
 
     variants = {"plain": ("--no-keys",), "header-only": (), "keys": ()}
+    if partitions > 1:
+        variants["lookups"] = ("--no-record-keys",)
     with server:
         for topic in variants:
             programs.run(RAW, "create", server.address, topic, "--partitions", partitions, f"--config=semel.durability={durability}",
-                         *([KEYS_ON] if topic == "keys" else []))
+                         *([KEYS_ON] if topic in ("keys", "lookups") else []))
         rounds = alternate(run, {topic: functools.partial(one_round, topic, flags) for topic, flags in variants.items()}, size)
         check_none_dropped(server)
         return rounds
@@ -95,7 +97,8 @@ def many(run: Any) -> Rounds:
 
 def send(address: str, topic: str, first: int, batches: int) -> float:
     """Gives the seconds that it took."""
-    got = programs.result_of(RAW, "keyed", address, topic, "--record", 8, "--records", PER_BATCH, "--first", first, "--batches", batches)
+    got = programs.result_of(RAW, "keyed", address, topic, "--record", 8, "--records", PER_BATCH, "--first", first, "--batches", batches,
+                             "--no-record-keys")
     return float(got["seconds"])
 
 

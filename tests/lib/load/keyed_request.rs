@@ -12,6 +12,8 @@ use crate::wire::{self, Conn, Reader, code};
 /// A key is its batch's number and its record's place, in hexadecimal: as long as a UUID without its hyphens.
 const KEY_BYTES: usize = 32;
 const NUMBER_BYTES: usize = 16;
+/// Stands where a record key of as many bytes is put.
+const RECORD_KEY: &[u8; 8] = b"customer";
 /// As many as Kafka's idempotent producers have.
 const IN_FLIGHT: u64 = 5;
 
@@ -21,15 +23,24 @@ pub struct KeyedRequest {
     frame: Vec<u8>,
     batch_at: usize,
     keys_at: Vec<usize>,
+    record_keys_at: Vec<usize>,
 }
 
 impl KeyedRequest {
     /// For batches of `records` values of `value_bytes` each. Unless `is_keyed`, the header has another name of the same length.
+    /// With `has_record_keys`, each record has one that Sarama's partitioner would put into its partition.
     #[must_use]
-    pub fn new(topic: &str, records: usize, value_bytes: usize, is_keyed: bool) -> Self {
+    pub fn new(
+        topic: &str,
+        records: usize,
+        value_bytes: usize,
+        is_keyed: bool,
+        has_record_keys: bool,
+    ) -> Self {
         let name = if is_keyed { "idempotency-key" } else { "correlation-key" };
         let (value, key) = (vec![b'v'; value_bytes], [b'0'; KEY_BYTES]);
-        let record = ((None, Some(&value[..])), vec![(name, Some(&key[..]))]);
+        let record =
+            ((has_record_keys.then_some(&RECORD_KEY[..]), Some(&value[..])), vec![(name, Some(&key[..]))]);
         let encoded = Batch::with_headers(clock::unix_ms(), &vec![record; records]).encode();
         let mut frame = wire::frame(0, 7, 0, &wire::produce_body(topic, -1, &[(0, &encoded)]));
         let batch_at = frame.len() - encoded.len();
@@ -39,7 +50,10 @@ impl KeyedRequest {
         for (place, at) in keys_at.iter().enumerate() {
             frame[at + NUMBER_BYTES..at + KEY_BYTES].copy_from_slice(format!("{place:016x}").as_bytes());
         }
-        Self { frame, batch_at, keys_at }
+        let record_keys =
+            encoded.windows(RECORD_KEY.len()).enumerate().filter(|(_, bytes)| bytes == RECORD_KEY);
+        let record_keys_at = record_keys.map(|(at, _)| batch_at + at).collect();
+        Self { frame, batch_at, keys_at, record_keys_at }
     }
 
     /// Sends the batches with these `numbers`, each to the partition of its number modulo `partitions`.
@@ -48,9 +62,15 @@ impl KeyedRequest {
     /// The connection failed, or a batch was refused.
     pub fn send(&mut self, conn: &mut Conn, partitions: u64, numbers: Range<u64>) -> Result<()> {
         let (mut next, mut answer) = (numbers.start, Vec::new());
+        let record_keys: Vec<_> =
+            (0..partitions).filter_map(|partition| record_key(partition, partitions)).collect();
         for answered in numbers.clone() {
             while next < numbers.end.min(answered + IN_FLIGHT) {
-                self.renumber(next, i32::try_from(next % partitions)?);
+                let partition = usize::try_from(next % partitions)?;
+                for at in &self.record_keys_at {
+                    self.frame[*at..at + RECORD_KEY.len()].copy_from_slice(record_keys[partition].as_bytes());
+                }
+                self.renumber(next, i32::try_from(partition)?);
                 conn.stream.write_all(&self.frame)?;
                 next += 1;
             }
@@ -72,4 +92,13 @@ impl KeyedRequest {
         self.frame[self.batch_at - 8..self.batch_at - 4].copy_from_slice(&partition.to_be_bytes());
         batch::seal(&mut self.frame[self.batch_at..]);
     }
+}
+
+/// One whose FNV-1a hash gives this partition.
+fn record_key(partition: u64, partitions: u64) -> Option<String> {
+    let hash = |key: &str| {
+        key.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
+    };
+    let mut keys = (0..u32::MAX).map(|number| format!("{number:08x}"));
+    keys.find(|key| u64::from(hash(key).cast_signed().unsigned_abs()) % partitions == partition)
 }
