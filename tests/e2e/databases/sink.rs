@@ -39,7 +39,7 @@ fn continues_after_a_restore(gap: &str) -> Result<()> {
     let keeps = !gap.is_empty();
     if !keeps {
         ends_with(stage.worker("sink")?, "was restored from a backup")?;
-        stage.has_applied(0..8)?;
+        assert_eq!(stage.sql("SELECT COUNT(*) FROM applied")?, [8]);
         let refusal = stage.semel(&["sink", "verify", "sink"])?.stderr;
         let (_, statement) = refusal.split_once("run: ").with_context(|| refusal.clone())?;
         stage.sql("DELETE FROM applied WHERE place >= 3")?;
