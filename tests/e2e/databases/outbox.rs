@@ -39,6 +39,27 @@ fn killed_at_every_step(stage: &mut Stage) -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn a_running_relay_stops_when_a_restore_loses_what_it_has_sent() -> Result<()> {
+    worker::or(|| {
+        let store = crate::backup_restore::Store::new()?;
+        let mut stage = Stage::on(store.node("")?, None)?;
+        let relay = stage.worker("relay")?;
+        let send = |stage: &Stage, number| {
+            stage.enqueue(number..number + 1)?;
+            stage.until("SELECT COUNT(*) FROM semel_outbox", 0)
+        };
+        send(&stage, 0)?;
+        let cut = store.next_cut()?;
+        send(&stage, 1)?;
+        store.replace_as_given(&mut stage.node, &format!("--cut {}", cut["cut"]))?;
+        stage.enqueue(2..3)?;
+        ends_with(relay, "lacks the last 1 batches")?;
+        assert_eq!(stage.numbers("out")?, [0]);
+        Ok(())
+    })
+}
+
 /// By default SQLite commits by deleting its journal, and does not sync that: a seal was rolled back after its rows were sent.
 #[test]
 fn a_power_cut_under_sqlite_sends_no_row_twice() -> Result<()> {

@@ -84,6 +84,7 @@ impl OutboxConfig {
 /// ```
 #[derive(Debug)]
 pub struct OutboxRelay<DB: Database> {
+    cluster: Cluster,
     pool: TimedPool<DB>,
     config: OutboxConfig,
     outbox_id: String,
@@ -95,6 +96,8 @@ pub struct OutboxRelay<DB: Database> {
     sent: Option<String>,
     /// The last one whose commit was asked for.
     committing: Option<String>,
+    /// Whether the last transaction was begun and is not known to have committed.
+    is_sending: bool,
 }
 
 /// The rows that one call of [`OutboxRelay::drain`] takes out. They are counted before their commit, whose answer may be lost: the
@@ -177,16 +180,21 @@ impl<DB: Database> OutboxRelay<DB> {
         let in_database = table::progress(&pool, in_log).await?;
         // A relay that has started since may have gone on: only a second look at the log is as new as the database's answer.
         if in_database > in_log {
-            let last = last_sent(cluster, &receipts, Some(&outbox_id), Isolation::ReadUncommitted).await?;
-            // A receipt without a number is of a relay of the previous release, and says nothing.
-            if last.as_deref().map(table::number_of).is_none_or(|number| (1..in_database).contains(&number)) {
-                return Err(Error::OutboxAheadOfLog {
-                    batches: in_database - in_log,
-                    receipts: receipts.topic,
-                });
-            }
+            check_has_receipt(cluster, &receipts, &outbox_id, in_database).await?;
         }
-        Ok(Self { pool, config, outbox_id, receipts, topic_id, producer, sent, committing: None })
+        let cluster = cluster.clone();
+        Ok(Self {
+            cluster,
+            pool,
+            config,
+            outbox_id,
+            receipts,
+            topic_id,
+            producer,
+            sent,
+            committing: None,
+            is_sending: false,
+        })
     }
 
     /// Goes on until something ends it. The future may be dropped at any time.
@@ -207,7 +215,8 @@ impl<DB: Database> OutboxRelay<DB> {
 
     /// Sends until the outbox is empty; how many rows it took out.
     ///
-    /// Errors: [`Error::OutboxRow`], [`Error::OutboxRefused`], [`Error::OutboxBehindLog`], [`Error::Stalled`]; [`TransactionError::Fenced`] after a takeover.
+    /// Errors: [`Error::OutboxRow`], [`Error::OutboxRefused`], [`Error::OutboxBehindLog`], [`Error::OutboxAheadOfLog`],
+    /// [`Error::Stalled`]; [`TransactionError::Fenced`] after a takeover.
     ///
     /// ```no_run
     /// # async fn example(mut relay: semel_sql::OutboxRelay<sqlx::Postgres>) -> Result<(), semel_sql::Error> {
@@ -246,7 +255,7 @@ impl<DB: Database> OutboxRelay<DB> {
             }
             let entries = table::entries(&self.pool, &batch).await?;
             self.send(&batch, &entries).await?;
-            self.sent = self.committing.take();
+            (self.sent, self.is_sending) = (self.committing.take(), false);
             tracing::trace!(step = "sent");
         }
         let (work, rows) = table::delete(&self.pool, &batch).await?;
@@ -258,10 +267,15 @@ impl<DB: Database> OutboxRelay<DB> {
 
     /// `Ok`: the batch in `committing` is in the log. That is this one, or one whose answer nobody had heard.
     async fn send(&mut self, batch: &str, entries: &[table::Entry]) -> Result<(), Error> {
+        let is_retry = std::mem::replace(&mut self.is_sending, true);
         let transaction = match self.producer.begin().await {
             Err(TransactionError::Committed(_)) => return Ok(()),
             begun => begun?,
         };
+        // A restored cluster fails the first transaction, as it does not know the producer. This receipt would hide what it has lost.
+        if is_retry && let Some(sent @ 1..) = self.sent.as_deref().map(table::number_of) {
+            check_has_receipt(&self.cluster, &self.receipts, &self.outbox_id, sent).await?;
+        }
         let refused = |error| match (error, entries.first().zip(entries.last())) {
             (TransactionError::Fatal(Fatal(cause)), Some((first, last))) => {
                 Error::OutboxRefused { first: first.id, last: last.id, cause: cause.into() }
@@ -276,6 +290,22 @@ impl<DB: Database> OutboxRelay<DB> {
         self.committing = Some(batch.to_owned());
         transaction.commit().await.map_err(refused)
     }
+}
+
+/// Errors: the log has lost the batch with the number `sent`.
+async fn check_has_receipt(
+    cluster: &Cluster,
+    receipts: &Receipts,
+    outbox_id: &str,
+    sent: i64,
+) -> Result<(), Error> {
+    let last = last_sent(cluster, receipts, Some(outbox_id), Isolation::ReadUncommitted).await?;
+    let in_log = last.as_deref().map(table::number_of);
+    // A receipt without a number is of a relay of the previous release, and says nothing.
+    if in_log.is_some_and(|number| !(1..sent).contains(&number)) {
+        return Ok(());
+    }
+    Err(Error::OutboxAheadOfLog { batches: sent - in_log.unwrap_or(0), receipts: receipts.topic.clone() })
 }
 
 /// The batch of the last receipt, which must be this outbox's.
