@@ -238,6 +238,8 @@ class Leases:
                 _log.warning("%s is cancelled, because its lease has ended", name)
             elif result.outcome == jobs.OUTCOME_ALREADY_FINISHED:
                 _log.info("%s was finished already", name)
+            elif result.outcome == jobs.OUTCOME_LEASE_LOST and result.HasField("error"):
+                _log.warning("%s has no result: %s", name, result.error.message)
             elif result.outcome == jobs.OUTCOME_LEASE_LOST:
                 _log.warning("%s was not failed or released, because its lease had ended", name)
             elif result.outcome != jobs.OUTCOME_APPLIED:

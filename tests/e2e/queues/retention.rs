@@ -1,7 +1,7 @@
 //! What time does to a queue: retention, compaction, and topics that change.
 
 use anyhow::{Result, ensure};
-use semel_proto::jobs_v1::Policy;
+use semel_proto::jobs_v1::{Outcome, Policy};
 use semel_proto::v1::PublishRecord;
 use semel_tests::{clock, wait};
 
@@ -51,6 +51,20 @@ fn a_job_keeps_its_idempotency_key_when_its_queue_is_made_again() -> Result<()> 
     ensure!(node.semel("queue create q --topic in")?.stderr.contains("say where to start"));
     ensure!(key_in("q")? == first && key_in("other")? != first);
     Ok(())
+}
+
+#[test]
+fn a_receipt_of_an_earlier_queue_is_not_taken_for_that_of_a_finished_job() -> Result<()> {
+    let (node, stubs) = start(&[])?;
+    publish(&stubs, "in", 0..1)?;
+    let create = || Queue::create(&stubs, "q", Policy { skip_existing: Some(false), ..reading("in") });
+    let old = create()?.take(1)?;
+    node.semel("queue delete q --yes")?.ok()?;
+    let queue = create()?;
+    let new = queue.take(1)?;
+    assert_eq!(queue.ack_with(&old, |_| vec![record("out", 7)])?, [Outcome::LeaseLost]);
+    queue.finish(&new)?;
+    check_outputs(&stubs, "out", 0..1)
 }
 
 #[test]

@@ -241,6 +241,10 @@ impl<'a> Run<'a> {
         for (at, &id) in ids.iter().enumerate() {
             let error = results.get(at).and_then(|result| result.error.as_ref()).map(tracing::field::display);
             match results.get(at).map(pb::SettleResult::outcome) {
+                Some(Outcome::LeaseLost) if error.is_some() => {
+                    tracing::warn!(job = self.leases.job_id(id), error, "result not stored");
+                    self.leases.remove(id);
+                }
                 Some(Outcome::Applied | Outcome::AlreadyFinished | Outcome::LeaseLost) => {
                     self.leases.remove(id)
                 }

@@ -5,8 +5,12 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 use prost::Message as _;
 use semel_messaging::queue::{JobEntry, JobId, JobState, Lease, Outcome, QueueStatus, Receipt};
-use semel_metadata::queue::{DELAY_MS, LEASE_MS, QueuePolicy, Start};
-use semel_model::Offset;
+use semel_metadata::{
+    ClusterImage,
+    queue::{DELAY_MS, LEASE_MS, QueuePolicy, Start},
+    version::SAFE_DEFAULTS,
+};
+use semel_model::{Offset, TopicId};
 use semel_proto::{
     jobs_v1 as jobs,
     v1::{self, Error},
@@ -59,13 +63,24 @@ pub(super) fn check_settle(request: &jobs::SettleRequest) -> Result<(), Error> {
     request.extensions.iter().try_for_each(|one| check_lease(one.lease_ms))
 }
 
-/// A receipt names its queue, as any other would take it for that of a finished job.
-pub(super) fn receipt(queue: &str, text: &str) -> Result<Receipt, Error> {
-    let parsed =
-        text.split_once('/').filter(|(own, _)| *own == queue).and_then(|(_, rest)| rest.parse().ok());
+/// A receipt names its queue, as any other would take it for that of a finished job. Also returns what follows: see [`log_suffix`].
+pub(super) fn receipt<'a>(queue: &str, text: &'a str) -> Result<(Receipt, &'a str), Error> {
+    let parsed = text.split_once('/').filter(|(own, _)| *own == queue).and_then(|(_, rest)| {
+        let (receipt, suffix) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+        Some((receipt.parse().ok()?, suffix))
+    });
     parsed.ok_or_else(|| {
         invalid(format!("{:?} is not a receipt of the queue {:?}", shortened(text), shortened(queue)))
     })
+}
+
+/// Ends a queue's receipts, and changes when the queue is restored or created again. Empty while a broker of the previous release may
+/// have to read them.
+pub(super) fn log_suffix(image: &ClusterImage, state: TopicId) -> String {
+    if image.metadata_version() < SAFE_DEFAULTS {
+        return String::new();
+    }
+    format!("/{:08x}", u128::from_be_bytes(image.lineage(state).log_id.to_bytes()) as u32)
 }
 
 /// In the order of the results.
@@ -180,7 +195,7 @@ pub(super) fn status(status: &QueueStatus, unreadable: Vec<String>) -> jobs::Que
     }
 }
 
-pub(super) fn job(queue: &str, key_scope: &[u8], lease: Lease) -> jobs::Job {
+pub(super) fn job(queue: &str, key_scope: &[u8], log_suffix: &str, lease: Lease) -> jobs::Job {
     let Lease { receipt, topic, partition, offset, attempt, lease_ms, record } = lease;
     let (id, record) = received((topic, partition.partition.get(), offset), Some(record));
     // With the timestamp, as a restored topic may give an offset to another record.
@@ -197,7 +212,7 @@ pub(super) fn job(queue: &str, key_scope: &[u8], lease: Lease) -> jobs::Job {
     );
     jobs::Job {
         id,
-        receipt: format!("{queue}/{receipt}"),
+        receipt: format!("{queue}/{receipt}{log_suffix}"),
         attempt: attempt.cast_signed(),
         lease_ms,
         record: Some(record),

@@ -73,9 +73,9 @@ pub(super) async fn receive(
         QuotaKind::Fetch,
         leases.iter().map(|lease| lease.record.len() as u64).sum(),
     );
-    Ok(jobs::ReceiveResponse {
-        jobs: leases.into_iter().map(|lease| messages::job(&owner.name, &owner.key_scope, lease)).collect(),
-    })
+    let suffix = messages::log_suffix(&call.node.image(), owner.partition.topic);
+    let job = |lease| messages::job(&owner.name, &owner.key_scope, &suffix, lease);
+    Ok(jobs::ReceiveResponse { jobs: leases.into_iter().map(job).collect() })
 }
 
 impl Drop for Receiving<'_> {
@@ -124,7 +124,7 @@ pub(super) async fn settle(
         reply,
     };
     owner.submit(caller, |queue, now, id| {
-        for (index, (receipt, settlement)) in receipts.into_iter().zip(settlements).enumerate() {
+        for (index, (&(receipt, _), settlement)) in receipts.iter().zip(settlements).enumerate() {
             queue.settle(now, (id, index), receipt, settlement);
         }
     })?;
@@ -132,6 +132,14 @@ pub(super) async fn settle(
     for (index, error) in refusals {
         if matches!(results[index].0, Outcome::Applied | Outcome::LeaseLost) {
             results[index] = (Outcome::OutputRefused, Some(error));
+        }
+    }
+    let own = messages::log_suffix(&call.node.image(), owner.partition.topic);
+    for (result, (_, suffix)) in results.iter_mut().zip(receipts) {
+        if result.0 == Outcome::AlreadyFinished && !suffix.is_empty() && suffix != own {
+            let why =
+                "the queue was restored or created again since the job was delivered, and nothing was stored";
+            *result = (Outcome::LeaseLost, Some(Error::new(v1::ErrorCode::InvalidRecordState, why)));
         }
     }
     Ok(jobs::SettleResponse {
