@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result, ensure};
 use semel_client::{
-    Cluster, Config, ConsumerConfig, ConsumerError, Offset, PartitionIndex, ReadOptions, TopicPartition, v1,
+    Cluster, Config, ConsumerConfig, ConsumerError, Offset, PartitionIndex, ReadOptions, Reset,
+    TopicPartition, v1,
 };
 use semel_tests::http;
 use semel_tests::node::{Dev, free_port};
@@ -51,7 +52,7 @@ fn a_reader_that_has_seen_what_a_restore_loses_is_told_where_to_continue() -> Re
     semel(at, "produce t", "new")?;
 
     let refusal = format!("{:#}", fetch(&node, &first_log, 2).unwrap_err());
-    ensure!(refusal.contains("start again at offset 1"), "{refusal}");
+    ensure!(refusal.contains("another reader at offset 1"), "{refusal}");
     let second_log = fetch(&node, &first_log, 1)?.log_id;
     assert_ne!(second_log, first_log);
     let refused = events(format!("{first_log}:1"))?;
@@ -59,6 +60,9 @@ fn a_reader_that_has_seen_what_a_restore_loses_is_told_where_to_continue() -> Re
         refused.contains("TOPIC_RESTORED") && refused.contains(&format!("resume at {second_log}:0")),
         "{refused}"
     );
+    let page = |offset| http::get(rest, &format!("/v1/topics/t/records?offset={offset}&log_id={first_log}"));
+    assert_eq!([page(2)?.0, page(1)?.0], [410, 200]);
+    ensure!(page(1)?.1.contains(&second_log));
     let resumed = events(format!("{first_log}:0"))?;
     ensure!(resumed.contains("new") && resumed.contains(&format!("id: {second_log}:")), "{resumed}");
 
@@ -72,6 +76,32 @@ fn a_reader_that_has_seen_what_a_restore_loses_is_told_where_to_continue() -> Re
     semel(at, "produce t", "newest")?;
     ensure!(events(format!("{first_log}:1"))?.contains("newest"));
     Ok(())
+}
+
+#[test]
+fn a_running_consumer_that_is_ahead_of_a_restore_does_not_start_over() -> Result<()> {
+    let (store, runtime) = (Store::new()?, Runtime::new()?);
+    let mut node = store.node("")?;
+    let at = node.addresses().grpc;
+    semel(at, "topic create t -p 1", "")?;
+    semel(at, "produce t", "kept")?;
+    let cut = store.next_cut()?;
+    semel(at, "produce t", "lost")?;
+    runtime.block_on(async {
+        let config = ConsumerConfig { reset: Reset::Earliest, ..ConsumerConfig::default() };
+        let (mut consumer, mut read) = (connect(&node).await?.consumer(config)?, 0);
+        consumer.assign([TopicPartition::new("t", 0)])?;
+        while read < 2 {
+            read += timeout(LIMIT, consumer.poll()).await??.len();
+        }
+        store.replace_as_given(&mut node, &format!("--cut {}", cut["cut"]))?;
+        loop {
+            match timeout(LIMIT, consumer.poll()).await? {
+                Err(ConsumerError::Restored { .. }) => return Ok(()),
+                polled => ensure!(polled?.is_empty(), "a record was read twice"),
+            }
+        }
+    })
 }
 
 #[test]

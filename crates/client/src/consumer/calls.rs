@@ -38,6 +38,10 @@ pub(super) fn refused(failed: &Failed) -> Refused {
         E::RebalanceInProgress => Reason::Rebalancing,
         E::FencedInstanceId => Reason::InstanceReplaced,
         E::UnreleasedInstanceId => Reason::InstanceInUse,
+        // No reset policy is meant for that.
+        E::OffsetOutOfRange if failed.error.reason == semel_proto::error::reason::TOPIC_RESTORED => {
+            Reason::Restored
+        }
         E::OffsetOutOfRange => Reason::OutOfRange,
         E::UnknownTopicOrPartition | E::UnknownTopicId => Reason::NoPartition,
         _ if failed.may_retry(Safety::Repeatable) => Reason::Unavailable,

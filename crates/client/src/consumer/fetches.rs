@@ -146,7 +146,7 @@ impl Fetches {
                         let route = fetch.sent.map(|(_, route)| route);
                         let address = route.as_ref().map(|route| &*route.address).unwrap_or_default();
                         let refused = refused(&Failed::answered(address, error));
-                        if !matches!(refused.reason, Reason::OutOfRange | Reason::Final) {
+                        if !matches!(refused.reason, Reason::OutOfRange | Reason::Restored | Reason::Final) {
                             self.stale.insert(fetch.partition, route.map_or(0, |route| route.version));
                         }
                         Err(refused)

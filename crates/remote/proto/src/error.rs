@@ -26,6 +26,8 @@ pub mod reason {
     pub const IDEMPOTENCY_KEYS_OFF: &str = "IDEMPOTENCY_KEYS_OFF";
     /// A conditional append would not land at the offset that it names.
     pub const UNEXPECTED_OFFSET: &str = "UNEXPECTED_OFFSET";
+    /// A restore has lost records before a reader's position.
+    pub const TOPIC_RESTORED: &str = "TOPIC_RESTORED";
 }
 
 /// `google.rpc.Status`.

@@ -239,7 +239,7 @@ impl<DB: Database> ExactlyOnceSink<DB> {
             // The group has none, and the database is asked next.
             Err(_) | Ok(Err(ConsumerError::NoPosition { .. })) => Vec::new(),
             // That may have been the group's position. A new claim finds out.
-            Ok(Err(ConsumerError::Gone { partition, .. })) => {
+            Ok(Err(ConsumerError::Gone { partition, .. } | ConsumerError::Restored { partition, .. })) => {
                 self.claims.set(&partition, None);
                 Vec::new()
             }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hyper::StatusCode;
 use semel_model::{Offset, PartitionIndex, TopicId, lineage::Outlived};
-use semel_proto::v1;
+use semel_proto::{error::reason::TOPIC_RESTORED, v1};
 use semel_runtime::budget::Share;
 use serde::Serialize;
 use tokio::{
@@ -284,10 +284,10 @@ fn resumed_starts(id: &EventId, reader: &PartitionReader, count: usize) -> Resul
     kept.next_offsets.truncate(count);
     if is_ahead {
         let detail = format!(
-            "the topic was restored from a backup, and has lost events that this stream has sent: to continue with its new records, \
+            "the topic was restored from a backup, and may have lost events that this stream has sent: to continue with its new records, \
              resume at {kept}"
         );
-        return Err(Problem::new(StatusCode::GONE, "TOPIC_RESTORED", detail));
+        return Err(Problem::new(StatusCode::GONE, TOPIC_RESTORED, detail));
     }
     if id.next_offsets.len() > count && log_id == lineage.log_id {
         return Err(Problem::unavailable("Last-Event-ID has partitions that this broker does not know yet"));

@@ -91,9 +91,16 @@ impl Operation {
 
     pub(crate) const fn parameters(self) -> &'static [&'static str] {
         match self {
-            Self::Read => {
-                &["partition", "offset", "limit", "wait_ms", "isolation", "encoding", "last_event_id"]
-            }
+            Self::Read => &[
+                "partition",
+                "offset",
+                "log_id",
+                "limit",
+                "wait_ms",
+                "isolation",
+                "encoding",
+                "last_event_id",
+            ],
             Self::Publish => &["key", "header", "timestamp_ms", "partition", "expected_offset", "timeout_ms"],
             Self::PublishBatch => &["partition", "expected_offset", "timeout_ms"],
             Self::Queue(QueueOperation::ListJobs) => {

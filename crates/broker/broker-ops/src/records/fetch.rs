@@ -9,6 +9,7 @@ use semel_kafka_wire::ErrorCode;
 use semel_metadata::{acl::Operation, config::broker::REMOTE_FETCH_MAX_WAIT_MS};
 use semel_model::{BrokerId, LeaderEpoch, Offset, TopicId, lineage::Outlived};
 use semel_node::access::Denied;
+use semel_proto::error::reason::TOPIC_RESTORED;
 use semel_runtime::changes::ChangeSet;
 use tokio::{sync::Notify, time::Instant};
 
@@ -163,18 +164,19 @@ impl Fetch {
         if !membership.reach_read_index().await || membership.metadata.image().topic(id.topic).is_none() {
             return Err(Failure::new(ErrorCode::NotLeaderOrFollower, "another broker may be the leader now"));
         }
-        let why = match outlived {
-            Outlived::Replaced => format!(
+        let Outlived::Restored { continue_at } = outlived else {
+            let why = format!(
                 "offset {offset} is from an earlier topic named {}, or from another restore of it: choose where to start again",
                 partition.topic
-            ),
-            Outlived::Restored { continue_at } => format!(
-                "{} was restored from a backup, and has lost records that were already read: to continue with its new records, start \
-                 again at offset {continue_at}, without the log id",
-                partition.name()
-            ),
+            );
+            return Err(Failure::new(ErrorCode::OffsetOutOfRange, why));
         };
-        Err(Failure::new(ErrorCode::OffsetOutOfRange, why))
+        let why = format!(
+            "{TOPIC_RESTORED}: {} was restored from a backup, and may have lost records that were already read. Restart a group's consumers, \
+             which then continue from its restored offsets; start another reader at offset {continue_at}",
+            partition.name()
+        );
+        Err(Failure { reason: Some(TOPIC_RESTORED), ..Failure::new(ErrorCode::OffsetOutOfRange, why) })
     }
 
     /// Moves the reader of a single partition on.

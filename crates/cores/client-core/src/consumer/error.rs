@@ -46,6 +46,15 @@ pub enum Error {
         /// The consumer's position.
         offset: Offset,
     },
+    /// The cluster was restored from a backup, and has lost records that the consumer has read. The partition waits for a seek.
+    #[error("cannot continue in {partition}")]
+    Restored {
+        /// Which.
+        partition: TopicPartition,
+        /// What the leader says.
+        #[source]
+        cause: Refused,
+    },
     /// A partition that was assigned by hand is not there.
     #[error("there is no partition {partition}; create the topic, or assign partitions that exist")]
     NoPartition {

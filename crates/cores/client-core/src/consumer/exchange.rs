@@ -117,7 +117,7 @@ pub enum Request {
         partition: TopicPartition,
         /// Inclusive.
         offset: Offset,
-        /// The log that the offset is from. The leader answers [`Reason::OutOfRange`] if the offset has outlived it.
+        /// The log that the offset is from. The leader refuses an offset that has outlived it.
         log_id: Option<TopicId>,
         /// At the most, but for a single larger batch.
         max_bytes: usize,
@@ -349,6 +349,8 @@ pub enum Reason {
     InstanceInUse,
     /// The offset is not in the log (`OFFSET_OUT_OF_RANGE`).
     OutOfRange,
+    /// A restore has lost records before the offset (`TOPIC_RESTORED`).
+    Restored,
     /// There is no such partition (`UNKNOWN_TOPIC_OR_PARTITION`).
     NoPartition,
     /// Trying again won't help.

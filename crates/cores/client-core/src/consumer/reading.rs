@@ -225,6 +225,7 @@ impl Consumer {
             | Reason::InstanceReplaced
             | Reason::InstanceInUse
             | Reason::OutOfRange
+            | Reason::Restored
             | Reason::NoPartition
             | Reason::Final => {
                 tracing::warn!(error = %refused, "positions were not committed");
@@ -429,6 +430,13 @@ impl Consumer {
                     self.errors.push_back(Error::Gone { partition: of.clone(), offset });
                     return;
                 }
+            }
+            (Err(cause), Place::Known) if cause.reason == Reason::Restored => {
+                // What was read ahead may be lost too.
+                partition.read_again();
+                partition.jump(Place::Unknown);
+                self.errors.push_back(Error::Restored { partition: of.clone(), cause });
+                return;
             }
             (Err(refused), _) => {
                 // A refusal may follow a passing failure, as when a stream ends with its login and no new one is accepted.

@@ -42,13 +42,14 @@ pub(super) fn render(evidence: &Evidence) -> String {
         time::format(Timestamp(evidence.time_ms)),
         table.render(),
         labelled(if evidence.forced { "copied earlier" } else { "in sync" }, evidence.copied.map(copied)),
-        labelled("at the source", (!evidence.rollback && !evidence.forced).then(|| fence(&evidence.topics))),
+        labelled("at the source", (!evidence.rollback && !evidence.forced).then(|| fence(evidence))),
         labelled("warning", &evidence.warnings),
     )
 }
 
-fn fence(topics: &[Topic]) -> String {
-    match topics.iter().filter(|topic| !topic.source_fenced).count() {
+fn fence(evidence: &Evidence) -> String {
+    match evidence.topics.iter().filter(|topic| !topic.source_fenced).count() {
+        0 if evidence.dry_run => "ACLs would shut producers out".to_owned(),
         0 => "ACLs shut producers out".to_owned(),
         open => format!(
             "producers can still write to {}, and what they write is not copied",

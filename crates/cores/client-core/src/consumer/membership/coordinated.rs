@@ -148,6 +148,7 @@ impl Coordinated {
             | Reason::Unavailable
             | Reason::Rebalancing
             | Reason::OutOfRange
+            | Reason::Restored
             | Reason::NoPartition => {
                 self.says_all = true;
                 Verdict::Fine

@@ -79,12 +79,12 @@ impl Control {
                 return Err(Error::InvalidRequest(format!("mirror '{name}' already exists")));
             }
             (MirrorChange::Update(spec), _) => mirror.spec = spec,
-            // Unless the source is failing, its producers are let in again within moments.
             (MirrorChange::Delete(_), Copying | Promoting | RolledBack)
-                if !mirror.fence.is_empty() && mirror.trouble.is_none() =>
+                if !mirror.fence.is_empty() && !mirror.spec.paused =>
             {
                 return Err(Error::InvalidRequest(format!(
-                    "mirror '{name}' has yet to remove the ACLs that shut the source's producers out: try again"
+                    "mirror '{name}' has yet to remove the ACLs that shut the source's producers out: try again. If the source \
+                     cannot be reached, pause the mirror first, and remove the DENY for User:* there yourself"
                 )));
             }
             (MirrorChange::Delete(window), phase) => {
