@@ -4,7 +4,7 @@ mod tally;
 
 use std::{ops::Range, time::Duration};
 
-use semel_client::{Cluster, Isolation, Offset, ReadOptions, Resource, TopicPartition};
+use semel_client::{Cluster, Isolation, Offset, ReadOptions, Reader, Resource, TopicPartition};
 use sqlx::Pool;
 
 use self::tally::Tally;
@@ -90,18 +90,22 @@ pub async fn verify_with_timeout<DB: Database>(
         if *evidence == Evidence::Journal {
             tally.applied(Rows { sink, partition }.journal(pool).await?);
         }
+        let mut is_in_gap = false;
         while !unread.is_empty() {
-            let window = unread.start..unread.end.min(unread.start.plus(WINDOW));
+            // A restore leaves a billion offsets without a record, which would be 10,000 windows.
+            let first =
+                if is_in_gap { first_record(cluster, partition, &unread).await? } else { unread.start };
+            let window = unread.start..unread.end.min(first.plus(WINDOW));
+            is_in_gap = true;
             if let Evidence::Rows(query) = evidence {
-                tally.applied(rows(pool, query, partition, &window).await?);
+                let rows = rows(pool, query, partition, &window).await?;
+                is_in_gap = rows.is_empty();
+                tally.applied(rows);
             }
-            let mut reader = cluster.read(ReadOptions {
-                until: Some(window.end),
-                isolation: Isolation::ReadCommitted,
-                ..ReadOptions::new(&partition.topic, partition.partition, window.start)
-            });
+            let mut reader = read(cluster, partition, &window);
             while let Some(answer) = reader.next().await {
                 for record in answer?.records.unwrap_or_default().records {
+                    is_in_gap = false;
                     tally.record(Offset(record.offset));
                 }
             }
@@ -111,6 +115,29 @@ pub async fn verify_with_timeout<DB: Database>(
         found.push(tally.finish());
     }
     if found.is_empty() { Err(Error::UnknownSink { sink: sink.to_owned() }) } else { Ok(found) }
+}
+
+fn read(cluster: &Cluster, of: &TopicPartition, offsets: &Range<Offset>) -> Reader {
+    cluster.read(ReadOptions {
+        until: Some(offsets.end),
+        isolation: Isolation::ReadCommitted,
+        ..ReadOptions::new(&of.topic, of.partition, offsets.start)
+    })
+}
+
+/// The end of `offsets` if they have none.
+async fn first_record(
+    cluster: &Cluster,
+    of: &TopicPartition,
+    offsets: &Range<Offset>,
+) -> Result<Offset, Error> {
+    let mut reader = read(cluster, of, offsets);
+    while let Some(answer) = reader.next().await {
+        if let Some(record) = answer?.records.unwrap_or_default().records.first() {
+            return Ok(Offset(record.offset));
+        }
+    }
+    Ok(offsets.end)
 }
 
 /// What the log has left of what the sink has read.
