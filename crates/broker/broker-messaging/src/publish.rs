@@ -108,7 +108,11 @@ async fn store(
         },
         WritePlan::Transaction => {}
     }
-    let check_results: ResultCheck =
-        if shape.has_request_key { request_key::check_results } else { |_| Ok(()) };
+    let is_pinned = || partitions.iter().flat_map(|to| &to.records).any(|record| record.is_pinned);
+    let check_results: ResultCheck = match shape.has_request_key {
+        true if is_pinned() => request_key::check_pinned_results,
+        true => request_key::check_results,
+        false => |_| Ok(()),
+    };
     transact(call, &partitions, None, check_results, deadline, effects).await
 }

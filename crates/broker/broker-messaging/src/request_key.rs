@@ -72,6 +72,12 @@ pub(crate) fn check_results(results: &[v1::PublishResult]) -> Result<(), Error> 
     if results.windows(2).all(|pair| pair[0].duplicate == pair[1].duplicate) { Ok(()) } else { Err(reused()) }
 }
 
+/// The same for a request that names partitions: an original in another partition is then of another request.
+pub(crate) fn check_pinned_results(results: &[v1::PublishResult]) -> Result<(), Error> {
+    let is_elsewhere = |result: &v1::PublishResult| result.duplicate && result.offset < 0;
+    if results.iter().any(is_elsewhere) { Err(reused()) } else { check_results(results) }
+}
+
 /// Calls as the node, as the service is not for clients. The caller's right to write the topic is checked by then.
 async fn find(call: &Call, id: TopicPartition, digests: [u128; 3]) -> Result<Vec<bool>, Error> {
     let _permit = call.node.lookups.of(principal(&call.context)).acquire(1).await;
