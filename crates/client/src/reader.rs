@@ -53,6 +53,8 @@ pub struct ReadOptions {
     /// The `log_id` of the response that `from` came from, or empty. With it, the reader ends with `OFFSET_OUT_OF_RANGE` if the topic was
     /// created again since, or a restore has lost records before `from`.
     pub log_id: String,
+    /// Whether to begin at the partition's start if that passes `from` before the first answer, as retention may after a lookup.
+    pub begins_with_what_is_left: bool,
     /// Exclusive; `None`: no end.
     pub until: Option<Offset>,
     /// Whether to end at the high watermark (or last stable offset) rather than wait for more.
@@ -80,6 +82,7 @@ impl ReadOptions {
             partition,
             from,
             log_id: String::new(),
+            begins_with_what_is_left: false,
             until: None,
             stop_at_end: false,
             isolation: Isolation::default(),
@@ -208,6 +211,15 @@ impl Reading {
                 Ended::Moved => continue,
                 Ended::Failed(failed) => failed,
             };
+            if self.options.begins_with_what_is_left
+                && failed.code() == v1::ErrorCode::OffsetOutOfRange
+                && let ReadOptions { topic, partition, isolation, .. } = &self.options
+                && let Ok(left) = self.cluster.offsets(topic, *partition, *isolation).await
+                && left.start > self.next
+            {
+                self.next = left.start;
+                continue;
+            }
             self.failures += 1;
             let now = self.cluster.clock().monotonic();
             if self.failures == 1 {
@@ -277,6 +289,7 @@ impl Reading {
                     }
                     self.failures = 0;
                     self.next = next;
+                    self.options.begins_with_what_is_left = false;
                     self.log_id.clone_from(&answer.log_id);
                     self.end = Some(Offset(match self.options.isolation {
                         Isolation::ReadUncommitted => answer.high_watermark,

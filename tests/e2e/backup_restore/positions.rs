@@ -105,6 +105,24 @@ fn a_running_consumer_that_is_ahead_of_a_restore_does_not_start_over() -> Result
 }
 
 #[test]
+fn a_reader_of_whatever_is_left_begins_at_the_start_that_has_just_moved() -> Result<()> {
+    let node = Dev::start()?;
+    let at = node.addresses().grpc;
+    semel(at, "topic create t -p 1", "")?;
+    semel(at, "produce t", "a\nb")?;
+    semel(at, "topic delete-records t -p 0 --before 1 --yes", "")?;
+    ensure!(fetch(&node, "", 0).is_err());
+    Runtime::new()?.block_on(async {
+        let options = ReadOptions::new("t", PartitionIndex(0), Offset::ZERO);
+        let mut reader =
+            connect(&node).await?.read(ReadOptions { begins_with_what_is_left: true, ..options });
+        let response = timeout(LIMIT, reader.next()).await?.context("a response")??;
+        assert_eq!(response.records.unwrap_or_default().records[0].offset, 1);
+        Ok(())
+    })
+}
+
+#[test]
 fn a_running_consumer_does_not_carry_its_position_into_a_new_topic_of_the_same_name() -> Result<()> {
     let (node, runtime) = (Dev::start()?, Runtime::new()?);
     let at = node.addresses().grpc;

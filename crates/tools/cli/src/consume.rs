@@ -314,6 +314,7 @@ async fn start(cluster: &Cluster, args: &ConsumeArgs) -> Result<(Readers, Option
             ahead = ahead.saturating_add(u64::try_from(end.since(from)).unwrap_or(0));
         }
         let options = ReadOptions {
+            begins_with_what_is_left: !matches!(args.from.value, Position::End | Position::Offset(_)),
             until,
             stop_at_end: args.exit_at_end,
             isolation,
