@@ -159,7 +159,8 @@ pub enum Error {
     /// A batch is sealed, and the topic that says whether it was sent has been deleted, emptied or replaced.
     #[error(
         "the topic {receipts} was deleted, emptied or replaced, so the rows of semel_outbox that have a batch may have been sent already: \
-         delete those that are in their topics, and then run UPDATE semel_outbox_relay SET batch = NULL; DELETE FROM semel_outbox_progress"
+         delete those that are in their topics. If the cluster was restored to a time before the relay's first start, also insert all \
+         earlier rows again. Then run UPDATE semel_outbox_relay SET batch = NULL; DELETE FROM semel_outbox_progress"
     )]
     OutboxReceiptsLost {
         /// The topic.

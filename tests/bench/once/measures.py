@@ -11,7 +11,8 @@ CUTOVER_WAIT = tuple(Bound(size, "all_written_s", 5, is_upper=True, is_ratio=Fal
 
 ALL = [
     Comparison("once-keys-16k", "1 KiB records without a key, with one that the topic ignores, with one that it checks, and with one that "
-               "it looks up in all partitions; 16 to a batch, 10 partitions, fsync", partial(keys.throughput, records=16, partitions=10, durability="fsync"), THROUGHPUT),
+               "it looks up in all partitions; 16 to a batch, 10 partitions, fsync",
+               partial(keys.throughput, records=16, partitions=10, durability="fsync"), THROUGHPUT),
     Comparison("once-keys-1m", "the same with 900 to a batch, and one partition",
                partial(keys.throughput, records=900, partitions=1, durability="fsync"), THROUGHPUT),
     Comparison("once-keys-16k-os", "as once-keys-16k, into the page cache",
