@@ -47,13 +47,10 @@ fn a_repeat_finds_its_key_after_partitions_were_added() -> Result<()> {
         stored = results.into_iter().map(|one| PublishResult { duplicate: true, ..one }).collect();
         assert_eq!(grow(&node, partitions)?, ErrorCode::None);
     }
-    // A first attempt that was placed by the former number, and is late.
+    // A repeat that names the partition which the former number gave.
     let moved = stored.iter().take_while(|one| one.partition == 0).count();
     let late = PublishRecord { partition: Some(0), ..keyed("t", moved) };
-    assert_eq!(
-        super::refusal(stubs.publish(vec![late], false), tonic::Code::Aborted)?.reason,
-        "IDEMPOTENCY_KEY_MOVED"
-    );
+    ensure!(stubs.publish(vec![late], false)?[0].duplicate);
     assert_eq!(stubs.values("t", 8)?.len(), 120);
 
     let of_kafka =
