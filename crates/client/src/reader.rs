@@ -162,7 +162,6 @@ impl Cluster {
         let reading = Reading {
             cluster: self.clone(),
             next: options.from,
-            log_id: options.log_id.clone(),
             end: None,
             failures: 0,
             failing_since: Duration::ZERO,
@@ -180,8 +179,6 @@ struct Reading {
     options: ReadOptions,
     to: mpsc::Sender<Result<v1::FetchResponse, Error>>,
     next: Offset,
-    /// The log that `next` is from; empty if that is unknown.
-    log_id: String,
     /// Where the log ended in the last answer of this stream: HW or LSO, by isolation.
     end: Option<Offset>,
     /// In a row, without an answer in between.
@@ -290,7 +287,7 @@ impl Reading {
                     self.failures = 0;
                     self.next = next;
                     self.options.begins_with_what_is_left = false;
-                    self.log_id.clone_from(&answer.log_id);
+                    self.options.log_id.clone_from(&answer.log_id);
                     self.end = Some(Offset(match self.options.isolation {
                         Isolation::ReadUncommitted => answer.high_watermark,
                         Isolation::ReadCommitted => answer.last_stable_offset,
@@ -355,7 +352,7 @@ impl Reading {
             end_offset: options.until.map(Offset::get),
             max_bytes: options.max_bytes,
             stop_at_end: options.stop_at_end,
-            log_id: self.log_id.clone(),
+            log_id: options.log_id.clone(),
         };
         let call = async {
             let response = client.fetch(request).await?;
@@ -364,8 +361,8 @@ impl Reading {
         };
         let (log_id, answers) = self.cluster.settle(&route.address, call).await?;
         // One that was sent has yet to be checked, and only an answer shows that it has passed.
-        if self.log_id.is_empty() {
-            self.log_id.extend(log_id.as_ref().and_then(|id| id.to_str().ok()));
+        if self.options.log_id.is_empty() {
+            self.options.log_id.extend(log_id.as_ref().and_then(|id| id.to_str().ok()));
         }
         Ok((route.address, answers))
     }

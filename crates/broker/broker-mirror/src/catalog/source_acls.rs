@@ -5,17 +5,16 @@ use std::collections::BTreeSet;
 use semel_kafka_wire::{
     ApiKey, ErrorCode,
     messages::{
-        MetadataRequest,
+        MetadataRequest, MetadataResponse,
         create_acls::{AclCreation, CreateAclsRequest},
         delete_acls::{DeleteAclsFilter, DeleteAclsRequest},
         describe_acls::{AclDescription, DescribeAclsRequest, DescribeAclsResource},
-        metadata::MetadataRequestTopic,
     },
 };
 use semel_metadata::acl::{Acl, Entry, Operation, Pattern, PatternType, Permission, ResourceType};
 
 use super::{BATCH, SOURCE_REQUESTS_MAX, ask, metadata_of, newest, steady_broker, together};
-use crate::kafka_client::{Cluster, To};
+use crate::kafka_client::{Cluster, To, metadata_request};
 
 /// In a filter.
 const ANY: i8 = 1;
@@ -42,19 +41,24 @@ pub(crate) struct Rights {
     pub(crate) unwritable: Vec<String>,
 }
 
+/// The metadata of these topics, or of all, with the operations that the mirror's user is allowed.
+pub(super) async fn authorized_operations(
+    cluster: &Cluster,
+    topics: Option<&[String]>,
+) -> Result<MetadataResponse, String> {
+    let request = MetadataRequest {
+        include_cluster_authorized_operations: true,
+        include_topic_authorized_operations: true,
+        ..metadata_request(topics)
+    };
+    ask(cluster, To::Any, 8..=10, request).await
+}
+
 pub(crate) async fn rights(cluster: &Cluster, topics: &[String]) -> Result<Rights, String> {
     if newest(cluster, ApiKey::Metadata).await? < Some(8) {
         return Ok(Rights::default());
     }
-    let topic =
-        |name: &String| MetadataRequestTopic { name: Some(name.as_str().into()), ..Default::default() };
-    let request = MetadataRequest {
-        topics: Some(topics.iter().map(topic).collect()),
-        allow_auto_topic_creation: false,
-        include_cluster_authorized_operations: true,
-        include_topic_authorized_operations: true,
-    };
-    let response = ask(cluster, To::Any, 8..=10, request).await?;
+    let response = authorized_operations(cluster, Some(topics)).await?;
     let has = |operations: i32, operation: Operation| operations & (1 << operation as i32) != 0;
     // A source that does not say gives the lowest number.
     let unwritable = response.topics.iter().filter(|topic| {

@@ -24,5 +24,6 @@ mod writes;
 pub use cluster::{Cluster, Endpoint, To};
 pub use connection::Connection;
 pub use error::Error;
+pub(crate) use metadata::request as metadata_request;
 pub use metadata::{Metadata, Target, TopicMetadata};
 pub use reads::{FetchOptions, Fetched, Position};

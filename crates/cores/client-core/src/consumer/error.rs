@@ -49,9 +49,9 @@ pub enum Error {
     /// The cluster was restored from a backup, and has lost records that the consumer has read. The partition waits for a seek.
     #[error("cannot continue in {partition}")]
     Restored {
-        /// Which.
+        /// The partition that was restored.
         partition: TopicPartition,
-        /// What the leader says.
+        /// The leader's error.
         #[source]
         cause: Refused,
     },

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use semel_kafka_wire::{
     ApiKey,
-    messages::{DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest, MetadataRequest},
+    messages::{DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest},
 };
 use semel_metadata::acl::{Operation, ResourceType, USER};
 use semel_mirror::catalog::{
@@ -31,13 +31,7 @@ impl Check<'_> {
         if !self.source().supports(ApiKey::Metadata, 8).await? {
             return Ok(found);
         }
-        let request = MetadataRequest {
-            topics: None,
-            allow_auto_topic_creation: false,
-            include_cluster_authorized_operations: true,
-            include_topic_authorized_operations: true,
-        };
-        let response = ask(self.cluster, To::Any, 8..=10, request).await?;
+        let response = source_acls::authorized_operations(self.cluster, None).await?;
         let lacks = |operations: i32, operation: Operation| {
             operations != i32::MIN && operations & (1 << operation as i32) == 0
         };
