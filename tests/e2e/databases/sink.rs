@@ -18,8 +18,8 @@ on_both!(
 
 const ROWS: [&str; 2] = ["--rows", "SELECT 'in', part, place FROM applied;"];
 
-/// The steps of docs/how-to/databases.md. With a `gap` that is set, the sink keeps its newer rows.
-fn continues_after_a_restore(gap: &str) -> Result<()> {
+/// The steps of docs/how-to/databases.md. If the sink `keeps` its newer rows, it continues without an error.
+fn continues_after_a_restore(gap: &str, keeps: bool) -> Result<()> {
     let store = crate::backup_restore::Store::new()?;
     let mut stage = Stage::on(store.node("")?, None)?;
     let relay = |stage: &Stage, number: i64| {
@@ -36,7 +36,6 @@ fn continues_after_a_restore(gap: &str) -> Result<()> {
     drop(sink);
     store.replace_as_given(&mut stage.node, &format!("--cut {} {gap}", cut["cut"]))?;
     stage.write(8..20)?;
-    let keeps = !gap.is_empty();
     if !keeps {
         ends_with(stage.worker("sink")?, "was restored from a backup")?;
         assert_eq!(stage.sql("SELECT COUNT(*) FROM applied")?, [8]);
@@ -55,12 +54,17 @@ fn continues_after_a_restore(gap: &str) -> Result<()> {
 
 #[test]
 fn a_sink_that_is_ahead_of_a_restore_stops_and_says_how_to_continue() -> Result<()> {
-    super::worker::or(|| continues_after_a_restore(""))
+    super::worker::or(|| continues_after_a_restore("", false))
+}
+
+#[test]
+fn long_a_sink_that_is_ahead_of_a_restore_without_a_gap_stops_too() -> Result<()> {
+    super::worker::or(|| continues_after_a_restore("--offset-gap 0", false))
 }
 
 #[test]
 fn a_sink_continues_behind_a_gap_that_was_set() -> Result<()> {
-    super::worker::or(|| continues_after_a_restore("--offset-gap 1000000"))
+    super::worker::or(|| continues_after_a_restore("--offset-gap 1000000", true))
 }
 
 fn killed_at_every_step(stage: &mut Stage) -> Result<()> {
