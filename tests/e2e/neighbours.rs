@@ -32,8 +32,23 @@ fn long_a_tenant_sees_no_error_beside_noisy_callers() -> Result<()> {
     run(&["--full", "--separate", "noise"])
 }
 
+#[test]
+fn the_costliest_records_are_read_within_512_mib() -> Result<()> {
+    run_module("neighbours.costly", &["--partitions=2", "--memory=512"])
+}
+
+#[test]
+fn long_the_costliest_records_of_256_partitions_are_read_within_the_memory() -> Result<()> {
+    run_module("neighbours.costly", &["--memory=2048"])?;
+    run_module("neighbours.costly", &["--memory=512"])
+}
+
 fn run(arguments: &[&str]) -> Result<()> {
-    let mut command = tools::python_module(Some("grpc"), "neighbours");
+    run_module("neighbours", arguments)
+}
+
+fn run_module(module: &str, arguments: &[&str]) -> Result<()> {
+    let mut command = tools::python_module(Some("grpc"), module);
     command.args(arguments);
     command.arg(Programs::default().path("semel")?.with_file_name(""));
     println!("{}", tools::run(command, None, LIMIT)?.ok()?);

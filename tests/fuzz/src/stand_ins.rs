@@ -249,7 +249,7 @@ impl From<caller::Caller> for Principal {
 pub(crate) struct Budget;
 
 impl Budget {
-    pub(crate) const fn new(_name: &str, _bytes: usize) -> Self {
+    pub(crate) const fn of_memory(_name: &str, _bytes: usize) -> Self {
         Self
     }
 
@@ -279,6 +279,10 @@ impl Permit {
 // The modules in which those files look for the items above.
 pub(crate) mod budget {
     pub(crate) use super::{Budget, Permit, Principal};
+
+    pub(crate) mod memory {
+        pub(crate) const GRPC_COMPRESSED: &str = "";
+    }
 }
 
 pub(crate) mod explain {

@@ -1,17 +1,22 @@
 //! One whole batch and what may be done to it.
 
+use std::{ops::Range, sync::Arc};
+
 use bytes::Bytes;
 use semel_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 use crate::{
     BatchError, BatchHeader, Compression, DecodeLimits,
-    codec::{compress, decompress},
+    codec::{compress, decompress_reserved},
     header::LOG_OVERHEAD,
+    memory::{self, HEADER_BYTES, Reservation, UNRESERVED_BYTES},
     walk::{Cursor, RecordView, RecordViews},
 };
 
 /// Where the part that the CRC covers begins.
 const CRC_START: usize = 21;
+/// The records of a large batch are copied out of it in pieces of at least this size.
+const COPY_BYTES: usize = 64 << 10;
 
 /// One whole batch: `bytes` is exactly the batch, `header` what its first 61 bytes say.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -130,16 +135,19 @@ impl Batch {
         Self { header, bytes }
     }
 
-    /// The plain records: a slice of the batch, or its decompressed bytes.
+    /// The plain records: a slice of the batch, or its decompressed bytes. For many of those it may wait for [memory](crate::memory).
     ///
     /// Errors: [`BatchError::UnknownCodec`], [`BatchError::Decompress`], [`BatchError::DecompressedTooLarge`].
     pub fn payload(&self, limits: &DecodeLimits) -> Result<Payload, BatchError> {
         let packed = self.bytes.slice(BatchHeader::SIZE..);
-        let plain = match self.header.attributes.codec()? {
-            crate::Codec::None => packed,
-            codec => decompress(codec, &packed, limits)?.into(),
+        let (plain, reservation) = match self.header.attributes.codec()? {
+            crate::Codec::None => (packed, None),
+            codec => {
+                let (plain, reservation) = decompress_reserved(codec, &packed, limits)?;
+                (plain.into(), reservation.map(Arc::new))
+            }
         };
-        Ok(Payload { header: self.header, plain })
+        Ok(Payload { header: self.header, plain, _reservation: reservation })
     }
 
     /// The records, as slices of the batch or of its decompressed bytes.
@@ -168,6 +176,7 @@ impl Batch {
 pub struct Payload {
     header: BatchHeader,
     plain: Bytes,
+    _reservation: Option<Arc<Reservation>>,
 }
 
 impl Payload {
@@ -186,7 +195,13 @@ impl Payload {
     /// A walk whose records own their slices.
     #[must_use]
     pub fn records(self) -> Records {
-        Records { cursor: Cursor::new(&self.header), plain: self.plain }
+        Records { cursor: Cursor::new(&self.header), payload: self, copy: (0, Bytes::new()) }
+    }
+
+    /// The memory that it takes beside its batch.
+    #[must_use]
+    pub fn decompressed_bytes(&self) -> usize {
+        if matches!(self.header.attributes.codec(), Ok(crate::Codec::None)) { 0 } else { self.plain.len() }
     }
 
     /// Walks once. Errors: [`BatchError::MalformedRecord`].
@@ -221,23 +236,42 @@ pub struct Record {
 
 /// The records of a batch, in order. Ends after the first error.
 ///
-/// Errors: [`BatchError::MalformedRecord`].
+/// Errors: [`BatchError::MalformedRecord`], [`BatchError::RecordTooCostly`].
 #[derive(Clone, Debug)]
 pub struct Records {
-    plain: Bytes,
+    payload: Payload,
     cursor: Cursor,
+    /// Of a large payload: the piece that the last record came from, and where that begins.
+    copy: (usize, Bytes),
 }
 
 impl Records {
     /// The next record as it lies in its batch, which takes no memory for its headers.
     #[must_use]
     pub fn peek_view(&self) -> Option<Result<RecordView<'_>, BatchError>> {
-        { self.cursor }.next(&self.plain)
+        { self.cursor }.next(&self.payload.plain)
     }
 
     /// Passes over the next record.
     pub fn skip_one(&mut self) {
-        self.cursor.next(&self.plain);
+        self.cursor.next(&self.payload.plain);
+    }
+
+    /// What they are read from.
+    #[must_use]
+    pub const fn payload(&self) -> &Payload {
+        &self.payload
+    }
+
+    /// Errors: this process cannot afford to own the record.
+    pub(crate) fn check_cost(&self, view: &RecordView<'_>) -> Result<(), BatchError> {
+        let bytes =
+            view.raw.len().min(self.payload.decompressed_bytes()) + view.headers().len() * HEADER_BYTES;
+        if bytes <= UNRESERVED_BYTES || bytes <= memory::record_bytes_max() {
+            return Ok(());
+        }
+        let offset = self.payload.header.base_offset.plus(view.offset_delta.into());
+        Err(BatchError::RecordTooCostly { offset, bytes, max: memory::record_bytes_max() })
     }
 }
 
@@ -245,11 +279,31 @@ impl Iterator for Records {
     type Item = Result<Record, BatchError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let view = match self.cursor.next(&self.plain)? {
+        let plain = &self.payload.plain;
+        let view = match self.cursor.next(plain)?.and_then(|view| self.check_cost(&view).map(|()| view)) {
             Ok(view) => view,
-            Err(error) => return Some(Err(error)),
+            Err(error) => {
+                self.cursor.end();
+                return Some(Err(error));
+            }
         };
-        let own = |bytes: &[u8]| self.plain.slice_ref(bytes);
+        let place = |bytes: &[u8]| {
+            let start = bytes.as_ptr().addr() - plain.as_ptr().addr();
+            start..start + bytes.len()
+        };
+        let (start, owner) = if self.payload.decompressed_bytes() > UNRESERVED_BYTES {
+            let Range { start, end } = place(view.raw);
+            if end > self.copy.0 + self.copy.1.len() {
+                self.copy = (
+                    start,
+                    Bytes::copy_from_slice(&plain[start..end.max(start + COPY_BYTES).min(plain.len())]),
+                );
+            }
+            (self.copy.0, &self.copy.1)
+        } else {
+            (0, plain)
+        };
+        let own = |bytes: &[u8]| owner.slice(place(bytes).start - start..place(bytes).end - start);
         // The headers were walked, so their count is real.
         let headers = view
             .headers()

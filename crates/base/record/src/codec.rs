@@ -16,7 +16,10 @@ use std::{
 
 use lz4_flex::frame::{BlockMode, BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
 
-use crate::BatchError;
+use crate::{
+    BatchError,
+    memory::{self, Reservation, UNRESERVED_BYTES},
+};
 
 /// How records are compressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -138,8 +141,6 @@ const XERIAL_BLOCK_SIZE: usize = 32 * 1024;
 
 const LZ4_MAGIC: [u8; 4] = 0x184d_2204_u32.to_le_bytes();
 
-/// The largest window zstd's own levels up to 19 ask for is 8 MiB, whatever the content's size is.
-const ZSTD_WINDOW_LOG_ALWAYS: u32 = 23;
 /// 128 MiB: more needs `--long` on both sides, which no Kafka client sets.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 
@@ -156,23 +157,42 @@ pub(crate) fn compress(compression: Compression, plain: &[u8], to: &mut Vec<u8>)
     result.map_err(|cause| BatchError::Compress { codec, cause })
 }
 
-/// The plain bytes of `packed`, at most `limits` of them.
-pub(crate) fn decompress(codec: Codec, packed: &[u8], limits: &DecodeLimits) -> Result<Vec<u8>, BatchError> {
+fn decompress(codec: Codec, packed: &[u8], limits: &DecodeLimits) -> Result<Vec<u8>, BatchError> {
+    decompress_reserved(codec, packed, limits).map(|(plain, _)| plain)
+}
+
+/// The plain bytes of `packed`, at most `limits` of them, and their part of the budget.
+///
+/// Their size is not known before, and a reservation never grows: two decoders would wait for each other. So one that turns out to be
+/// too small is given back, and the work begins again.
+pub(crate) fn decompress_reserved(
+    codec: Codec,
+    packed: &[u8],
+    limits: &DecodeLimits,
+) -> Result<(Vec<u8>, Option<Reservation>), BatchError> {
     let max = limits.decompressed_bytes_max;
-    // A guess that costs little: what is claimed in the bytes is not believed.
-    let mut sink = Sink { plain: Vec::with_capacity(packed.len().saturating_mul(3).min(max)), max };
-    let result = match codec {
-        Codec::None => sink.append(packed),
-        Codec::Gzip => sink.drain(flate2::read::MultiGzDecoder::new(packed)),
-        Codec::Snappy => decompress_snappy(packed, &mut sink),
-        Codec::Lz4 => decompress_lz4(packed, &mut sink),
-        Codec::Zstd => decompress_zstd(packed, &mut sink),
+    let attempt = |max: usize| {
+        // A guess that costs little: what is claimed in the bytes is not believed.
+        let plain = Vec::with_capacity(packed.len().saturating_mul(3).min(max));
+        let mut sink = Sink { plain, max, reservation: None };
+        match codec {
+            Codec::None => sink.append(packed),
+            Codec::Gzip => sink.drain(flate2::read::MultiGzDecoder::new(packed)),
+            Codec::Snappy => decompress_snappy(packed, &mut sink),
+            Codec::Lz4 => decompress_lz4(packed, &mut sink),
+            Codec::Zstd => decompress_zstd(packed, &mut sink),
+        }?;
+        sink.reservation.iter_mut().for_each(|one| one.reserved.shrink_to(sink.plain.len()));
+        Ok((sink.plain, sink.reservation))
     };
-    match result {
-        Ok(()) => Ok(sink.plain),
-        Err(Refused::TooLarge) => Err(BatchError::DecompressedTooLarge { max }),
-        Err(Refused::Codec(cause)) => Err(BatchError::Decompress { codec, cause }),
-    }
+    let result = match attempt(max.min(FIRST_RESERVATION_BYTES)) {
+        Err(Refused::TooLarge) if max > FIRST_RESERVATION_BYTES => attempt(max),
+        result => result,
+    };
+    result.map_err(|refused| match refused {
+        Refused::TooLarge => BatchError::DecompressedTooLarge { max },
+        Refused::Codec(cause) => BatchError::Decompress { codec, cause },
+    })
 }
 
 enum Refused {
@@ -186,13 +206,14 @@ impl From<io::Error> for Refused {
     }
 }
 
-/// More plain bytes than nearly any batch has.
-const LARGE: usize = 4 << 20;
+/// Enough for the largest record that a topic takes by default.
+const FIRST_RESERVATION_BYTES: usize = 17 << 20;
 
 /// Where plain bytes gather, up to a limit.
 struct Sink {
     plain: Vec<u8>,
     max: usize,
+    reservation: Option<Reservation>,
 }
 
 impl Sink {
@@ -204,7 +225,10 @@ impl Sink {
     /// costs nothing, while each step leaves a copy behind that the allocator may keep for a while.
     fn expect(&mut self, more: usize) {
         let wanted = self.plain.len() + more;
-        if wanted > self.plain.capacity().max(LARGE) {
+        if wanted > UNRESERVED_BYTES && self.reservation.is_none() {
+            self.reservation = memory::reserve(self.max);
+        }
+        if wanted > self.plain.capacity().max(UNRESERVED_BYTES) {
             self.plain.reserve_exact(wanted.saturating_mul(16).min(self.max) - self.plain.len());
         }
     }
@@ -221,7 +245,7 @@ impl Sink {
     /// Reads `from` to its end, or one byte past the limit.
     fn drain(&mut self, mut from: impl Read) -> Result<(), Refused> {
         while self.room() > 0 {
-            let step = self.room().min(LARGE / 2);
+            let step = self.room().min(UNRESERVED_BYTES / 2);
             self.expect(step);
             if from.by_ref().take(step as u64).read_to_end(&mut self.plain)? < step {
                 return Ok(());
@@ -328,9 +352,8 @@ fn compress_zstd(level: Option<i32>, plain: &[u8], to: &mut Vec<u8>) -> io::Resu
 
 fn decompress_zstd(packed: &[u8], sink: &mut Sink) -> Result<(), Refused> {
     let mut decoder = zstd::stream::read::Decoder::with_buffer(packed)?;
-    // The window is allocated before the first byte comes out, so it has a limit of its own.
-    let log = usize::BITS - sink.max.leading_zeros();
-    decoder.window_log_max(log.clamp(ZSTD_WINDOW_LOG_ALWAYS, ZSTD_WINDOW_LOG_MAX))?;
+    // Of the window, no more is touched than comes out.
+    decoder.window_log_max(ZSTD_WINDOW_LOG_MAX)?;
     sink.drain(decoder)
 }
 

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use semel_model::{ProducerEpoch, ProducerId, Sequence, Timestamp};
+use semel_model::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 use crate::Codec;
 
@@ -113,6 +113,32 @@ pub enum BatchError {
         /// In bytes, inclusive.
         max: usize,
     },
+    /// A record has more headers than [readers can afford](crate::produced::HEADERS_MAX).
+    #[error("record {index} has {count} headers, and at most {max} are allowed", max = crate::produced::HEADERS_MAX)]
+    TooManyHeaders {
+        /// Counted from 0 in the batch.
+        index: i32,
+        /// How many it has.
+        count: usize,
+    },
+    /// A compressed batch has more records than [readers can afford](crate::produced::COMPRESSED_RECORDS_MAX).
+    #[error("a compressed batch has {count} records, and at most {max} are allowed", max = crate::produced::COMPRESSED_RECORDS_MAX)]
+    TooManyRecords {
+        /// As it stands in the header.
+        count: i32,
+    },
+    /// A stored record would take more memory than this process gives to one.
+    #[error(
+        "the record at offset {offset} needs {bytes} bytes of memory, and this reader has {max} for one record"
+    )]
+    RecordTooCostly {
+        /// In its partition.
+        offset: Offset,
+        /// Its decompressed bytes, and its headers when they are owned.
+        bytes: usize,
+        /// Inclusive.
+        max: usize,
+    },
     /// Only coordinators write control batches.
     #[error("a client may not write a control batch")]
     ControlBatch,
@@ -216,6 +242,7 @@ impl BatchError {
             | Self::MalformedRecord { .. }
             | Self::MissingKey { .. }
             | Self::RecordTooLarge { .. }
+            | Self::TooManyHeaders { .. }
             | Self::ControlBatch
             | Self::ReservedAttributes { .. }
             | Self::BadProducer { .. }
@@ -226,7 +253,10 @@ impl BatchError {
             | Self::TimestampOutOfRange { .. }
             | Self::AppendTimeFromProducer => BatchErrorKind::InvalidTimestamp,
             Self::UnknownCodec { .. } => BatchErrorKind::UnsupportedCompressionType,
-            Self::TooLarge { .. } | Self::DecompressedTooLarge { .. } => BatchErrorKind::MessageTooLarge,
+            Self::TooLarge { .. }
+            | Self::DecompressedTooLarge { .. }
+            | Self::TooManyRecords { .. }
+            | Self::RecordTooCostly { .. } => BatchErrorKind::MessageTooLarge,
             Self::Compress { .. } => BatchErrorKind::UnknownServerError,
         }
     }

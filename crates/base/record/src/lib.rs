@@ -5,7 +5,8 @@
 //! fields that stand outside the checksum ([`Batch::stamped_head`]).
 //!
 //! This crate never does I/O, never reads a clock, and never trusts a length: no number in the bytes makes it
-//! allocate more than the bytes themselves, or the limit given with a call ([`DecodeLimits`]), account for.
+//! allocate more than the bytes themselves, or the limit given with a call ([`DecodeLimits`]), account for. What it
+//! allocates for a large batch comes from the process's [`memory`] budget.
 //!
 //! Invariants:
 //! - In a [`Batch`] the header is what its bytes say, and the bytes are exactly that one batch.
@@ -15,7 +16,7 @@
 //!
 //! Start with [`header`] (the layout), then [`batch`], [`produced`] (what a leader checks), [`walk`] (the layout
 //! of one record) and [`retain`] (what compaction does to a batch). [`control`] has transaction markers,
-//! [`producer_state`] the row of a producer snapshot, [`idempotency`] the record headers that a leader acts on.
+//! [`visible`] what a reader gets, [`producer_state`] the row of a producer snapshot, [`idempotency`] the record headers that a leader acts on.
 
 pub mod batch;
 pub mod batches;
@@ -28,11 +29,13 @@ pub mod error;
 pub mod escaping;
 pub mod header;
 pub mod idempotency;
+pub mod memory;
 pub mod produced;
 pub mod producer_state;
 pub mod retain;
 pub mod share_letter;
 mod varint;
+pub mod visible;
 pub mod walk;
 
 #[cfg(test)]
@@ -50,4 +53,5 @@ pub use header::{Attributes, BatchHeader, LOG_OVERHEAD, MAGIC, TimestampType};
 pub use produced::{Compressed, Limits, refused_records, validate_produced};
 pub use producer_state::ProducerSnapshotEntry;
 pub use retain::Retained;
+pub use visible::{Upcoming, Visible, VisibleRecords};
 pub use walk::{HeaderViews, RecordView, RecordViews};

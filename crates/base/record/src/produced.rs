@@ -11,6 +11,11 @@ use crate::{
 /// How many records of a refused batch are named.
 pub(crate) const NAMED_MAX: usize = 1_000;
 
+/// Of one record. They take 8 MiB when it is read.
+pub const HEADERS_MAX: usize = 1 << 16;
+/// Of one compressed batch, which a reader decompresses again for each page of them.
+pub const COMPRESSED_RECORDS_MAX: i32 = 1 << 20;
+
 /// What a topic takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
@@ -88,6 +93,9 @@ pub(crate) fn validate_visiting(
     batch.verify_crc()?;
     let codec = check_attributes(header.attributes)?;
     check_counts(&header)?;
+    if codec != Codec::None && header.record_count > COMPRESSED_RECORDS_MAX {
+        return Err(BatchError::TooManyRecords { count: header.record_count });
+    }
     check_producer(&header)?;
     check_timestamps(&header, limits)?;
     // Sarama leaves it to the broker; a batch without it could not be found by time.
@@ -111,7 +119,12 @@ pub(crate) fn validate_visiting(
 /// the batch as a whole is to blame.
 #[must_use]
 pub fn refused_records(records: Bytes, limits: &Limits, refusal: &BatchError) -> Vec<(i32, BatchError)> {
-    if !matches!(refusal, BatchError::MissingKey { .. } | BatchError::TimestampOutOfRange { .. }) {
+    if !matches!(
+        refusal,
+        BatchError::MissingKey { .. }
+            | BatchError::TooManyHeaders { .. }
+            | BatchError::TimestampOutOfRange { .. }
+    ) {
         return Vec::new();
     }
     let Ok(payload) = Batch::parse(records).and_then(|batch| batch.payload(&limits.decode)) else {
@@ -127,6 +140,9 @@ pub fn refused_records(records: Bytes, limits: &Limits, refusal: &BatchError) ->
 fn check_record(index: i32, view: &RecordView<'_>, limits: &Limits) -> Result<(), BatchError> {
     if limits.keys_required && view.key.is_none() {
         return Err(BatchError::MissingKey { index });
+    }
+    if view.headers().len() > HEADERS_MAX {
+        return Err(BatchError::TooManyHeaders { index, count: view.headers().len() });
     }
     check_timestamp(view.timestamp, limits)
 }

@@ -125,6 +125,10 @@ impl Cursor {
         }
     }
 
+    pub(crate) const fn end(&mut self) {
+        self.done = true;
+    }
+
     #[inline(always)]
     pub(crate) fn next<'a>(&mut self, plain: &'a [u8]) -> Option<Result<RecordView<'a>, BatchError>> {
         if self.done {

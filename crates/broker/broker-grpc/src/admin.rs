@@ -58,6 +58,13 @@ pub(crate) fn describe_topic(image: &ClusterImage, topic: &Topic) -> v1::Topic {
     }
 }
 
+fn salt_of(image: &ClusterImage, user: &str) -> Option<Vec<u8>> {
+    let (mechanism, stored) = image.user_configs(user).iter().next()?;
+    Some(
+        semel_sasl::Credential::parse(semel_sasl::Mechanism::named(mechanism)?, stored).ok()?.salt().to_vec(),
+    )
+}
+
 /// The controllers as the metadata has them, when none of them answers.
 fn remembered_quorum(image: &ClusterImage) -> internal::DescribeQuorumResponse {
     let controllers = |are_voters: bool| {
@@ -481,6 +488,7 @@ impl AdminService for AdminApi {
         let users = image.users().map(|name| v1::describe_users_response::User {
             name: name.to_owned(),
             mechanisms: image.user_configs(name).keys().map(ToString::to_string).collect(),
+            salt: salt_of(&image, name).unwrap_or_default().into(),
         });
         Ok(Response::new(v1::DescribeUsersResponse { users: users.collect() }))
     }

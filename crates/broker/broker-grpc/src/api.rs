@@ -21,7 +21,7 @@ use semel_proto::{
         log_service_server::LogServiceServer,
     },
 };
-use semel_runtime::budget::Budget;
+use semel_runtime::budget::{Budget, memory};
 
 use crate::{
     acls::AclApi,
@@ -60,7 +60,7 @@ impl GrpcApi {
             gate: Arc::default(),
             produce_bytes_max: memory,
             message_bytes_max,
-            produce_memory: Budget::new("grpc_produce_bytes", memory),
+            produce_memory: Budget::of_memory(memory::GRPC_PRODUCE, memory),
         }
     }
 

@@ -9,18 +9,20 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use semel_broker_ops::{
     CLIENT_THREADS, Failure, Fetch, FetchOptions, FetchPosition, Fetched, Isolation, Operations, Origin,
-    QuotaKind, Quotas, RequestContext, ServedBy, TopicRef, Visible, VisibleRecords, storage_failure,
+    QuotaKind, Quotas, RequestContext, ServedBy, TopicRef, storage_failure,
 };
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::CoordinatorKind;
 use semel_model::{Offset, OffsetRange, TopicId};
 use semel_node::transport::grpc::ResponseShare;
 use semel_proto::v1;
-use semel_record::{BatchError, DecodeLimits};
-use semel_runtime::budget::{Budget, Permit};
+use semel_record::{
+    BatchError, DecodeLimits, Upcoming, Visible, VisibleRecords,
+    memory::{UNRESERVED_BYTES, leave_thread},
+};
+use semel_runtime::budget::{Budget, Permit, decoding};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -32,15 +34,13 @@ const FETCH_BYTES: u32 = 1 << 20;
 const FETCH_BYTES_MAX: u32 = 8 << 20;
 /// Bytes of decoded records in one message, in memory: below the 4 MiB that gRPC clients take by default.
 const RECORDS_BYTES: usize = 2 << 20;
-/// Batches that are larger once decompressed are decoded by few streams at a time.
-const BATCH_BYTES: usize = 8 << 20;
 /// Reads beyond this size may meet a disk: they leave the network's threads alone.
 const READ_IN_PLACE: u32 = 256 << 10;
 /// How long a decompressed batch is kept for a reader that doesn't read. After that it is read and decompressed again
 /// from where the reader is.
 const KEEP: Duration = Duration::from_secs(1);
 
-/// Fetches that hold a batch over [`BATCH_BYTES`].
+/// Fetches that hold, or keep a thread while they wait for, a batch over [`UNRESERVED_BYTES`].
 static LARGE_BATCHES: LazyLock<Budget> = LazyLock::new(|| Budget::new("large_batches", 4));
 
 /// A message with its memory, which the server counts once it has taken the message.
@@ -61,8 +61,11 @@ pub(crate) struct Reading {
     decoded: bool,
     stop_at_end: bool,
     memory: Option<ResponseShare>,
-    /// The most that one read takes of it.
+    max_bytes: usize,
+    /// The most that a read takes of it, unless it meets one large batch or record.
     read_bytes: usize,
+    /// What that takes, until it has been sent.
+    large_bytes: usize,
     closed: CancellationToken,
 }
 
@@ -75,13 +78,15 @@ enum Found {
     /// To be sent as it is.
     Batches(v1::FetchResponse),
     Records(Box<Decoding>),
+    /// One batch that takes so many bytes, which are not reserved.
+    Large(usize),
 }
 
 impl Reading {
     /// Errors: those of a partition that is not here.
     pub(crate) fn new(
         gate: &Gate<Operations>,
-        memory: Option<ResponseShare>,
+        mut memory: Option<ResponseShare>,
         context: &RequestContext,
         request: v1::FetchRequest,
     ) -> Result<Self, Failure> {
@@ -91,7 +96,7 @@ impl Reading {
             && CoordinatorKind::of_topic(&request.topic).is_some()
         {
             // Where nodes have no identity this is how coordinators load their shards, and no client's quota may hold them up.
-            context.origin = Origin::Broker;
+            (context.origin, memory) = (Origin::Broker, None);
         }
         let max_bytes = match request.max_bytes {
             ..=0 => FETCH_BYTES,
@@ -126,7 +131,9 @@ impl Reading {
             decoded,
             stop_at_end: request.stop_at_end,
             memory,
-            read_bytes: max_bytes as usize + if decoded { BATCH_BYTES } else { RECORDS_BYTES },
+            read_bytes: max_bytes as usize + RECORDS_BYTES + if decoded { UNRESERVED_BYTES } else { 0 },
+            large_bytes: 0,
+            max_bytes: max_bytes as usize,
             closed: gate.closed(),
         })
     }
@@ -161,7 +168,7 @@ impl Reading {
                 continue;
             };
             let Ok(room) = room else { return Ok(()) };
-            let (piece, rest) = match decoding.take() {
+            let next = match decoding.take() {
                 Some(decoding) => self.piece(decoding).await?,
                 None => {
                     tokio::select! {
@@ -171,7 +178,8 @@ impl Reading {
                     }
                     let changed = self.fetch.subscribe();
                     match self.read().await? {
-                        Found::Batches(message) => (Piece::undecoded(message), None),
+                        Found::Batches(message) => Next::Piece(Piece::undecoded(message), None),
+                        Found::Large(bytes) => Next::Large(bytes),
                         Found::Records(decoding) => self.piece(decoding).await?,
                         Found::End(_) if self.stop_at_end => return Ok(()),
                         Found::End(_) | Found::Loading(_) => {
@@ -184,9 +192,21 @@ impl Reading {
                     }
                 }
             };
+            let (piece, rest) = match next {
+                Next::Piece(piece, rest) => (piece, rest),
+                Next::Large(bytes) => {
+                    self.large_bytes = bytes;
+                    continue;
+                }
+            };
             self.offset = Offset(piece.message.next_offset);
             self.fetch.seek(self.offset);
-            decoding = rest;
+            // Others must not wait for as long as this reader takes.
+            let is_wanted = |rest: &Decoding| {
+                rest.large.as_ref().is_some_and(|turn| turn.share().has_waiters() || decoding::is_contended())
+            };
+            let was_large = std::mem::take(&mut self.large_bytes) > 0;
+            decoding = rest.filter(|rest| !was_large && !is_wanted(rest));
             let memory = self.charge(&piece);
             room.send((Ok(piece.message), memory));
         }
@@ -199,7 +219,12 @@ impl Reading {
     }
 
     async fn reserve(&self) -> Option<Permit> {
-        Some(self.memory.as_ref()?.0.acquire(self.read_bytes).await)
+        Some(self.memory.as_ref()?.0.acquire(self.read_bytes + self.large_bytes).await)
+    }
+
+    /// The largest batch or record that is reserved for.
+    fn room(&self) -> usize {
+        if self.memory.is_some() { RECORDS_BYTES.max(self.large_bytes) } else { usize::MAX }
     }
 
     fn charge(&self, piece: &Piece) -> Option<Permit> {
@@ -209,7 +234,7 @@ impl Reading {
     /// One message: as soon as there is something to read, or without records once `wait` is over or the end is where
     /// to stop. What is read takes room, which is given back with the permit.
     pub(crate) async fn once(
-        self,
+        mut self,
         wait: Option<Duration>,
         room: Arc<Semaphore>,
     ) -> Result<(Option<Permit>, v1::FetchResponse, OwnedSemaphorePermit), Failure> {
@@ -228,14 +253,21 @@ impl Reading {
             let permit =
                 permit.map_err(|error| Failure::new(ErrorCode::UnknownServerError, error.to_string()))?;
             let (reserved, changed) = (self.reserve().await, self.fetch.subscribe());
-            let piece = match self.read().await? {
-                Found::Batches(message) => Some(Piece::undecoded(message)),
-                Found::Records(decoding) => Some(self.piece(decoding).await?.0),
-                Found::End(message) if self.stop_at_end => Some(Piece::undecoded(message)),
-                Found::End(message) | Found::Loading(message) => is_over.then(|| Piece::undecoded(message)),
+            let undecoded = |message| Next::Piece(Piece::undecoded(message), None);
+            let next = match self.read().await? {
+                Found::Batches(message) => Some(undecoded(message)),
+                Found::Records(decoding) => Some(self.piece(decoding).await?),
+                Found::Large(bytes) => Some(Next::Large(bytes)),
+                Found::End(message) if self.stop_at_end => Some(undecoded(message)),
+                Found::End(message) | Found::Loading(message) => is_over.then(|| undecoded(message)),
             };
-            if let Some(piece) = piece {
-                return Ok((self.charge(&piece), piece.message, permit));
+            match next {
+                Some(Next::Piece(piece, _)) => return Ok((self.charge(&piece), piece.message, permit)),
+                Some(Next::Large(bytes)) => {
+                    self.large_bytes = bytes;
+                    continue;
+                }
+                None => {}
             }
             drop((reserved, permit));
             tokio::select! {
@@ -261,6 +293,9 @@ impl Reading {
         let Some(slice) = read.slice else {
             return Ok(if read.more_follows { Found::Loading(template) } else { Found::End(template) });
         };
+        if slice.len as usize > self.max_bytes.max(self.room()) {
+            return Ok(Found::Large(slice.len as usize));
+        }
         // Before the read, so that the client's other fetches do not pass meanwhile.
         self.quotas.charge(&self.context, QuotaKind::Fetch, slice.len.into());
         let bytes = if slice.len > READ_IN_PLACE {
@@ -273,9 +308,10 @@ impl Reading {
         template.next_offset = last.map_or(self.offset, |(_, header)| header.next_offset()).get();
         if self.decoded {
             let range = OffsetRange { start: self.offset, end: self.end };
-            let limits = DecodeLimits { decompressed_bytes_max: BATCH_BYTES };
-            let records = VisibleRecords::new(bytes, &read.aborted, range, limits);
-            let decoding = Decoding { records, template, held: None, failed: None, large: None };
+            let limits = DecodeLimits { decompressed_bytes_max: UNRESERVED_BYTES };
+            let aborted = read.aborted.iter().map(|one| (one.first_offset, one.producer_id));
+            let records = VisibleRecords::new(bytes, aborted, range, limits);
+            let decoding = Decoding { records, template, failed: None, large: None };
             return Ok(Found::Records(Box::new(decoding)));
         }
         let aborted = read
@@ -289,26 +325,42 @@ impl Reading {
         Ok(Found::Batches(v1::FetchResponse { batches: bytes, aborted, ..template }))
     }
 
-    /// The next message of what is being decoded, and the rest of it if there is one.
-    async fn piece(&self, mut decoding: Box<Decoding>) -> Result<(Piece, Option<Box<Decoding>>), Failure> {
+    /// The next message of what is being decoded.
+    async fn piece(&self, mut decoding: Box<Decoding>) -> Result<Next, Failure> {
+        let room = self.room();
         loop {
             // Decompression is bounded in memory, not in time: off the network's threads.
             let filled = CLIENT_THREADS.offload((&self.context).into(), move || {
-                let piece = decoding.piece();
+                let piece = decoding.piece(room);
+                leave_thread();
                 (decoding, piece)
             });
             let (back, piece) = filled.await?;
             decoding = back;
             match piece {
-                Ok(piece @ Piece { last, .. }) => return Ok((piece, (!last).then_some(decoding))),
+                Ok(Ok(piece @ Piece { last, .. })) => {
+                    return Ok(Next::Piece(piece, (!last).then_some(decoding)));
+                }
+                Ok(Err(Upcoming { bytes, .. })) => return Ok(Next::Large(bytes)),
                 Err(BatchError::DecompressedTooLarge { .. }) if decoding.large.is_none() => {
                     decoding.large = Some(LARGE_BATCHES.of(&self.context).acquire(1).await);
                     decoding.records.raise(DecodeLimits::default());
                 }
-                Err(error) => return Err(error.into()),
+                Err(error) => {
+                    let why = format!("cannot read offset {}: {error}", decoding.records.position());
+                    return Err(Failure::new(Failure::from(error).code, why));
+                }
             }
         }
     }
+}
+
+/// What a reader gets next.
+enum Next {
+    /// A message, and the rest of its batches if there is one.
+    Piece(Piece, Option<Box<Decoding>>),
+    /// Nothing, until so many bytes are reserved. It reads again then, so that it holds nothing while it waits.
+    Large(usize),
 }
 
 /// Batches on their way to a reader as records.
@@ -316,8 +368,6 @@ struct Decoding {
     records: VisibleRecords,
     /// The message without records; its next offset is where these batches end.
     template: v1::FetchResponse,
-    /// Did not fit the last message.
-    held: Option<Visible>,
     /// What ended the records, to be told after those before it were sent.
     failed: Option<BatchError>,
     large: Option<Permit>,
@@ -338,61 +388,42 @@ impl Piece {
 }
 
 impl Decoding {
-    /// The next message, of bounded size. The last one moves the reader on even if it sees nothing.
-    fn piece(&mut self) -> Result<Piece, BatchError> {
+    /// The next message, of bounded size; or the next record, if that alone takes more than `room`. The last message moves the reader on
+    /// even if it sees nothing.
+    fn piece(&mut self, room: usize) -> Result<Result<Piece, Upcoming>, BatchError> {
         if let Some(error) = self.failed.take() {
             return Err(error);
         }
-        let mut records: Vec<v1::Record> = Vec::new();
-        let mut size = 0;
+        let (mut records, mut size) = (Vec::<v1::Record>::new(), 0);
         let next_offset = loop {
-            let visible = match self.held.take().map(Ok).or_else(|| self.records.next()) {
-                Some(Ok(visible)) => visible,
-                Some(Err(error)) => match records.last() {
-                    None => return Err(error),
-                    Some(last) => {
-                        self.failed = Some(error);
-                        break last.offset + 1;
-                    }
-                },
-                None => {
-                    let message =
-                        v1::FetchResponse { records: Some(v1::Records { records }), ..self.template.clone() };
-                    return Ok(Piece { message, bytes: size, last: true });
+            match self.records.peek() {
+                Ok(Some(next)) if records.is_empty() && next.bytes > room => return Ok(Err(next)),
+                Ok(Some(next)) if !records.is_empty() && size + next.bytes > RECORDS_BYTES => {
+                    break Some(next.offset);
                 }
-            };
-            let bytes = size_in_memory(&visible);
-            if size + bytes > RECORDS_BYTES && !records.is_empty() {
-                let offset = visible.offset.get();
-                self.held = Some(visible);
-                break offset;
+                Ok(Some(next)) => {
+                    size += next.bytes;
+                    records.extend(self.records.take_peeked().map(record));
+                }
+                Ok(None) => break None,
+                Err(error) if records.is_empty() => return Err(error),
+                Err(error) => {
+                    self.failed = Some(error);
+                    break records.last().map(|last| Offset(last.offset + 1));
+                }
             }
-            size += bytes;
-            records.push(record(visible));
+            // Without a look at the next record, whose batch would be decompressed in vain.
+            if size > RECORDS_BYTES {
+                break Some(self.records.position());
+            }
         };
         let message = v1::FetchResponse {
             records: Some(v1::Records { records }),
-            next_offset,
+            next_offset: next_offset.map_or(self.template.next_offset, Offset::get),
             ..self.template.clone()
         };
-        Ok(Piece { message, bytes: size, last: false })
+        Ok(Ok(Piece { message, bytes: size, last: next_offset.is_none() }))
     }
-}
-
-/// What a record takes as a part of a message, which for a tiny one is much more than on the wire.
-fn size_in_memory(visible: &Visible) -> usize {
-    let record = &visible.record;
-    let headers: usize = record
-        .headers
-        .iter()
-        .map(|header| {
-            size_of::<v1::Header>() + header.key.len() + header.value.as_ref().map_or(0, Bytes::len)
-        })
-        .sum();
-    size_of::<v1::Record>()
-        + record.key.as_ref().map_or(0, Bytes::len)
-        + record.value.as_ref().map_or(0, Bytes::len)
-        + headers
 }
 
 fn record(visible: Visible) -> v1::Record {
@@ -423,6 +454,7 @@ pub(crate) fn isolation(asked: v1::Isolation) -> Isolation {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use semel_model::{LeaderEpoch, Timestamp};
     use semel_record::{BatchBuilder, Codec, Compression};
 
@@ -431,9 +463,8 @@ mod tests {
     fn decoding(bytes: Bytes, next: i64, start: i64) -> Decoding {
         let range = OffsetRange { start: Offset(start), end: Offset(i64::MAX) };
         Decoding {
-            records: VisibleRecords::new(bytes, &[], range, DecodeLimits::default()),
+            records: VisibleRecords::new(bytes, [], range, DecodeLimits::default()),
             template: v1::FetchResponse { next_offset: next, high_watermark: next, ..Default::default() },
-            held: None,
             failed: None,
             large: None,
         }
@@ -455,7 +486,7 @@ mod tests {
         let mut decoding = decoding(batch.clone(), count, 0);
         let (mut next, mut pieces) = (0, 0);
         loop {
-            let Piece { message, last, .. } = decoding.piece().unwrap();
+            let Piece { message, last, .. } = decoding.piece(usize::MAX).unwrap().unwrap();
             let records = message.records.unwrap().records;
             assert!(records.len() * size_of::<v1::Record>() <= RECORDS_BYTES);
             for record in records {
@@ -471,7 +502,13 @@ mod tests {
         assert_eq!(next, count);
         assert!(pieces > 3, "{pieces}");
         // Whoever was let go in the middle goes on from the same offset.
-        let again = super::tests::decoding(batch, count, 70_000).piece().unwrap().message.records.unwrap();
+        let again = super::tests::decoding(batch, count, 70_000)
+            .piece(usize::MAX)
+            .unwrap()
+            .unwrap()
+            .message
+            .records
+            .unwrap();
         assert_eq!(again.records[0].offset, 70_000);
     }
 
@@ -487,15 +524,15 @@ mod tests {
         bad[end - 8..].fill(0xff);
         bytes.extend(bad);
         let mut decoding = decoding(bytes.into(), 4, 0);
-        let Piece { message, last, .. } = decoding.piece().unwrap();
+        let Piece { message, last, .. } = decoding.piece(usize::MAX).unwrap().unwrap();
         assert_eq!((message.next_offset, last), (3, false));
         assert_eq!(message.records.unwrap().records.len(), 3);
-        assert!(decoding.piece().is_err());
+        assert!(decoding.piece(usize::MAX).is_err());
     }
 
     #[test]
     fn a_reader_that_sees_nothing_moves_on() {
-        let Piece { message, last, .. } = decoding(tiny_records(5), 5, 5).piece().unwrap();
+        let Piece { message, last, .. } = decoding(tiny_records(5), 5, 5).piece(usize::MAX).unwrap().unwrap();
         assert!(last && message.records.unwrap().records.is_empty());
         assert_eq!(message.next_offset, 5);
     }

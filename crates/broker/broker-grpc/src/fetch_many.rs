@@ -18,7 +18,7 @@ use semel_broker_ops::{CLIENT_THREADS, Failure, RequestContext};
 use semel_kafka_wire::ErrorCode;
 use semel_node::transport::grpc::ResponseShare;
 use semel_proto::v1::{self, fetch_many_response::Outcome};
-use semel_runtime::budget::{Budget, Permit};
+use semel_runtime::budget::{Budget, Permit, memory};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -32,7 +32,12 @@ use crate::{
 /// Requests of one stream that wait for their answers.
 const WAITING_MAX: usize = 250_000;
 /// Those of all streams.
-static WAITING: LazyLock<Budget> = LazyLock::new(|| Budget::new("grpc_fetch_partitions", 2 * WAITING_MAX));
+static WAITING: LazyLock<Budget> = LazyLock::new(|| {
+    let bytes = memory::FETCH_PARTITIONS.bytes(2 * WAITING_MAX * WAITING_BYTES);
+    Budget::new("grpc_fetch_partitions", bytes / WAITING_BYTES)
+});
+/// What one takes.
+const WAITING_BYTES: usize = 2 << 10;
 
 /// Answers that one stream may hold: read, and not sent yet.
 const HELD_MAX: usize = 4;

@@ -58,8 +58,12 @@ fn detach(records: &mut [v1::Record]) {
         let headers = record.headers.iter_mut().filter_map(|header| header.value.as_mut());
         record.key.iter_mut().chain(&mut record.value).chain(headers)
     }
-    let mut copy =
-        BytesMut::with_capacity(records.iter_mut().flat_map(fields).map(|field| field.len()).sum());
+    let bytes = records.iter_mut().flat_map(fields).map(|field| field.len()).sum();
+    // Such a record has a buffer of its own.
+    if bytes > semel_record::memory::UNRESERVED_BYTES {
+        return;
+    }
+    let mut copy = BytesMut::with_capacity(bytes);
     for field in records.iter_mut().flat_map(fields) {
         copy.extend_from_slice(field);
         *field = copy.split().freeze();

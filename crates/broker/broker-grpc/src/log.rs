@@ -5,7 +5,7 @@ use std::{pin::Pin, sync::Arc};
 use semel_broker_ops::{CLIENT_THREADS, Failure, Isolation, Operations, Position, RequestContext, Searches};
 use semel_kafka_wire::ErrorCode;
 use semel_model::{Offset, ProducerEpoch, Timestamp};
-use semel_node::transport::grpc::Grants;
+use semel_node::transport::grpc::{Grants, stream_of};
 use semel_proto::v1::{self, log_service_server::LogService};
 use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::{Stream, StreamExt as _, wrappers::ReceiverStream};
@@ -63,7 +63,7 @@ impl LogService for LogApi {
         let (sender, receiver) = mpsc::channel(1);
         tokio::spawn(CLIENT_THREADS.run((&context).into(), reading.run(sender)));
         let messages = ReceiverStream::new(receiver).map(|(message, _memory)| message);
-        let mut response = Response::<<Self as LogService>::FetchStream>::new(Box::pin(messages));
+        let mut response = stream_of(messages);
         // At the end of a partition there is no message to tell it.
         if let Some(log_id) = log_id {
             response.metadata_mut().insert(semel_proto::LOG_ID_HEADER, log_id);
@@ -77,7 +77,7 @@ impl LogService for LogApi {
     ) -> Result<Response<<Self as LogService>::FetchManyStream>, Status> {
         let (memory, (context, requests)) = (request.extensions().get().cloned(), split(request));
         let responses = Fetches::new(self.gate.clone(), memory, context).spawn(Box::pin(requests));
-        Ok(Response::new(Box::pin(responses.map(|(message, _memory)| message))))
+        Ok(stream_of(responses.map(|(message, _memory)| message)))
     }
 
     async fn list_offsets(

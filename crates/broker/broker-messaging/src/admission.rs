@@ -9,7 +9,7 @@ use futures::FutureExt as _;
 use semel_broker_ops::{QuotaKind, Quotas, RequestContext};
 use semel_node::transport::grpc::{Grants, admit_messages};
 use semel_proto::v1::Error;
-use semel_runtime::budget::{Budget, Permit, Share};
+use semel_runtime::budget::{Budget, Permit, Share, memory};
 use tonic::{Status, body::Body, codegen::http};
 
 use crate::{
@@ -51,9 +51,9 @@ impl Admission {
     pub(crate) fn new(message_bytes_max: usize, request_bytes_max: usize) -> Self {
         Self {
             message_bytes_max,
-            large: Budget::new("publish_bytes", request_bytes_max.max(message_bytes_max)),
-            small: Budget::new("acknowledgement_bytes", SMALL_ROOM_BYTES),
-            decoded: Budget::new("publish_decoded_bytes", DECODED_ROOM_BYTES),
+            large: Budget::of_memory(memory::PUBLISH, request_bytes_max.max(message_bytes_max)),
+            small: Budget::of_memory(memory::ACKNOWLEDGEMENTS, SMALL_ROOM_BYTES),
+            decoded: Budget::of_memory(memory::PUBLISH_DECODED, DECODED_ROOM_BYTES),
         }
     }
 

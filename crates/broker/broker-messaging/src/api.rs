@@ -256,6 +256,6 @@ impl StreamingService<Bytes> for Handler {
     type Future = Ready<Result<Response<Responses>, Status>>;
 
     fn call(&mut self, request: Request<Streaming<Bytes>>) -> Self::Future {
-        ready(self.clone().subscribe(request).map(Response::new))
+        ready(self.clone().subscribe(request).map(semel_node::transport::grpc::stream_of))
     }
 }

@@ -11,7 +11,7 @@ use semel_messaging::{
 use semel_metadata::{ClusterImage, config::quota::Entity};
 use semel_node::transport::grpc::{Channel, ChannelPool};
 use semel_proto::v1::{Error, ErrorCode};
-use semel_runtime::budget::Budget;
+use semel_runtime::budget::{Budget, memory};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -67,8 +67,8 @@ impl Node {
             producers: Pool::new("publish_calls"),
             transactionals: Pool::new("publish_transactions"),
             transactional_ids_made: AtomicU64::new(0),
-            read_ahead: Budget::new("read_ahead_bytes", READ_AHEAD_BYTES),
-            queues: Budget::new("queue_bytes", QUEUE_BYTES),
+            read_ahead: Budget::of_memory(memory::READ_AHEAD, READ_AHEAD_BYTES),
+            queues: Budget::of_memory(memory::QUEUE_OUTPUTS, QUEUE_BYTES),
             appends: Budget::new("publish_appends", APPENDS_MAX),
             lookups: Budget::new("subscription_lookups", LOOKUPS_MAX),
             departures: watch::Sender::new(()),

@@ -61,7 +61,6 @@ pub use records::{
     offsets::Deletion,
     produce::{PendingAck, PendingAppend, Produce, Receipt, require_transaction},
     queue_log::QueueLog,
-    visible::{Visible, VisibleRecords},
 };
 pub use searches::Searches;
 pub use semel_broker_replicas::{

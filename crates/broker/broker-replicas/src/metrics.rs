@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use semel_runtime::{
-    budget::Budget,
+    budget::{Budget, memory},
     metrics::{Histogram, IntCounter, LATENCY_BUCKETS, Registry},
 };
 
@@ -76,7 +76,7 @@ impl PartitionMetrics {
 tiered: std::sync::OnceLock::new(),
             producers: ProducerBudget::new(registry, producers_max),
             key_reserve: Reserve::new("idempotency_reserve_bytes", 0),
-            unverified_bytes: Budget::new("unverified_batch_bytes", UNVERIFIED_BYTES_MAX),
+            unverified_bytes: Budget::of_memory(memory::UNVERIFIED_BATCHES, UNVERIFIED_BYTES_MAX),
             slow_checks: SlowChecks::new(),
             schemas: None,
             schema_invalid: registry

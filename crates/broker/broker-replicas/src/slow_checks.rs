@@ -1,17 +1,10 @@
 //! Checks of batches that would hold up the other connections of a worker: a few kilobytes can decompress to 64 MiB.
 
-use std::{
-    collections::BTreeMap,
-    num::NonZeroUsize,
-    pin::pin,
-    sync::Arc,
-    task::{Context, Poll, Wake, Waker},
-    thread::{self, Thread},
-};
+use std::{collections::BTreeMap, num::NonZeroUsize, sync::Arc, thread};
 
 use parking_lot::Mutex;
 use semel_kafka_wire::ErrorCode;
-use semel_runtime::budget::{Budget, Principal};
+use semel_runtime::budget::{Budget, Principal, block_on};
 use tokio::sync::Semaphore;
 
 use crate::{failure::Failure, wakeups::blocking};
@@ -93,24 +86,6 @@ fn too_many() -> Failure {
         ErrorCode::NotEnoughReplicas,
         "too many batches of this user are waiting to be decompressed or validated",
     )
-}
-
-/// Tokio's own panics within a runtime that has one thread.
-fn block_on<T>(future: impl Future<Output = T>) -> T {
-    struct Unpark(Thread);
-    impl Wake for Unpark {
-        fn wake(self: Arc<Self>) {
-            self.0.unpark();
-        }
-    }
-    let waker = Waker::from(Arc::new(Unpark(thread::current())));
-    let mut future = pin!(tokio::task::unconstrained(future));
-    loop {
-        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
-            Poll::Ready(output) => return output,
-            Poll::Pending => thread::park(),
-        }
-    }
 }
 
 #[cfg(test)]

@@ -15,9 +15,11 @@ use semel_record::{Codec, Compressed, Compression, DecodeLimits, Limits};
 use crate::{TierSettings, schemas::SchemaRules};
 
 /// What a produced batch may decompress to, in bytes: sixty times the default largest batch. A topic that takes larger ones
-/// gets [`UNPACKED_RATIO_MAX`] times its limit, up to what compaction can read.
+/// gets [`UNPACKED_RATIO_MAX`] times its limit, up to what readers decode.
 const UNPACKED_BYTES_MAX: usize = 64 << 20;
 const UNPACKED_RATIO_MAX: usize = 16;
+/// Of one decompressed record: more than any client sends by default.
+const RECORD_BYTES_MAX: usize = 16 << 20;
 
 /// Everything an append, a read or housekeeping asks of a topic's configuration.
 #[derive(Clone, Debug, PartialEq)]
@@ -119,6 +121,7 @@ impl TopicSettings {
             compressed: compressed(
                 effective.value(SEMEL_COMPRESSED_VALIDATION) || schemas.is_some(),
                 size(MAX_DECOMPRESSED_MESSAGE_BYTES) as usize,
+                size(MAX_MESSAGE_BYTES) as usize,
             ),
             schemas,
             append_time: effective.value(MESSAGE_TIMESTAMP_TYPE) == "LogAppendTime",
@@ -172,7 +175,8 @@ impl TopicSettings {
             )
         };
         let unpacked = (self.log.max_message_bytes as usize).saturating_mul(UNPACKED_RATIO_MAX);
-        let decompressed_bytes_max = unpacked.min(self.log.decompressed_bytes_max).max(UNPACKED_BYTES_MAX);
+        let decompressed_bytes_max =
+            unpacked.min(DecodeLimits::default().decompressed_bytes_max).max(UNPACKED_BYTES_MAX);
         Limits {
             message_bytes_max: self.log.max_message_bytes as usize,
             timestamp_min,
@@ -184,10 +188,12 @@ impl TopicSettings {
 }
 
 /// A limit on records is kept also where producers are trusted, which takes looking at them.
-fn compressed(is_validated: bool, record_bytes_max: usize) -> Compressed {
-    const UNLIMITED: usize = 2_147_483_639;
-    if is_validated || record_bytes_max < UNLIMITED {
+fn compressed(is_validated: bool, record_bytes_max: usize, message_bytes_max: usize) -> Compressed {
+    const UNSET: usize = 2_147_483_639;
+    if record_bytes_max < UNSET {
         Compressed::Checked { record_bytes_max }
+    } else if is_validated {
+        Compressed::Checked { record_bytes_max: RECORD_BYTES_MAX.max(message_bytes_max) }
     } else {
         Compressed::Trusted
     }

@@ -6,7 +6,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use semel_runtime::budget::{Acquire, Budget, Permit, Principal, REQUEST_ENTRIES_MAX, buffer_bytes};
+use semel_runtime::budget::{Acquire, Budget, Permit, Principal, REQUEST_ENTRIES_MAX, memory};
 
 use crate::large_buffers::LargeBuffers;
 
@@ -30,8 +30,8 @@ impl Pool {
             requests: Budget::new("kafka_request_bytes", limit),
             passes: Budget::new("kafka_overdrafts", 1),
             entries: Budget::new("kafka_request_entries", 2 * REQUEST_ENTRIES_MAX),
-            responses: Budget::new("kafka_response_bytes", buffer_bytes()),
-            buffers: Arc::new(LargeBuffers::new(buffer_bytes().min(limit))),
+            responses: Budget::of_memory(memory::KAFKA_RESPONSES, 256 << 20),
+            buffers: Arc::new(LargeBuffers::new(memory::KAFKA_BUFFERS.bytes(limit.min(256 << 20)))),
         }
     }
 

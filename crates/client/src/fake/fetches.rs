@@ -16,21 +16,25 @@ impl FakePartition {
     /// The next records as one batch; empty at the end.
     fn batch(&self, from: i64) -> (Bytes, i64) {
         let records: Vec<_> =
-            self.records.iter().filter(|one| one.offset >= from).take(RECORDS_AT_ONCE).collect();
+            self.records.iter().filter(|one| one.offset >= from).take(RECORDS_AT_ONCE).cloned().collect();
         let Some(first) = records.first() else { return (Bytes::new(), from) };
-        let mut builder = BatchBuilder::new().stamp(Offset(first.offset), LeaderEpoch(self.leader_epoch));
-        for record in &records {
-            let headers = record.headers.iter().map(|header| RecordHeader {
-                key: Bytes::copy_from_slice(header.key.as_bytes()),
-                value: header.value.clone(),
-            });
-            let timestamp = Timestamp(record.timestamp_ms.unwrap_or(-1));
-            let headers: Vec<_> = headers.collect();
-            builder.push(timestamp, record.key.as_deref(), record.value.as_deref(), &headers);
-        }
-        let batch = builder.build().expect("a few records make a batch");
-        (batch.bytes, first.offset + records.len() as i64)
+        (batch_of(&records, self.leader_epoch), first.offset + records.len() as i64)
     }
+}
+
+/// Of at least one record. They get consecutive offsets from the first one's.
+pub(super) fn batch_of(records: &[v1::Record], leader_epoch: i32) -> Bytes {
+    let mut builder = BatchBuilder::new().stamp(Offset(records[0].offset), LeaderEpoch(leader_epoch));
+    for record in records {
+        let headers = record.headers.iter().map(|header| RecordHeader {
+            key: Bytes::copy_from_slice(header.key.as_bytes()),
+            value: header.value.clone(),
+        });
+        let timestamp = Timestamp(record.timestamp_ms.unwrap_or(-1));
+        let headers: Vec<_> = headers.collect();
+        builder.push(timestamp, record.key.as_deref(), record.value.as_deref(), &headers);
+    }
+    builder.build().expect("a few records make a batch").bytes
 }
 
 impl Node {

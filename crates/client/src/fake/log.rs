@@ -125,8 +125,15 @@ impl Node {
             if let Some(last) = records.last() {
                 next = last.offset + 1;
                 until_break = until_break.map(|left| left - records.len());
+                let (batches, records) = if request.encoding() == v1::fetch_request::Encoding::Batches {
+                    let each = records.chunks(1).flat_map(|one| super::fetches::batch_of(one, 0));
+                    (each.collect(), None)
+                } else {
+                    (bytes::Bytes::new(), Some(v1::Records { records }))
+                };
                 let answer = v1::FetchResponse {
-                    records: Some(v1::Records { records }),
+                    records,
+                    batches,
                     next_offset: next,
                     high_watermark: end,
                     last_stable_offset: end,

@@ -1,5 +1,6 @@
 //! `semel consume`: records out, in kcat's manner, alone or as a member of a group.
 
+mod pages;
 mod printer;
 
 use std::{collections::BTreeSet, str::FromStr as _, time::Duration};
@@ -9,10 +10,10 @@ use indicatif::ProgressBar;
 use semel_client::{
     Cluster, Consumer, ConsumerConfig, ConsumerError, Isolation, ReadOptions, Record, Seek, v1,
 };
-use semel_model::Offset;
-use tokio_stream::{StreamExt as _, StreamMap};
+use semel_model::{Offset, Timestamp};
+use semel_record::RecordHeader;
 
-use self::printer::Printer;
+use self::{pages::Pages, printer::Printer};
 use crate::{
     failure::Failure,
     flags,
@@ -126,7 +127,7 @@ pub(crate) async fn run(mut args: ConsumeArgs, global: &Global, io: &mut Io) -> 
     }
     args.from.value = args.from.value.for_reading(cluster.now(), io);
     args.to = args.to.map(|to| to.for_reading(cluster.now(), io));
-    let (mut readers, bounded) = start(&cluster, &args).await?;
+    let (mut pages, bounded) = start(&cluster, &args).await?;
     let mut printer = Printer::new(&args, global, io)?;
     let expected = match (bounded, args.count) {
         (Some(bounded), Some(count)) => Some(bounded.min(count)),
@@ -144,7 +145,7 @@ pub(crate) async fn run(mut args: ConsumeArgs, global: &Global, io: &mut Io) -> 
             biased;
             // First, so that a steady flow of records cannot delay it.
             () = &mut interrupted => break,
-            next = readers.next() => next,
+            next = pages.next() => next,
             // Nothing is there just now, so nobody should wait for what already came.
             () = std::future::ready(()), if !text.is_empty() => {
                 io.write(&text)?;
@@ -153,17 +154,16 @@ pub(crate) async fn run(mut args: ConsumeArgs, global: &Global, io: &mut Io) -> 
                 continue;
             }
         };
-        let Some((partition, answer)) = next else { break };
-        let response = match answer {
-            Ok(response) => response,
-            Err(error) => {
+        let (partition, fetched) = match next {
+            None => break,
+            Some(Ok(page)) => page,
+            Some(Err(failure)) => {
                 // What came before it is not withheld.
                 io.write(&text)?;
                 io.flush()?;
-                return Err(error.into());
+                return Err(failure);
             }
         };
-        let fetched = response.records.as_ref().map_or(&[][..], |records| &records.records);
         let records = &fetched[..fetched.len().min(usize::try_from(limit - printed).unwrap_or(usize::MAX))];
         printer.write(partition, records, &mut text, &mut interrupted, io).await?;
         printed += records.len() as u64;
@@ -215,12 +215,14 @@ async fn share(
             Failure::other(format!("the group assigned {}, which was not requested", first.partition))
         })?;
         let partition = (topic, first.partition.partition.get());
-        let records: Vec<_> = records.iter().map(shown).collect();
+        let of = first.partition.clone();
+        let show = |one: Record| shown(one.offset, one.timestamp, [one.key, one.value], one.headers);
+        let records: Vec<_> = records.into_iter().map(show).collect();
         if let Err(failure) = printer.write(partition, &records, &mut text, &mut interrupted, io).await {
             // Closing frees the partitions at once, but commits the position, so that goes back to the first unprinted record.
             if !matches!(failure, Failure::BrokenPipe | Failure::Write(_))
                 && let Some(unprinted) = records.get(printer.appended)
-                && consumer.seek(&first.partition, Seek::Offset(Offset(unprinted.offset))).is_ok()
+                && consumer.seek(&of, Seek::Offset(Offset(unprinted.offset))).is_ok()
             {
                 let _ = consumer.close().await;
             }
@@ -267,27 +269,23 @@ async fn next(consumer: &mut Consumer, args: &ConsumeArgs) -> Result<Vec<Record>
     }
 }
 
-fn shown(record: &Record) -> v1::Record {
-    let headers = record.headers.iter().map(|header| v1::Header {
-        key: String::from_utf8_lossy(&header.key).into_owned(),
-        value: header.value.clone(),
-    });
-    v1::Record {
-        key: record.key.clone(),
-        value: record.value.clone(),
-        headers: headers.collect(),
-        timestamp_ms: Some(record.timestamp.get()),
-        offset: record.offset.get(),
-    }
+fn shown(
+    offset: Offset,
+    timestamp: Timestamp,
+    [key, value]: [Option<bytes::Bytes>; 2],
+    headers: Vec<RecordHeader>,
+) -> v1::Record {
+    let header =
+        |RecordHeader { key, value }| v1::Header { key: String::from_utf8_lossy(&key).into_owned(), value };
+    let headers = headers.into_iter().map(header).collect();
+    v1::Record { key, value, headers, timestamp_ms: Some(timestamp.get()), offset: offset.get() }
 }
 
 /// A topic's index among the consumed topics, and a partition of that topic.
 type PartitionKey = (usize, i32);
 
-type Readers = StreamMap<PartitionKey, semel_client::Reader>;
-
 /// A reader for each partition that has something to read, and how many offsets lie ahead if that is known.
-async fn start(cluster: &Cluster, args: &ConsumeArgs) -> Result<(Readers, Option<u64>), Failure> {
+async fn start(cluster: &Cluster, args: &ConsumeArgs) -> Result<(Pages, Option<u64>), Failure> {
     let isolation = Isolation::from(args.isolation);
     let ends = args.exit_at_end || args.to.is_some();
     let mut reads = Vec::new();
@@ -323,8 +321,7 @@ async fn start(cluster: &Cluster, args: &ConsumeArgs) -> Result<(Readers, Option
         reads.push(((index, partition.get()), options));
     }
     // Only now: records that nobody takes yet would fill the connection's window, and hold up the lookups.
-    let readers = reads.into_iter().map(|(key, options)| (key, cluster.read(options))).collect();
-    Ok((readers, ends.then_some(ahead)))
+    Ok((Pages::new(cluster, reads), ends.then_some(ahead)))
 }
 
 fn progress(args: &ConsumeArgs, expected: Option<u64>, io: &Io) -> ProgressBar {

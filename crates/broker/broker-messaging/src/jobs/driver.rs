@@ -125,8 +125,10 @@ impl Tasks<'_> {
                     .boxed(),
             );
         }
-        let (status, attempts) = host.with(|queue| (queue.status(host.now()), queue.take_attempts()));
-        owner.metrics.update(&owner.name, &status, attempts);
+        let counted = owner.scan(|Serving { queue, .. }| (queue.status(host.now()), queue.take_attempts()));
+        if let Ok((status, attempts)) = counted {
+            owner.metrics.update(&owner.name, &status, attempts);
+        }
         self.running.push(note_ends(owner, false).map(|()| Event::Woken).boxed());
     }
 }

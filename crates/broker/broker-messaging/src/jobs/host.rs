@@ -22,7 +22,7 @@ use semel_runtime::budget::Permit;
 use super::{
     commit::{Outputs, commit},
     owner::{Owner, Serving},
-    reader::{Content, offload, visible},
+    reader::{Content, offload, unreadable, visible},
     recovery, start,
 };
 use crate::{
@@ -104,8 +104,10 @@ impl Host for Leadership {
     async fn load_from(&self, mut loader: Loader, from: Offset) -> Result<Loader, Failed> {
         let response = self.owner.reader.state(self.owner.partition, from).await?;
         let apply = move || {
-            for record in visible(&response, from) {
-                let (offset, record) = record.map(|one| (one.offset, one.record))?;
+            let mut records = visible(&response, from);
+            while let Some(next) = records.next() {
+                let semel_record::Visible { offset, record } =
+                    next.map_err(|error| unreadable(&records, &error))?;
                 let applied =
                     loader.apply(offset, &record.key.unwrap_or_default(), &record.value.unwrap_or_default());
                 applied.map_err(|error| Error::new(ErrorCode::InvalidRecord, error.to_string()))?;

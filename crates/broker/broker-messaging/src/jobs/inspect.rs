@@ -28,7 +28,7 @@ pub(super) async fn describe(call: &Call, owner: &Owner, is_probe: bool) -> Resu
         note_ends(owner, true).await;
     }
     let _timed = call.node.ops.quotas.time(&call.context);
-    owner.with(|serving| {
+    owner.scan(|serving| {
         let unreadable = serving.unreadable.values().take(UNREADABLE_MAX).cloned().collect();
         let is_counted = !is_probe || serving.queue.needs_attention();
         let status = if is_counted { serving.queue.status(owner.now()) } else { QueueStatus::default() };
@@ -52,7 +52,7 @@ pub(super) async fn list(
     quotas.throttle(&call.context, QuotaKind::Fetch).await;
     let entries = {
         let _timed = quotas.time(&call.context);
-        owner.with(|serving| {
+        owner.scan(|serving| {
             serving.queue.list(filter.state, filter.id.clone(), filter.after, filter.limit + 1)
         })?
     };

@@ -15,7 +15,7 @@ use semel_messaging::queue::{CallId, Item, Lease, Outcome, Queue, Reply, SourceI
 use semel_metadata::queue::{self, QueuePolicy};
 use semel_model::{Timestamp, TopicId, TopicPartition};
 use semel_proto::v1::{Error, ErrorCode};
-use semel_runtime::budget::{Budget, Principal};
+use semel_runtime::budget::{Budget, Principal, memory};
 use tokio::sync::{Notify, oneshot};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -24,6 +24,8 @@ use crate::{call::Call, node::Node};
 
 /// The rows and records of all queues.
 const MEMORY_BYTES: usize = 1 << 30;
+/// A larger queue is not scanned on a network thread.
+const SCAN_IN_PLACE_BYTES: usize = 4 << 20;
 /// Calls that are served or forwarded.
 const CALLS_MAX: usize = 20_000;
 
@@ -73,7 +75,7 @@ impl Owners {
     pub(crate) fn new() -> Self {
         Self {
             by_topic: Mutex::default(),
-            memory: Budget::new("queue_memory_bytes", MEMORY_BYTES),
+            memory: Budget::of_memory(memory::QUEUE_MEMORY, MEMORY_BYTES),
             calls: Budget::new("queue_calls", CALLS_MAX),
         }
     }
@@ -143,6 +145,12 @@ pub(crate) async fn own_queues(node: Arc<Node>, owners: Arc<Owners>, metrics: Qu
 }
 
 impl Owner {
+    /// [`with`](Self::with), for work that may look at all jobs.
+    pub(super) fn scan<T>(&self, work: impl FnOnce(&mut Serving) -> T) -> Result<T, Error> {
+        let is_large = self.with(|serving| serving.queue.memory() > SCAN_IN_PLACE_BYTES)?;
+        semel_runtime::off_worker_if(is_large, || self.with(work))
+    }
+
     pub(super) fn node(&self) -> &Node {
         &self.reader.call.node
     }

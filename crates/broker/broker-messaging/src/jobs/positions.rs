@@ -27,7 +27,7 @@ impl QueuePositionService for Positions {
         };
         let queues = tokio::task::spawn_blocking(move || {
             let served = asked.into_iter().filter_map(|id| {
-                let offsets = owners.get(topic_id(&id).ok()?).ok()?.with(needed).ok()?;
+                let offsets = owners.get(topic_id(&id).ok()?).ok()?.scan(needed).ok()?;
                 Some(Queue { id, offsets })
             });
             served.collect()

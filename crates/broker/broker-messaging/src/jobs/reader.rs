@@ -5,22 +5,24 @@ use std::{collections::BTreeMap, time::Duration};
 use bytes::Bytes;
 use futures::future::join_all;
 use prost::Message as _;
-use semel_broker_ops::{Aborted, CLIENT_THREADS, Visible, VisibleRecords};
+use semel_broker_ops::CLIENT_THREADS;
 use semel_messaging::queue::{Fetch, Fetched, Position, SourceRecord};
 use semel_model::{LeaderEpoch, Offset, OffsetRange, ProducerId, TopicPartition};
 use semel_proto::v1::{
     self, Error, ErrorCode, Isolation,
     list_offsets_request::{self, Query, query::At},
 };
-use semel_record::{BatchHeader, BatchHeaders, DecodeLimits, RecordHeader};
-use semel_runtime::budget::Principal;
+use semel_record::{
+    BatchError, BatchHeader, BatchHeaders, DecodeLimits, RecordHeader, Visible, VisibleRecords,
+};
+use semel_runtime::budget::{Budget, Permit, Principal, Share, memory};
 use tokio::time::{Instant, timeout};
 use twox_hash::XxHash3_64;
 
 use crate::{
     call::{Call, leader_address, retry, timed_out},
     error::not_found,
-    subscribe::fetcher::Fetcher,
+    subscribe::fetcher::{Fetcher, PAGE_BYTES},
 };
 
 /// How long a leader holds a fetch that has no records.
@@ -29,13 +31,15 @@ const FETCH_WAIT_MS: i32 = 60_000;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// For the ends of partitions, which only improve a count.
 const ENDS_TIMEOUT: Duration = Duration::from_millis(500);
-/// The most that is decoded of one response, unless a single record has more.
-const PAGE_BYTES: usize = 2 << 20;
 
 /// Shared by all queues of a broker.
 pub(super) struct Reader {
     pub(super) call: Call,
     fetcher: Fetcher,
+    /// The batches that await their decoding.
+    memory: Share,
+    /// By topic, so that one with costly batches does not hold up the others. Each makes a page.
+    decoders: Budget,
 }
 
 /// What a read is for.
@@ -49,7 +53,13 @@ pub(super) enum Content {
 
 impl Reader {
     pub(super) fn new(call: Call) -> Self {
-        Self { fetcher: Fetcher::new(call.clone()), call }
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        Self {
+            fetcher: Fetcher::new(call.clone()),
+            call,
+            memory: Budget::of_memory(memory::QUEUE_FETCHES, 256 << 20).of(Principal::Node),
+            decoders: Budget::new("queue_decoders", cores.clamp(2, 4)),
+        }
     }
 
     /// One attempt to get a source's next records.
@@ -65,7 +75,7 @@ impl Reader {
             return Ok(Fetched::StartsAt(self.start(partition).await?));
         }
         let fetched = self
-            .batches(
+            .held_batches(
                 partition,
                 position.offset,
                 Isolation::ReadCommitted,
@@ -73,7 +83,7 @@ impl Reader {
                 if waits { FETCH_WAIT_MS } else { 0 },
             )
             .await;
-        let (topic, response) = match fetched {
+        let (topic, response, _memory) = match fetched {
             Err(error) if error.error_code() == ErrorCode::OffsetOutOfRange => {
                 return self.reset(partition, position).await?.ok_or(error);
             }
@@ -86,7 +96,7 @@ impl Reader {
             }
         }
         let end = Offset(response.last_stable_offset);
-        let (records, next) = offload(move || decode(&topic, &response, position, Content::Jobs)).await?;
+        let (records, next) = self.decode(topic, response, position, Content::Jobs).await?;
         Ok(Fetched::Page { records, next, end })
     }
 
@@ -98,20 +108,20 @@ impl Reader {
         content: Content,
         max_bytes: usize,
     ) -> Result<(Vec<SourceRecord>, Offset), Error> {
-        match self.batches(partition, offset, Isolation::ReadUncommitted, max_bytes, 0).await {
+        match self.held_batches(partition, offset, Isolation::ReadUncommitted, max_bytes, 0).await {
             Err(error) if error.error_code() == ErrorCode::OffsetOutOfRange => {
                 Ok((Vec::new(), self.start(partition).await?.max(offset.next())))
             }
             Err(error) => Err(error),
-            Ok((_, response)) if response.batches.is_empty() => {
+            Ok((_, response, _)) if response.batches.is_empty() => {
                 // A new leader refuses this until its high watermark is complete.
                 let is_beyond = self.end(partition, Isolation::ReadUncommitted).await?.offset <= offset;
                 let is_gone = is_beyond || response.high_watermark > offset.get();
                 is_gone.then(|| (Vec::new(), offset.next())).ok_or_else(timed_out)
             }
-            Ok((topic, response)) => {
+            Ok((topic, response, _memory)) => {
                 let from = Position { offset, ..Position::EARLIEST };
-                offload(move || decode(&topic, &response, from, content))
+                self.decode(topic, response, from, content)
                     .await
                     .map(|(records, next)| (records, next.offset))
             }
@@ -223,6 +233,38 @@ impl Reader {
         Ok(start.await?.offset)
     }
 
+    async fn decode(
+        &self,
+        topic: String,
+        response: v1::FetchResponse,
+        from: Position,
+        content: Content,
+    ) -> Result<(Vec<SourceRecord>, Position), Error> {
+        let _turn = self.decoders.of(Principal::User(topic.as_str().into())).acquire(1).await;
+        offload(move || decode(&topic, &response, from, content)).await
+    }
+
+    /// [`batches`](Self::batches) with their memory. A fetch that waits for records reserves none, or idle queues would use it all up.
+    async fn held_batches(
+        &self,
+        partition: TopicPartition,
+        offset: Offset,
+        isolation: Isolation,
+        max_bytes: usize,
+        wait_ms: i32,
+    ) -> Result<(String, v1::FetchResponse, Permit), Error> {
+        let (topic, response) = self.batches(partition, offset, isolation, max_bytes, wait_ms).await?;
+        let bytes = response.batches.len();
+        if let Some(memory) = self.memory.try_acquire(bytes) {
+            return Ok((topic, response, memory));
+        }
+        drop(response);
+        let mut memory = self.memory.acquire(bytes).await;
+        let (topic, response) = self.batches(partition, offset, isolation, bytes.min(max_bytes), 0).await?;
+        memory.resize(response.batches.len());
+        Ok((topic, response, memory))
+    }
+
     /// The topic's name, and the batches.
     async fn batches(
         &self,
@@ -292,23 +334,15 @@ pub(super) async fn offload<T: Send + 'static>(
 }
 
 /// A response's records from an offset on, without markers and aborted transactions.
-pub(super) fn visible(
-    response: &v1::FetchResponse,
-    from: Offset,
-) -> impl Iterator<Item = Result<Visible, Error>> {
-    let aborted = |one: &v1::AbortedTransaction| {
-        let (producer_id, offset) = (ProducerId(one.producer_id), Offset(one.first_offset));
-        Aborted { producer_id, first_offset: offset, last_offset: offset, last_stable_offset: offset }
-    };
-    let aborted: Vec<_> = response.aborted.iter().map(aborted).collect();
+pub(super) fn visible(response: &v1::FetchResponse, from: Offset) -> VisibleRecords {
+    let aborted = response.aborted.iter().map(|one| (Offset(one.first_offset), ProducerId(one.producer_id)));
     let range = OffsetRange { start: from, end: Offset(i64::MAX) };
-    let records = VisibleRecords::new(response.batches.clone(), &aborted, range, DecodeLimits::default());
-    records.map(|record| {
-        record.map_err(|error| Error {
-            retriable: false,
-            ..Error::new(ErrorCode::CorruptMessage, error.to_string())
-        })
-    })
+    VisibleRecords::new(response.batches.clone(), aborted, range, DecodeLimits::default())
+}
+
+pub(super) fn unreadable(records: &VisibleRecords, error: &BatchError) -> Error {
+    let why = format!("cannot read offset {}: {error}", records.position());
+    Error { retriable: false, ..Error::new(ErrorCode::CorruptMessage, why) }
 }
 
 fn headers(response: &v1::FetchResponse) -> impl Iterator<Item = BatchHeader> {
@@ -323,12 +357,16 @@ fn decode(
 ) -> Result<(Vec<SourceRecord>, Position), Error> {
     let (mut records, mut bytes, mut batches) = (Vec::<SourceRecord>::new(), 0, headers(response).peekable());
     let seed = XxHash3_64::oneshot(topic.as_bytes());
-    for next in visible(response, from.offset) {
-        if let Some(last) = records.last().filter(|_| bytes >= PAGE_BYTES || next.is_err()) {
+    let mut visible = visible(response, from.offset);
+    loop {
+        let next = if bytes < PAGE_BYTES { visible.peek() } else { Ok(None) };
+        let fits = next.as_ref().is_ok_and(|next| bytes + next.map_or(0, |next| next.bytes) < PAGE_BYTES);
+        if let Some(last) = records.last().filter(|_| !fits) {
             let next = Position { offset: last.offset.next(), leader_epoch: last.leader_epoch };
             return Ok((records, next));
         }
-        let Visible { offset, record } = next?;
+        let next = next.map_err(|error| unreadable(&visible, &error))?;
+        let Some(Visible { offset, record }) = next.and_then(|_| visible.take_peeked()) else { break };
         while batches.next_if(|batch| batch.next_offset() <= offset).is_some() {}
         let (timestamp, leader_epoch) =
             (record.timestamp.get(), batches.peek().map_or(from.leader_epoch, |batch| batch.leader_epoch));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use semel_proto::v1::{self, Isolation, list_offsets_request::Position};
-use semel_runtime::budget::{Permit, Share, buffer_bytes};
+use semel_runtime::budget::{Permit, Share};
 use tokio::time::{Instant, timeout};
 
 use crate::{
@@ -79,7 +79,7 @@ impl Cursor {
         Ok(match bytes {
             0 => Some(Fetched { response, memory: None }),
             // A stalled client keeps these for long, so they must leave most of the user's share to pages.
-            1..=WATCHED_BYTES_MAX if memory.held() < buffer_bytes() / 4 => {
+            1..=WATCHED_BYTES_MAX if memory.held() < memory.limit() / 4 => {
                 memory.try_acquire(bytes).map(|memory| Fetched { response, memory: Some(memory) })
             }
             _ => None,
@@ -99,11 +99,16 @@ impl Cursor {
         let has_records = |response: &v1::FetchResponse| {
             response.records.as_ref().is_some_and(|list| !list.records.is_empty())
         };
+        let mut bytes = PAGE_BYTES;
         loop {
-            let reserved = timeout(MEMORY_TIMEOUT, memory.acquire(PAGE_BYTES))
-                .await
-                .map_err(|_| Problem::out_of_memory())?;
+            let reserved =
+                timeout(MEMORY_TIMEOUT, memory.acquire(bytes)).await.map_err(|_| Problem::out_of_memory())?;
             let response = self.fetch(limit, Instant::now()).await?;
+            if json_bytes_max(&response) > bytes {
+                // It is read again, so that nothing is held while it waits.
+                bytes = json_bytes_max(&response);
+                continue;
+            }
             if has_records(&response) {
                 return Ok(Fetched { response, memory: Some(reserved) });
             }
@@ -124,7 +129,7 @@ impl Cursor {
                 awaited = self.fetch(limit, started + wait) => awaited?,
             };
             if has_records(&awaited)
-                && let Some(reserved) = memory.try_acquire(PAGE_BYTES)
+                && let Some(reserved) = memory.try_acquire(json_bytes_max(&awaited))
             {
                 return Ok(Fetched { response: awaited, memory: Some(reserved) });
             }
@@ -148,5 +153,13 @@ impl Cursor {
         } else {
             response.high_watermark
         }
+    }
+}
+
+/// What to reserve for a response. A byte can take six in JSON.
+fn json_bytes_max(response: &v1::FetchResponse) -> usize {
+    match response.records.as_ref().map(|list| &list.records[..]) {
+        Some([only]) => (6 * estimated_bytes(only)).max(PAGE_BYTES),
+        _ => PAGE_BYTES,
     }
 }

@@ -3,14 +3,14 @@
 //! Each of several partitions is either in `ready` or watched by a task. A stream holds one page at a time, and a few small responses,
 //! however many partitions it reads and however slow its client is.
 
-use std::{collections::VecDeque, io::Write as _, time::Duration};
+use std::{collections::VecDeque, io::Write as _, sync::LazyLock, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hyper::StatusCode;
 use semel_model::{Offset, PartitionIndex, TopicId, lineage::Outlived};
 use semel_proto::{error::reason::TOPIC_RESTORED, v1};
-use semel_runtime::budget::Share;
+use semel_runtime::budget::{Budget, Permit, Share, memory};
 use serde::Serialize;
 use tokio::{
     task::JoinSet,
@@ -35,6 +35,10 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const LOOKUPS_AT_ONCE: usize = 16;
 /// The most that the ids add to the events of one page.
 const ID_BYTES_MAX: usize = 1 << 20;
+/// What a stream holds for each of its partitions while it waits.
+const PARTITION_BYTES: usize = 7 << 10;
+
+static STREAMS: LazyLock<Budget> = LazyLock::new(|| Budget::of_memory(memory::REST_STREAMS, usize::MAX));
 
 pub(crate) struct Feed {
     request: ApiRequest,
@@ -50,6 +54,7 @@ pub(crate) struct Feed {
     cursors: Vec<Cursor>,
     ready: VecDeque<Watched>,
     watched: JoinSet<Watched>,
+    held: Permit,
 }
 
 /// A cursor's index, and the result of [`Cursor::watch`].
@@ -89,6 +94,10 @@ impl Feed {
             }
             (None, start) => vec![start; count],
         };
+        let held = STREAMS
+            .of(request.call.principal())
+            .try_acquire(count * PARTITION_BYTES)
+            .ok_or_else(too_many_streams)?;
         let open = |(index, start)| Cursor::open(reader.of_partition(index), start);
         let cursors = stream::iter((reader.index()..).zip(starts)).map(open).buffered(LOOKUPS_AT_ONCE);
         let mut feed = Self {
@@ -101,6 +110,7 @@ impl Feed {
             has_whole_topic_ids,
             ready: VecDeque::new(),
             watched: JoinSet::new(),
+            held,
         };
         if feed.cursors.len() > 1 {
             (0..feed.cursors.len()).for_each(|index| feed.watch(index, Duration::ZERO));
@@ -139,6 +149,7 @@ impl Feed {
         let (reader, known) = (self.cursors[0].reader.clone(), self.cursors.len());
         let count = if self.is_whole_topic { partition_count(&reader)? } else { known };
         if count > known {
+            self.held.resize(count * PARTITION_BYTES);
             self.has_whole_topic_ids = true;
             let added =
                 (known..count).map(|index| Cursor { reader: reader.of_partition(index as i32), offset: 0 });
@@ -251,6 +262,11 @@ impl Feed {
         let lines = if self.has_whole_topic_ids { "event: position\ndata: {}" } else { ": keep-alive" };
         format!("{lines}\nid: {id}\n\n").into()
     }
+}
+
+fn too_many_streams() -> Problem {
+    let detail = "the user's event streams read too many partitions at this broker (rest_stream_bytes): close some, or set partition";
+    Problem::throttled(detail)
 }
 
 /// At least 1: it is the fetch that reports a deleted topic.

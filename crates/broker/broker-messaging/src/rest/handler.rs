@@ -4,7 +4,7 @@ use axum::{extract::Request, response::Response};
 use hyper::http::request::Parts;
 use semel_broker_ops::{Origin, QuotaKind, RequestContext};
 use semel_node::transport::http::{self, Client, OriginPolicy, RequestBody};
-use semel_runtime::budget::{Budget, buffer_bytes};
+use semel_runtime::budget::{Budget, memory};
 use serde_json::json;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -76,9 +76,12 @@ impl Handler {
         Self {
             origins,
             allowed_origins,
-            request_bytes: Budget::new("rest_request_bytes", buffer_bytes().max(largest_request)),
-            response_bytes: Budget::new("rest_response_bytes", buffer_bytes()),
-            read_bytes: Budget::new("rest_read_bytes", buffer_bytes()),
+            request_bytes: Budget::new(
+                "rest_request_bytes",
+                memory::REST_REQUESTS.bytes(256 << 20).max(largest_request),
+            ),
+            response_bytes: Budget::of_memory(memory::REST_RESPONSES, 256 << 20),
+            read_bytes: Budget::of_memory(memory::REST_READS, 256 << 20),
             backend,
             stop,
         }

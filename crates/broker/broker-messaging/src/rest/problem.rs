@@ -42,7 +42,10 @@ impl Problem {
     }
 
     pub(crate) fn out_of_memory() -> Self {
-        let detail = "the user's requests in progress have used up its share of the broker's memory";
+        Self::throttled("the user's requests in progress have used up its share of the broker's memory")
+    }
+
+    pub(crate) fn throttled(detail: &str) -> Self {
         Self::new(StatusCode::TOO_MANY_REQUESTS, "THROTTLING_QUOTA_EXCEEDED", detail)
     }
 

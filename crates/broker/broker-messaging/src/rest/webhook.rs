@@ -5,7 +5,7 @@ use hyper::{HeaderMap, StatusCode};
 use semel_metadata::config::{
     split_list,
     topic::{SEMEL_HTTP_IDEMPOTENCY_KEY, SEMEL_IDEMPOTENCY_KEYS},
-    webhooks::{KeySource, keeps},
+    webhooks::{KeySource, has_too_many_levels, keeps},
 };
 use semel_proto::{error::reason, v1};
 use semel_record::{
@@ -45,6 +45,11 @@ pub(crate) fn key_of(
     body: &[u8],
     explicit: Option<String>,
 ) -> Result<String, Problem> {
+    if has_too_many_levels(setting) {
+        return Err(invalid_key(format!(
+            "the JSON pointers of the topic's {KEY_SETTING} have too many levels"
+        )));
+    }
     let mut parts = Vec::new();
     for entry in split_list(setting) {
         let part = match KeySource::parse(entry) {
@@ -52,7 +57,9 @@ pub(crate) fn key_of(
                 single_header(headers, name)?.map(idempotency_key).transpose()?
             }
             Some(KeySource::Header(name)) => single_header(headers, name)?.map(str::to_owned),
-            Some(KeySource::Json(pointer)) => field(body, pointer),
+            Some(KeySource::Json(pointer)) => {
+                semel_runtime::off_worker_if(body.len() > 64 << 10, || field(body, pointer))
+            }
             None => return Err(invalid_key(format!("this broker cannot apply {entry} of {KEY_SETTING}"))),
         };
         let Some(part) = part.filter(|part| !part.is_empty()) else {

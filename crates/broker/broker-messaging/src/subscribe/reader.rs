@@ -21,8 +21,7 @@ use super::{
 };
 use crate::{call::retry, error::is_transient, shares::principal};
 
-/// The most that a leader decodes for one response, unless a single record has more.
-const PAGE_BYTES: u32 = 2 << 20;
+const PAGE_BYTES: u32 = super::fetcher::PAGE_BYTES as u32;
 /// What is fetched for a user whose streams hold much memory.
 const SMALL_FETCH_BYTES: i32 = 32 << 10;
 /// Bytes of records that one stream holds for its caller.
@@ -130,7 +129,7 @@ impl Reader {
                 .call
                 .buffers
                 .iter()
-                .try_for_each(|buffers| buffers.fit(response.encoded_len()))?;
+                .try_for_each(|buffers| buffers.fit(response.encoded_len().min(PAGE_BYTES as usize)))?;
             let records = response.records.unwrap_or_default().records;
             if records.is_empty() && (end == offset || self.is_behind) {
                 offset = end;
@@ -256,7 +255,7 @@ async fn holding<T, R>(reserved: Option<R>, mut request: impl Future<Output = T>
     (request.await, None)
 }
 
-/// A single record beyond [`PAGE_BYTES`] counts as that much, so that it can always be read.
+/// A single record beyond [`PAGE_BYTES`] counts as that much: it holds its memory by itself.
 fn size_in_memory(records: &[v1::Record]) -> u32 {
     let size = |record: &v1::Record| {
         size_of::<v1::Record>() + record.headers.len() * size_of::<v1::Header>() + record.encoded_len()

@@ -10,7 +10,11 @@ use semel_metadata::config::broker::{
     SEMEL_BACKUP_INTERVAL_MS, SEMEL_BACKUP_MAX_BYTES_PER_SECOND, SEMEL_BACKUP_RETENTION_MS,
 };
 use semel_model::Timestamp;
-use semel_runtime::{budget::Budget, critical, metrics::Registry};
+use semel_runtime::{
+    budget::{Budget, memory},
+    critical,
+    metrics::Registry,
+};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -83,7 +87,7 @@ impl Backups {
             storage,
             clock,
             metrics: Metrics::new(registry),
-            upload_bytes: Budget::new("backup_upload_bytes", UPLOAD_BYTES_MAX),
+            upload_bytes: Budget::of_memory(memory::BACKUP_UPLOADS, UPLOAD_BYTES_MAX),
             throttle: Throttle::default(),
             uploaded_at: Mutex::default(),
             held: Arc::default(),

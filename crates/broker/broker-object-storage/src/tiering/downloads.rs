@@ -18,7 +18,7 @@ use semel_metadata::config::broker::{
 use semel_model::TopicPartition;
 use semel_object_storage::tier::{Entry, Kind, List, object::Index};
 use semel_runtime::{
-    budget::{Budget, Principal, Share},
+    budget::{Budget, Principal, Share, memory},
     critical,
 };
 use tokio::{runtime::Handle, sync::Notify, time::Instant};
@@ -67,7 +67,7 @@ impl Downloads {
             runtime: Handle::current(),
             cache: Mutex::default(),
             queued: Budget::new("tiered_reads", QUEUED_MAX),
-            in_flight: Budget::new("tiered_download_bytes", BYTES_IN_FLIGHT),
+            in_flight: Budget::of_memory(memory::TIERED_DOWNLOADS, BYTES_IN_FLIGHT),
             turn: Budget::new("tiered_cache_waits", 1),
             read_through: Notify::new(),
             throttle: Throttle::default(),

@@ -14,7 +14,7 @@ use semel_model::{LeaderEpoch, Offset, OffsetRange, Timestamp, TopicPartition};
 use semel_object_storage::tier::{
     Entry, Kind, LeaderState, List, LogRead, Retention, UploadHost, Uploader, object,
 };
-use semel_runtime::budget::{Budget, Permit, Principal};
+use semel_runtime::budget::{Budget, Permit, Principal, memory};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{
@@ -56,7 +56,7 @@ impl Uploads {
             node,
             downloads,
             proposals,
-            in_flight: Budget::new("tiered_upload_bytes", BYTES_IN_FLIGHT),
+            in_flight: Budget::of_memory(memory::TIERED_UPLOADS, BYTES_IN_FLIGHT),
             throttle: Throttle::default(),
         }
     }

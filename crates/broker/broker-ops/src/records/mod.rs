@@ -11,7 +11,6 @@ pub(crate) mod offsets;
 pub(crate) mod produce;
 pub(crate) mod queue_log;
 mod sibling_keys;
-pub(crate) mod visible;
 
 use std::sync::Arc;
 
@@ -24,7 +23,7 @@ use semel_node::{
     access::{Denied, Rights},
     controller_client::ProducerIds,
 };
-use semel_runtime::budget::{Budget, Principal};
+use semel_runtime::budget::{Budget, Principal, memory};
 
 use crate::{
     access::Access,
@@ -94,7 +93,7 @@ impl Records {
             access,
             producer_ids,
             verifications: Budget::new("transaction_verifications", VERIFICATIONS_MAX),
-            loaded: Budget::new("fetch_loaded_bytes", fetch::LOADED_BYTES_MAX),
+            loaded: Budget::of_memory(memory::FETCH_LOADED, fetch::LOADED_BYTES_MAX),
             searches: Budget::new("offset_searches", SEARCHES_MAX),
             key_lookups: Budget::new("key_lookups", KEY_LOOKUPS_MAX),
             clock,

@@ -9,7 +9,7 @@ use std::{
 };
 
 use parking_lot::RwLock;
-use semel_runtime::budget::{Budget, Permit, Principal};
+use semel_runtime::budget::{Budget, Permit, Principal, memory};
 use semel_schema::frame::SchemaId;
 
 use crate::schemas::source::Registration;
@@ -33,7 +33,7 @@ struct Entry {
 
 impl SchemaCache {
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self { entries: RwLock::default(), memory: Budget::new("schema_cache_bytes", bytes_max) }
+        Self { entries: RwLock::default(), memory: Budget::of_memory(memory::SCHEMA_CACHE, bytes_max) }
     }
 
     /// The entry, which counts as used.

@@ -24,7 +24,7 @@ use crate::{
 const QUICK_RATIO_MAX: usize = 64;
 /// Clients' default batches fit, however well they compress. A batch above the limit is decompressed twice.
 const QUICK_BYTES_MIN: usize = 1 << 20;
-const QUICK_BYTES_MAX: usize = 16 << 20;
+const QUICK_BYTES_MAX: usize = semel_record::memory::UNRESERVED_BYTES;
 /// Of gzip and zstd; higher levels may take a second for a batch.
 const QUICK_LEVEL_MAX: i32 = 6;
 

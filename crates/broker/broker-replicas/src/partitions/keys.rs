@@ -40,8 +40,14 @@ impl KeyIndexes {
 }
 
 fn limits(settings: &LiveSettings) -> KeyLimits {
+    let (all, memory) = (&settings.now().all, SEMEL_IDEMPOTENCY_MEMORY_BYTES);
+    let bytes = all.size(memory);
     KeyLimits {
-        memory_bytes: settings.value(SEMEL_IDEMPOTENCY_MEMORY_BYTES).unsigned_abs(),
+        memory_bytes: if all.is_given(memory) {
+            bytes
+        } else {
+            semel_runtime::budget::memory::IDEMPOTENCY_KEYS.bytes(bytes)
+        } as u64,
         disk_bytes: settings.value(SEMEL_IDEMPOTENCY_DISK_BYTES).unsigned_abs(),
     }
 }

@@ -36,6 +36,14 @@ impl<Waiter> Ledger<Waiter> {
                 || total.checked_sub(self.of_users + amount).is_some_and(leaves_enough))
     }
 
+    pub(super) const fn limit(&self) -> usize {
+        self.limit
+    }
+
+    pub(super) fn has_waiters(&self, principal: &Principal) -> bool {
+        self.queues.contains_key(principal)
+    }
+
     pub(super) fn may_take(&self, principal: &Principal, amount: usize) -> bool {
         (amount == 0 || !self.queues.contains_key(principal)) && self.fits(principal, amount)
     }

@@ -24,7 +24,70 @@ pub static BYTES: LazyLock<usize> = LazyLock::new(|| {
     least.map_or(ASSUMED_BYTES, |bytes| bytes.try_into().unwrap_or(usize::MAX))
 });
 
-/// The limit of a budget for buffers: 256 MiB, and at most a sixteenth of the memory.
+/// The memory is divided into so many parts.
+const PARTS: usize = 200;
+
+/// The parts of a broker's memory that one user may hold in one budget.
+#[derive(Clone, Copy, Debug)]
+pub struct Allotment {
+    pub(super) name: &'static str,
+    parts: usize,
+}
+
+impl Allotment {
+    /// Those parts in bytes, and at most `bytes_max`.
+    #[must_use]
+    pub fn bytes(self, bytes_max: usize) -> usize {
+        (*BYTES / PARTS * self.parts).min(bytes_max)
+    }
+}
+
+macro_rules! allotments {
+    ($($constant:ident: $name:literal = $parts:literal;)*) => {
+        $(
+            #[doc = concat!("Of `", $name, "`.")]
+            pub const $constant: Allotment = Allotment { name: $name, parts: $parts };
+        )*
+        // All users together have half as much again as one.
+        const _: () = assert!((0 $(+ $parts)*) * 3 / 2 < PARTS, "the budgets must fit into the memory");
+    };
+}
+
+allotments! {
+    QUEUE_MEMORY: "queue_memory_bytes" = 18;
+    GRPC_STREAMS: "grpc_stream_bytes" = 12;
+    DECOMPRESSED: "decompressed_bytes" = 10;
+    IDEMPOTENCY_KEYS: "idempotency_key_bytes" = 10;
+    KAFKA_REQUESTS: "kafka_request_bytes" = 10;
+    REST_STREAMS: "rest_stream_bytes" = 8;
+    GRPC_RESPONSES: "grpc_response_bytes" = 6;
+    FETCH_PARTITIONS: "grpc_fetch_partitions" = 6;
+    REST_RESPONSES: "rest_response_bytes" = 4;
+    LARGE_RECORDS: "large_record_bytes" = 4;
+    QUEUE_OUTPUTS: "queue_bytes" = 4;
+    REST_READS: "rest_read_bytes" = 3;
+    REST_REQUESTS: "rest_request_bytes" = 3;
+    READ_AHEAD: "read_ahead_bytes" = 3;
+    UNVERIFIED_BATCHES: "unverified_batch_bytes" = 3;
+    KAFKA_RESPONSES: "kafka_response_bytes" = 2;
+    KAFKA_BUFFERS: "kafka_buffer_bytes" = 2;
+    GRPC_REQUESTS: "grpc_request_bytes" = 2;
+    GRPC_COMPRESSED: "grpc_compressed_bytes" = 2;
+    GRPC_PRODUCE: "grpc_produce_bytes" = 2;
+    GRPC_UNREAD: "grpc_unread_bytes" = 2;
+    PUBLISH: "publish_bytes" = 2;
+    PUBLISH_DECODED: "publish_decoded_bytes" = 2;
+    QUEUE_FETCHES: "queue_fetch_bytes" = 2;
+    SCHEMA_CACHE: "schema_cache_bytes" = 2;
+    TIERED_DOWNLOADS: "tiered_download_bytes" = 2;
+    GRPC_LOGINS: "grpc_login_bytes" = 2;
+    ACKNOWLEDGEMENTS: "acknowledgement_bytes" = 1;
+    BACKUP_UPLOADS: "backup_upload_bytes" = 1;
+    TIERED_UPLOADS: "tiered_upload_bytes" = 1;
+    FETCH_LOADED: "fetch_loaded_bytes" = 1;
+}
+
+/// The limit of a budget for buffers in a process that has few: 256 MiB, and at most a sixteenth of the memory.
 #[must_use]
 pub fn buffer_bytes() -> usize {
     (*BYTES / 16).min(256 << 20)

@@ -7,7 +7,9 @@
 //!
 //! Connections can be taken back, so [`Connections`] needs no such headroom.
 
+mod block_on;
 mod connections;
+pub mod decoding;
 mod ledger;
 pub mod memory;
 pub mod metrics;
@@ -25,6 +27,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 pub use self::{
+    block_on::block_on,
     connections::{Connections, Seat},
     memory::buffer_bytes,
     rest::rest,
@@ -85,6 +88,12 @@ impl Budget {
         let shared = Arc::new(Shared { name, ledger: Mutex::new(Ledger::new(limit)) });
         metrics::add(name, &shared);
         Self(shared)
+    }
+
+    /// A budget of at most `bytes_max`, and less where the process has little memory.
+    #[must_use]
+    pub fn of_memory(allotment: memory::Allotment, bytes_max: usize) -> Self {
+        Self::new(allotment.name, allotment.bytes(bytes_max))
     }
 
     /// The share of a principal.
@@ -153,6 +162,18 @@ impl Share {
     #[must_use]
     pub fn is_exhausted(&self) -> bool {
         !self.budget.0.ledger.lock().may_take(&self.principal, 1)
+    }
+
+    /// Whether a request of the principal waits.
+    #[must_use]
+    pub fn has_waiters(&self) -> bool {
+        self.budget.0.ledger.lock().has_waiters(&self.principal)
+    }
+
+    /// The most that one principal gets.
+    #[must_use]
+    pub fn limit(&self) -> usize {
+        self.budget.0.ledger.lock().limit()
     }
 
     /// What the principal holds.

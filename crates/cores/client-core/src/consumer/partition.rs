@@ -17,6 +17,9 @@ use super::{
     records::{Chunk, Record},
 };
 
+/// The most that the records of one poll take, unless it has only one.
+const POLL_BYTES: usize = 32 << 20;
+
 /// Whether it is known where to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Place {
@@ -192,7 +195,7 @@ impl Partition {
         of: &TopicPartition,
         max: usize,
     ) -> Result<Vec<Record>, Arc<BatchError>> {
-        let mut records = Vec::new();
+        let (mut records, mut bytes) = (Vec::new(), 0);
         while let Some(chunk) = self.chunks.front_mut() {
             let next = match chunk.peek() {
                 Ok(next) => next,
@@ -200,10 +203,10 @@ impl Partition {
                 Err(error) => return Err(error),
             };
             match next {
-                Some(_) if records.len() >= max => break,
-                Some(offset) => {
+                Some(next) if records.len() >= max || bytes > 0 && bytes + next.bytes > POLL_BYTES => break,
+                Some(next) => {
                     records.extend(chunk.take(of));
-                    self.position = offset.next();
+                    (self.position, bytes) = (next.offset.next(), bytes + next.bytes);
                 }
                 None => {
                     let is_done = self.handled == self.position;
@@ -212,9 +215,19 @@ impl Partition {
                         self.handled = self.position;
                     }
                     self.chunks.pop_front();
+                    // The others' turn comes now, and it would be decompressed again after that.
+                    if !records.is_empty() && self.chunks.front().is_some_and(|next| next.is_compressed) {
+                        break;
+                    }
                 }
             }
         }
         Ok(records)
+    }
+
+    /// Its turn has ended. Only the partition whose turn it is holds a decompressed batch.
+    pub(super) fn leave_queue(&mut self) {
+        self.is_queued = false;
+        self.chunks.front_mut().into_iter().for_each(Chunk::close);
     }
 }

@@ -244,7 +244,7 @@ impl Consumer {
             let partition = self.partitions.get_mut(of).filter(|partition| partition.is_readable());
             let Some(partition) = partition else {
                 if let Some(partition) = self.ready.pop_front().and_then(|of| self.partitions.get_mut(&of)) {
-                    partition.is_queued = false;
+                    partition.leave_queue();
                 }
                 continue;
             };
@@ -256,7 +256,7 @@ impl Consumer {
                     }
                     if partition.buffered() < before {
                         // The others' turn.
-                        partition.is_queued = false;
+                        partition.leave_queue();
                         if let Some(of) = self.ready.pop_front() {
                             self.ask(&of);
                             self.is_ready(&of);
@@ -269,7 +269,7 @@ impl Consumer {
                 Err(cause) => {
                     let (of, offset) = (of.clone(), partition.position);
                     partition.read_again();
-                    partition.is_queued = false;
+                    partition.leave_queue();
                     self.ready.pop_front();
                     self.stop_asking(&of);
                     self.wait(now, &of);

@@ -1,15 +1,14 @@
 //! From batches as they lie in the log to the records that a consumer sees.
 
-use std::{
-    collections::{BTreeSet, VecDeque},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use semel_model::{Offset, ProducerId, Timestamp};
-use semel_record::{Batch, BatchError, Batches, ControlRecord, DecodeLimits, Outcome, RecordHeader, Records};
+use semel_model::{Offset, OffsetRange, Timestamp};
+use semel_record::{
+    BatchError, BatchHeader, Codec, DecodeLimits, RecordHeader, Upcoming, Visible, VisibleRecords,
+};
 
-use super::exchange::{Aborted, Fetched, TopicPartition};
+use super::exchange::{Fetched, TopicPartition};
 
 /// A record as a consumer gets it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,102 +45,52 @@ impl Record {
 /// One answer to a fetch, decoded batch by batch while it is read.
 #[derive(Debug)]
 pub(super) struct Chunk {
-    batches: Batches,
-    /// What was asked for; a batch comes whole also if the reader starts in its middle.
-    from: Offset,
+    records: VisibleRecords,
     /// Where the next chunk begins.
     pub(super) next_offset: Offset,
     /// On the wire.
     pub(super) bytes: usize,
-    /// Aborted transactions whose first record is still to come, in order.
-    starting: VecDeque<Aborted>,
-    /// Producers of whose aborted transaction we are inside: from its first record to its marker.
-    inside: BTreeSet<ProducerId>,
-    /// The batch we are in, and its base offset.
-    within: Option<(Offset, Records)>,
-    /// Looked at already, so that it is known whether more comes.
-    peeked: Option<(Offset, semel_record::Record)>,
+    /// Whether its first batch is.
+    pub(super) is_compressed: bool,
     /// Nothing behind this can be had: the batches there are whole, but what lies before them would be skipped.
     broken: Option<Arc<BatchError>>,
 }
 
 impl Chunk {
-    pub(super) fn new(from: Offset, fetched: Fetched) -> Self {
-        let mut starting = fetched.aborted;
-        starting.sort_by_key(|transaction| transaction.first_offset);
+    /// A batch comes whole also if the reader starts in its middle, at `from`.
+    pub(super) fn new(from: Offset, Fetched { batches, aborted, next_offset, .. }: Fetched) -> Self {
+        let codec = BatchHeader::parse(&batches).and_then(|header| header.attributes.codec());
+        let aborted = aborted.into_iter().map(|one| (one.first_offset, one.producer_id));
+        let range = OffsetRange { start: from, end: Offset(i64::MAX) };
         Self {
-            bytes: fetched.batches.len(),
-            batches: Batches::new(fetched.batches),
-            from,
-            next_offset: fetched.next_offset,
-            starting: starting.into(),
-            inside: BTreeSet::new(),
-            within: None,
-            peeked: None,
+            bytes: batches.len(),
+            is_compressed: codec.is_ok_and(|codec| codec != Codec::None),
+            records: VisibleRecords::new(batches, aborted, range, DecodeLimits::default()).checking_crc(),
+            next_offset,
             broken: None,
         }
     }
 
-    /// The next record's offset; `None`: the rest, if any, is not to be seen.
+    /// The next record; `None`: the rest, if any, is not to be seen.
     ///
     /// Errors: [`BatchError`], from then on for ever: the chunk is of no use any more, and the partition is read again from
     /// where it was.
-    pub(super) fn peek(&mut self) -> Result<Option<Offset>, Arc<BatchError>> {
+    pub(super) fn peek(&mut self) -> Result<Option<Upcoming>, Arc<BatchError>> {
         if let Some(error) = &self.broken {
             return Err(error.clone());
         }
-        if self.peeked.is_none() {
-            self.peeked = self.step().map_err(|error| self.broken.insert(Arc::new(error)).clone())?;
-        }
-        Ok(self.peeked.as_ref().map(|(offset, _)| *offset))
+        self.records.peek().map_err(|error| self.broken.insert(Arc::new(error)).clone())
     }
 
     /// Takes what [`peek`](Self::peek) saw.
     pub(super) fn take(&mut self, partition: &TopicPartition) -> Option<Record> {
-        let (offset, record) = self.peeked.take()?;
+        let Visible { offset, record } = self.records.take_peeked()?;
         let semel_record::Record { timestamp, key, value, headers, .. } = record;
         Some(Record { partition: partition.clone(), offset, timestamp, key, value, headers })
     }
 
-    fn step(&mut self) -> Result<Option<(Offset, semel_record::Record)>, BatchError> {
-        loop {
-            if let Some((base_offset, records)) = &mut self.within {
-                for record in records {
-                    let record = record?;
-                    let offset = base_offset.plus(i64::from(record.offset_delta));
-                    if offset >= self.from {
-                        return Ok(Some((offset, record)));
-                    }
-                }
-                self.within = None;
-            }
-            let Some(batch) = self.batches.next().transpose()? else { return Ok(None) };
-            // Also of what is not to be seen: a marker that is taken for another hides what follows.
-            batch.verify_crc()?;
-            if self.is_seen(&batch)? {
-                let records = batch.records(&DecodeLimits::default())?;
-                self.within = Some((batch.header.base_offset, records));
-            }
-        }
-    }
-
-    /// Control batches only change whose records are seen.
-    fn is_seen(&mut self, batch: &Batch) -> Result<bool, BatchError> {
-        let header = batch.header;
-        while let Some(transaction) =
-            self.starting.pop_front_if(|transaction| transaction.first_offset <= header.last_offset())
-        {
-            self.inside.insert(transaction.producer_id);
-        }
-        if header.attributes.is_control() {
-            if let Some(ControlRecord::EndTransaction(marker)) =
-                ControlRecord::of(batch, &DecodeLimits::default())?
-                && marker.outcome == Outcome::Abort
-            {
-                self.inside.remove(&header.producer_id);
-            }
-            return Ok(false);
-        }
-        Ok(!(header.attributes.is_transactional() && self.inside.contains(&header.producer_id)))
+    /// Frees the decompressed batch that it stands in.
+    pub(super) fn close(&mut self) {
+        self.records.close();
     }
 }

@@ -169,6 +169,10 @@ pub async fn serve<H: Host>(host: &H, mut scheduler: impl Scheduler<H>) -> Unloa
     let mut event = Event::Woken;
     loop {
         let now = host.now();
+        if matches!(event, Event::Fetched(..) | Event::Read(..)) {
+            // Other queues may have taken the memory since it was asked for.
+            host.with(|queue| queue.set_out_of_memory(host.is_out_of_memory(queue.memory())));
+        }
         if let Err(why) = take(host, now, event) {
             return why;
         }

@@ -5,13 +5,10 @@ use std::collections::{BTreeMap, BinaryHeap};
 use bytes::Bytes;
 use semel_model::{Offset, Timestamp, TopicPartition};
 
-use super::{
-    Full, JobId, Queue,
-    format::{Phase, Row, Slot},
-};
+use super::{Full, JobId, Queue, format::Slot, rows::Page};
 
 /// The state of an unfinished job. `jobs.proto` describes them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[allow(missing_docs)]
 pub enum JobState {
     Ready,
@@ -61,12 +58,12 @@ pub struct JobEntry {
 }
 
 impl<O> Queue<O> {
-    /// In each partition that it reads, the first offset that this owner or the next one may need. Visits all jobs.
+    /// In each partition that it reads, the first offset that this owner or the next one may need.
     pub fn needed_offsets(&self) -> impl Iterator<Item = (TopicPartition, Offset)> {
         let mut uncopied = BTreeMap::new();
-        for (_, row) in self.table.iter().filter(|(_, row)| row.copy.get().is_none()) {
-            let first = uncopied.entry(row.source).or_insert(row.offset);
-            *first = row.offset.min(*first);
+        for (source, offset) in self.table.sources().filter_map(|(source, offset)| Some((source, offset?))) {
+            let first = uncopied.entry(source).or_insert(offset);
+            *first = offset.min(*first);
         }
         self.sources.all.iter().filter(|(_, source)| source.is_live).map(move |(index, source)| {
             let unread = source.stored.min(source.cursor.position.offset).max(Offset::ZERO);
@@ -74,20 +71,14 @@ impl<O> Queue<O> {
         })
     }
 
-    /// Counts all jobs.
+    /// It looks only at the pages of rows that have changed since the last time.
     pub fn status(&self, now: Timestamp) -> QueueStatus {
         let now = now.get();
         let age = |time: i64| if time < 0 { 0 } else { (now - time).max(0) };
-        let mut status = QueueStatus::default();
-        for (slot, row) in self.table.iter() {
-            let state = self.state_of(slot, row);
-            status.jobs[state as usize] += 1;
-            if state != JobState::Dead {
-                status.oldest_age_ms = status.oldest_age_ms.max(age(row.timestamp));
-            }
-            if state == JobState::Ready {
-                status.oldest_ready_ms = status.oldest_ready_ms.max(age(row.at));
-            }
+        let mut status = QueueStatus { jobs: self.table.rows.counts, ..QueueStatus::default() };
+        for summary in self.table.rows.pages().map(Page::summary) {
+            status.oldest_age_ms = status.oldest_age_ms.max(summary.timestamp.map_or(0, age));
+            status.oldest_ready_ms = status.oldest_ready_ms.max(summary.ready_at.map_or(0, age));
         }
         for source in self.sources.all.values() {
             status.jobs[JobState::Ready as usize] += source.unread();
@@ -117,20 +108,33 @@ impl<O> Queue<O> {
         limit: usize,
     ) -> Vec<JobEntry> {
         let only = id.map(|id| self.resolve(&[id]));
-        let mut first = BinaryHeap::with_capacity(limit + 1);
-        for (slot, row) in self.table.iter() {
-            if row.id > after
-                && (first.len() < limit || first.peek().is_some_and(|(last, _)| row.id < *last))
-                && only.as_ref().is_none_or(|only| only.contains(&(row.source, row.offset)))
-                && state.is_none_or(|state| state == self.state_of(slot, row))
-            {
-                first.push((row.id, slot));
-                if first.len() > limit {
-                    first.pop();
+        let may_have = |page: &&Page| {
+            state.is_none_or(|state| page.counts[state as usize] > 0) && page.summary().ids.1 > after
+        };
+        let mut pages: Vec<_> = self.table.rows.pages().filter(may_have).collect();
+        pages.sort_unstable_by_key(|page| page.summary().ids.0);
+        let mut first = BinaryHeap::<(u64, Slot, JobState)>::with_capacity(limit + 1);
+        let is_early = |first: &BinaryHeap<(u64, Slot, JobState)>, id: u64| {
+            first.len() < limit || first.peek().is_some_and(|(last, ..)| id < *last)
+        };
+        for page in pages {
+            if !is_early(&first, page.summary().ids.0) {
+                break;
+            }
+            for (slot, row, own) in page.iter() {
+                if row.id > after
+                    && is_early(&first, row.id)
+                    && only.as_ref().is_none_or(|only| only.contains(&(row.source, row.offset)))
+                    && state.is_none_or(|state| state == own)
+                {
+                    first.push((row.id, slot, own));
+                    if first.len() > limit {
+                        first.pop();
+                    }
                 }
             }
         }
-        let entry = |(number, slot)| {
+        let entry = |(number, slot, state)| {
             let row = self.table.get(slot)?;
             let cursor = &self.sources.all[&row.source].cursor;
             Some(JobEntry {
@@ -138,7 +142,7 @@ impl<O> Queue<O> {
                 id: (cursor.topic.clone(), cursor.partition.partition.get(), Offset(row.offset)),
                 partition: cursor.partition,
                 timestamp: row.timestamp,
-                state: self.state_of(slot, row),
+                state,
                 failures: row.failures,
                 at: row.at,
                 record: self.table.record(slot).cloned(),
@@ -147,15 +151,5 @@ impl<O> Queue<O> {
             })
         };
         first.into_sorted_vec().into_iter().filter_map(entry).collect()
-    }
-
-    fn state_of(&self, slot: Slot, row: &Row) -> JobState {
-        match row.phase {
-            Phase::Ready if self.table.is_waiting(slot, row) => JobState::Waiting,
-            Phase::Ready | Phase::Free => JobState::Ready,
-            Phase::Delayed => JobState::Delayed,
-            Phase::Leased => JobState::Running,
-            Phase::Dead => JobState::Dead,
-        }
     }
 }

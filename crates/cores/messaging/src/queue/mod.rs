@@ -17,6 +17,7 @@ mod inspect;
 mod load;
 mod reads;
 mod receive;
+mod rows;
 mod settle;
 mod sources;
 mod table;
@@ -213,7 +214,7 @@ impl<O> Queue<O> {
     }
 
     /// About how many bytes it takes, without outputs.
-    pub const fn memory(&self) -> usize {
+    pub fn memory(&self) -> usize {
         self.table.memory() + self.sources.bytes
     }
 
@@ -223,10 +224,7 @@ impl<O> Queue<O> {
     }
 
     fn find_removed_topics(&mut self) {
-        let used: BTreeSet<_> = self.table.iter().fold(BTreeSet::new(), |mut used, (_, row)| {
-            used.insert(row.source);
-            used
-        });
+        let used: BTreeSet<_> = self.table.sources().map(|(source, _)| source).collect();
         let topics = used.iter().filter_map(|index| Some(&self.sources.all.get(index)?.cursor.topic));
         self.removed_topics =
             topics.filter(|topic| !self.table.policy.topics.contains(topic)).cloned().collect();

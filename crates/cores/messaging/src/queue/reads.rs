@@ -33,12 +33,10 @@ impl<O> Queue<O> {
     /// The next read. Each partition has one at a time, so one that is offline holds up no other.
     pub fn begin_read(&mut self, now: Timestamp) -> Option<Read> {
         let table = &self.table;
-        let has_room = table.deliverable.is_empty() && table.held_bytes < 2 * HELD_BYTES_MAX
-            || table.held_bytes < HELD_BYTES_MAX;
         let is_ahead = table.deliverable.len() >= READ_AHEAD_JOBS
             || !table.deliverable.is_empty() && table.held_bytes >= READ_AHEAD_BYTES;
         let wants_copies = self.has_demand(now.get()) && !is_ahead;
-        let mut first = table.unloaded.first().filter(|_| has_room);
+        let mut first = table.unloaded.first().filter(|_| self.may_load(now.get()));
         while let Some(&(source, lowest, _)) = first {
             if let Some(from) = self.reads.get(&source).copied().unwrap_or(Some(0))
                 && (source != COPIES || wants_copies)
@@ -53,11 +51,25 @@ impl<O> Queue<O> {
         None
     }
 
+    /// Without memory, only what a waiting worker needs next.
+    fn may_load(&self, now: i64) -> bool {
+        let (is_starved, held) = (self.table.deliverable.is_empty(), self.table.held_bytes);
+        if self.is_out_of_memory {
+            return is_starved && held < READ_AHEAD_BYTES && self.has_demand(now);
+        }
+        held < if is_starved { 2 * HELD_BYTES_MAX } else { HELD_BYTES_MAX }
+    }
+
     /// Takes the result of a read: all records that there are below `end`, or why the first cannot be read.
     pub fn read(&mut self, now: Timestamp, read: Read, result: Result<(Vec<SourceRecord>, Offset), String>) {
         let (now, Read { source, offset, .. }) = (now.get(), read);
         let why = result.as_ref().err().map_or("it was deleted from its topic", String::as_str).to_owned();
         let (records, end) = result.unwrap_or((Vec::new(), offset.next()));
+        // Every source may have had a read under way.
+        if !self.may_load(now) {
+            self.reads.insert(source, Some(offset.get()));
+            return;
+        }
         self.reads.insert(source, Some(end.get()));
         let wanted = self.table.unloaded.range((source, offset.get(), 0)..(source, end.max(offset).get(), 0));
         for (_, offset, slot) in wanted.copied().collect::<Vec<_>>() {

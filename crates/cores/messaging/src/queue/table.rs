@@ -5,17 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use semel_metadata::queue::{COPY_BYTES_MAX, QueuePolicy};
 
-use super::format::{Cause, Phase, Row, Slot, SourceIndex};
+use super::{
+    format::{Cause, Phase, Row, Slot, SourceIndex},
+    rows::Rows,
+};
 
 /// In place of a source: the state topic.
 pub(super) const COPIES: SourceIndex = SourceIndex::MAX;
-/// A row with its entries in the indexes.
-const ROW_BYTES: usize = size_of::<Row>() + 56;
+/// A row's entries in the indexes.
+const INDEX_BYTES: usize = 56;
 
 pub(super) struct Table {
     pub(super) policy: QueuePolicy,
-    rows: Vec<Row>,
-    free: BTreeSet<Slot>,
+    pub(super) rows: Rows,
     /// Of all jobs' records.
     pub(super) bytes: i64,
     pub(super) running: i64,
@@ -38,13 +40,10 @@ pub(super) struct Table {
 }
 
 impl Table {
-    pub(super) fn new(policy: QueuePolicy, mut rows: Vec<Row>) -> Self {
-        rows.truncate(rows.iter().rposition(|row| row.phase != Phase::Free).map_or(0, |last| last + 1));
-        rows.shrink_to_fit();
+    pub(super) fn new(policy: QueuePolicy, rows: Vec<Row>) -> Self {
         let mut table = Self {
             policy,
-            rows,
-            free: BTreeSet::new(),
+            rows: Rows::default(),
             bytes: 0,
             running: 0,
             timers: BTreeSet::new(),
@@ -57,6 +56,10 @@ impl Table {
             held_bytes: 0,
             uncopied: BTreeSet::new(),
         };
+        (0..)
+            .zip(rows)
+            .filter(|(_, row)| row.phase != Phase::Free)
+            .for_each(|(slot, row)| table.rows.set(slot, row));
         let slots = 0..table.end();
         slots.clone().for_each(|slot| table.enter(slot));
         slots.for_each(|slot| table.offer(slot));
@@ -64,24 +67,25 @@ impl Table {
     }
 
     /// Beyond the last slot in use.
-    pub(super) const fn end(&self) -> Slot {
-        self.rows.len() as Slot
+    pub(super) fn end(&self) -> Slot {
+        self.rows.end()
     }
 
     pub(super) fn len(&self) -> usize {
-        self.rows.len() - self.free.len()
+        self.rows.len()
     }
 
-    pub(super) const fn memory(&self) -> usize {
-        self.rows.len() * ROW_BYTES + self.held_bytes
+    pub(super) fn memory(&self) -> usize {
+        self.rows.memory() + self.len() * INDEX_BYTES + self.held_bytes
     }
 
     pub(super) fn get(&self, slot: Slot) -> Option<&Row> {
-        self.rows.get(slot as usize).filter(|row| row.phase != Phase::Free)
+        self.rows.get(slot)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (Slot, &Row)> {
-        (0..).zip(&self.rows).filter(|(_, row)| row.phase != Phase::Free)
+    /// The sources of its jobs, each any number of times, with the offset of a job that has no copy. The lowest is among those.
+    pub(super) fn sources(&self) -> impl Iterator<Item = (SourceIndex, Option<i64>)> {
+        self.rows.pages().flat_map(|page| page.summary().sources.iter().copied())
     }
 
     pub(super) fn record(&self, slot: Slot) -> Option<&Bytes> {
@@ -90,10 +94,7 @@ impl Table {
 
     /// Adds a job in the lowest free slot.
     pub(super) fn insert(&mut self, now: i64, row: Row, record: Bytes) -> Slot {
-        let slot = self.free.first().copied().unwrap_or_else(|| {
-            self.rows.push(Row::default());
-            self.end() - 1
-        });
+        let slot = self.rows.lowest_free();
         self.hold(now, slot, record);
         self.update(slot, |free| *free = row);
         slot
@@ -101,13 +102,6 @@ impl Table {
 
     pub(super) fn remove(&mut self, slot: Slot) {
         self.update(slot, |row| *row = Row::default());
-        while self.free.last().is_some_and(|last| last + 1 == self.end()) {
-            self.free.pop_last();
-            self.rows.pop();
-        }
-        if self.rows.capacity() > 4 * self.rows.len() + 4096 {
-            self.rows.shrink_to(2 * self.rows.len());
-        }
     }
 
     /// Takes a job's record, which was read again.
@@ -126,14 +120,14 @@ impl Table {
 
     /// The only way in which a row changes.
     pub(super) fn update(&mut self, slot: Slot, change: impl FnOnce(&mut Row)) {
-        let before = self.rows[slot as usize];
+        let before = self.get(slot).copied().unwrap_or_default();
         let mut after = before;
         change(&mut after);
         let key_hash = before.key_hash.max(after.key_hash);
         let first_before = self.first_of(key_hash);
         self.withdraw(slot);
         self.leave(slot);
-        self.rows[slot as usize] = after;
+        self.rows.set(slot, after);
         self.enter(slot);
         self.offer(slot);
         for other in
@@ -172,10 +166,7 @@ impl Table {
 
     /// Adds a row to the counts and indexes that depend on it alone.
     fn enter(&mut self, slot: Slot) {
-        let Some(&row) = self.get(slot) else {
-            self.free.insert(slot);
-            return;
-        };
+        let Some(&row) = self.get(slot) else { return };
         self.count(&row, 1);
         if matches!(row.phase, Phase::Leased | Phase::Delayed) && !row.is_frozen {
             self.timers.insert((row.at, slot));
@@ -184,10 +175,7 @@ impl Table {
     }
 
     fn leave(&mut self, slot: Slot) {
-        let Some(&row) = self.get(slot) else {
-            self.free.remove(&slot);
-            return;
-        };
+        let Some(&row) = self.get(slot) else { return };
         self.count(&row, -1);
         self.timers.remove(&(row.at, slot));
         if let Some(entry) = self.key_entry(slot, &row) {
@@ -208,10 +196,13 @@ impl Table {
     /// Adds a row to the indexes that also depend on its key's other jobs, and on whether its record is in memory.
     fn offer(&mut self, slot: Slot) {
         let Some(&row) = self.get(slot) else { return self.release(slot) };
+        let can_run = row.phase == Phase::Ready && !self.is_waiting(slot, &row);
+        if row.phase == Phase::Ready {
+            self.rows.set_waiting(slot, !can_run);
+        }
         if row.is_frozen {
             return;
         }
-        let can_run = row.phase == Phase::Ready && !self.is_waiting(slot, &row);
         let needs_copy = row.needs_copy();
         match self.held.get(&slot) {
             Some(_) if !can_run && !needs_copy => self.release(slot),

@@ -72,7 +72,8 @@ settings! {
     /// The maximum time before a record becomes eligible for compaction.
     MAX_COMPACTION_LAG_MS: i64 =
         millis("max.compaction.lag.ms", NO_LIMIT).at_least(1).live().or_broker(&[("log.cleaner.max.compaction.lag.ms", 1)]);
-    /// The maximum decompressed size of a record in a compressed batch.
+    /// The maximum decompressed size of a record in a compressed batch. Unless it is set, the limit is 16 MiB, or the largest batch if that
+    /// is larger.
     MAX_DECOMPRESSED_MESSAGE_BYTES: i32 =
         bytes("max.decompressed.message.bytes", "2147483639").at_least(1).live().or_broker(&[("max.decompressed.message.bytes", 1)]);
     /// The largest record batch accepted, after compression.

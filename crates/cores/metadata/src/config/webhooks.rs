@@ -3,6 +3,8 @@
 use super::split_list;
 
 const ENTRIES_MAX: usize = 32;
+/// Of all pointers together. Each level reads the body once more.
+const LEVELS_MAX: usize = 32;
 
 /// An entry of `semel.http.idempotency.key`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,8 +58,17 @@ pub fn keeps(entry: &str, name: &str) -> bool {
     matches && !is_credential(name)
 }
 
+/// Whether the pointers of `semel.http.idempotency.key` are past their limit.
+#[must_use]
+pub fn has_too_many_levels(setting: &str) -> bool {
+    setting.matches('/').count() > LEVELS_MAX
+}
+
 /// Checks `semel.http.idempotency.key`. Errors: what it must be.
 pub(super) fn check_key(value: &str) -> Result<(), String> {
+    if has_too_many_levels(value) {
+        return Err(format!("must have at most {LEVELS_MAX} levels in all of its JSON pointers"));
+    }
     check_each(value, |entry| match KeySource::parse(entry) {
         Some(KeySource::Header(name)) => refuse_credential(name),
         Some(KeySource::Json(_)) => Ok(()),

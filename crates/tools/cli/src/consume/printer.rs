@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use semel_client::v1;
+use semel_model::input::{escaped, escaped_json};
 use semel_registry_client::{Decoder, ErrorKind, retry};
 use semel_schema::frame::{Frame, SchemaId};
 
@@ -141,8 +142,15 @@ impl<'a> Printer<'a> {
                 }
             }
             match (&self.template, contents) {
-                (None, contents) => json::write(topic, partition, record, &contents, text),
-                (Some(template), [Content::Stored, Content::Stored]) => {
+                (None, contents) => {
+                    let start = text.len();
+                    json::write(topic, partition, record, &contents, text);
+                    if io.shown {
+                        let line = String::from_utf8_lossy(&text.split_off(start)).into_owned();
+                        text.extend(escaped_json(&line).bytes());
+                    }
+                }
+                (Some(template), [Content::Stored, Content::Stored]) if !io.shown => {
                     template.write(topic, partition, record, &self.args.null, text)
                 }
                 (Some(template), contents) => {
@@ -151,6 +159,9 @@ impl<'a> Printer<'a> {
                         if let Content::Decoded(decoded) = content {
                             *bytes = Some(decoded.json.into());
                         }
+                    }
+                    if io.shown {
+                        for_terminal(&mut shown);
                     }
                     template.write(topic, partition, &shown, &self.args.null, text);
                 }
@@ -193,6 +204,28 @@ impl Decoding {
         };
         self.failures += 1;
         Ok(Content::Undecodable(cause))
+    }
+}
+
+/// Makes a record's bytes text that cannot act on a terminal. Line feeds and tabs stay, since they hide nothing.
+fn for_terminal(record: &mut v1::Record) {
+    let shown = |bytes: &[u8]| {
+        let mut text = String::with_capacity(bytes.len());
+        for chunk in bytes.utf8_chunks() {
+            for piece in chunk.valid().split_inclusive(['\n', '\t']) {
+                let (words, space) = piece.split_at(piece.trim_end_matches(['\n', '\t']).len());
+                text.extend([&*escaped(words), space]);
+            }
+            text.extend(chunk.invalid().escape_ascii().map(char::from));
+        }
+        text
+    };
+    for header in &mut record.headers {
+        header.key = shown(header.key.as_bytes());
+    }
+    let headers = record.headers.iter_mut().map(|header| &mut header.value);
+    for bytes in [&mut record.key, &mut record.value].into_iter().chain(headers).flatten() {
+        *bytes = shown(bytes).into();
     }
 }
 

@@ -12,16 +12,16 @@ use std::{
 use bytes::Bytes;
 use http_body::{Body as _, Frame};
 use parking_lot::Mutex;
-use semel_runtime::budget::{Budget, Permit, Principal, Share, buffer_bytes};
+use semel_runtime::budget::{Budget, Permit, Principal, Share, decoding, memory};
 use tokio::time::{Instant, Sleep};
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, body::Body};
 
 use crate::transport::grpc::CONNECTION_WINDOW_BYTES;
 
-static UNREAD: LazyLock<Budget> = LazyLock::new(|| Budget::new("grpc_unread_bytes", buffer_bytes()));
+static UNREAD: LazyLock<Budget> = LazyLock::new(|| Budget::of_memory(memory::GRPC_UNREAD, 256 << 20));
 pub(super) static RESPONSES: LazyLock<Budget> =
-    LazyLock::new(|| Budget::new("grpc_response_bytes", buffer_bytes()));
+    LazyLock::new(|| Budget::of_memory(memory::GRPC_RESPONSES, 256 << 20));
 
 /// What a connection may have in each direction, whatever its principal's others have.
 const FREE_BYTES: usize = 64 << 10;
@@ -80,15 +80,20 @@ impl Buffers {
         self.unread.lock().permit = UNREAD.of(principal.clone()).charge(0);
     }
 
+    /// Closes the connection if its client does not read, and its principal needs the room. Keepalives bring every connection here.
+    pub(crate) fn cut_if_stalled(&self) {
+        let is_stalled = |unsent: &Unsent| unsent.bytes > FREE_BYTES && unsent.moved_at.elapsed() > STALL_MAX;
+        if is_stalled(&self.unsent.lock()) {
+            let principal = self.unread.lock().permit.share().principal().clone();
+            if RESPONSES.of(principal.clone()).is_exhausted() {
+                self.cut(&principal);
+            }
+        }
+    }
+
     /// Ready when the socket may be read.
     pub(crate) fn poll_room(&self, cx: &mut Context<'_>) -> Poll<()> {
         let unread = &mut *self.unread.lock();
-        let is_stalled = |unsent: &Unsent| unsent.bytes > FREE_BYTES && unsent.moved_at.elapsed() > STALL_MAX;
-        let principal = unread.permit.share().principal();
-        // Keepalives bring every connection here.
-        if is_stalled(&self.unsent.lock()) && RESPONSES.of(principal.clone()).is_exhausted() {
-            self.cut(principal);
-        }
         loop {
             let more = unread.bytes.saturating_sub(FREE_BYTES + unread.permit.amount());
             if more == 0 || unread.permit.try_grow(more) {
@@ -140,7 +145,10 @@ impl Buffers {
             unsent.moved_at = Instant::now();
         }
         unsent.bytes += bytes.len();
-        if may_close && unsent.bytes > FREE_BYTES && share.held() > 2 * buffer_bytes() {
+        if may_close
+            && unsent.bytes > FREE_BYTES
+            && share.held() > 2 * (share.limit() + decoding::record_bytes_max())
+        {
             self.cut(share.principal());
         }
         Bytes::from_owner(Sending { _permit: share.charge(bytes.len()), bytes, buffers: self.clone() })

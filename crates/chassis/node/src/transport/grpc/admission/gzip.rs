@@ -15,7 +15,7 @@ use futures::FutureExt as _;
 use http_body::Frame;
 use http_body_util::{BodyExt as _, StreamBody};
 use semel_proto::v1::{Error, ErrorCode};
-use semel_runtime::budget::{Budget, Permit, Principal};
+use semel_runtime::budget::{Budget, Permit, Principal, memory};
 use tonic::{Status, body::Body, codegen::http::Request, metadata::MetadataValue};
 
 use super::{Grants, SMALL_BYTES, admit_messages, invalid};
@@ -25,7 +25,7 @@ use crate::{
 };
 
 static COMPRESSED: LazyLock<Budget> =
-    LazyLock::new(|| Budget::new("grpc_compressed_bytes", COMPRESSED_BYTES_MAX));
+    LazyLock::new(|| Budget::of_memory(memory::GRPC_COMPRESSED, COMPRESSED_BYTES_MAX));
 
 const COMPRESSED_BYTES_MAX: usize = 128 << 20;
 /// The most input of one step. The decoder's own buffer bounds its output.

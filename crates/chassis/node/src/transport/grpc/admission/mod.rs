@@ -38,15 +38,18 @@ use self::{
     entries::Counter,
     messages::{Check, Verdict},
 };
-use super::Peer;
+use super::{
+    Peer,
+    encoded::{Encoded, trailers},
+};
 use crate::identity::caller::Caller;
 
-static REQUEST_BYTES: LazyLock<Budget> = LazyLock::new(|| Budget::new("grpc_request_bytes", 128 << 20));
+static REQUEST_BYTES: LazyLock<Budget> =
+    LazyLock::new(|| Budget::of_memory(memory::GRPC_REQUESTS, 128 << 20));
 static REQUEST_ENTRIES: LazyLock<Budget> =
     LazyLock::new(|| Budget::new("grpc_request_entries", 2 * REQUEST_ENTRIES_MAX));
 /// A stream keeps the buffers of its largest request and response, also while it is idle.
-static STREAM_BYTES: LazyLock<Budget> =
-    LazyLock::new(|| Budget::new("grpc_stream_bytes", *memory::BYTES / 4));
+static STREAM_BYTES: LazyLock<Budget> = LazyLock::new(|| Budget::of_memory(memory::GRPC_STREAMS, usize::MAX));
 
 /// Up to here a message counts only as a part of its call, so heartbeats never wait behind large requests.
 const SMALL_BYTES: usize = 4 << 10;
@@ -56,6 +59,9 @@ const LARGE_ENTRIES: usize = 8192;
 /// These admit their messages by budgets of their own. Publish waits for other calls, so it must hold nothing that they need.
 const PRODUCE: &str = "/semel.v1.LogService/Produce";
 const MESSAGING: [&str; 2] = ["/semel.v1.MessagingService/", "/semel.jobs.v1.JobService/"];
+
+/// FetchMany too.
+const FETCH: &str = "/semel.v1.LogService/Fetch";
 
 /// Where a call's responses count. A service takes from it before it makes a large one. Nodes' calls have no such extension.
 #[derive(Clone, Debug)]
@@ -78,7 +84,8 @@ impl StreamBuffers {
     /// Whether its user had better make small responses, so that further streams find room.
     #[must_use]
     pub fn are_scarce(&self) -> bool {
-        self.permit.lock().share().held() > *memory::BYTES / 16
+        let permit = self.permit.lock();
+        permit.share().held() > permit.share().limit() / 4
     }
 }
 
@@ -131,15 +138,17 @@ where
             principal: principal.clone(),
             held: held.clone(),
         };
-        // A buffer grows by doubling. Subscribe also keeps that of its call to the leader, and a queued response.
-        let copies = if is_messaging { 6 } else { 2 };
+        // A buffer grows by doubling. Subscribe has that of its call to the leader, and a queued response.
+        let copies = if is_messaging { 3 } else { 2 };
+        // Whoever reads records may be a node too, but one that always takes its responses.
+        let is_counted = is_tenant || is_messaging || path.starts_with(FETCH);
         // Acknowledgements are small, and must not be cut off.
         let buffer = (method.streams_responses && !path.starts_with(PRODUCE)).then(|| StreamBuffers {
             permit: Arc::new(STREAM_BYTES.of(principal.clone()).charge(0).into()),
             copies,
         });
         let share = buffers::RESPONSES.of(principal);
-        if is_tenant {
+        if is_counted {
             request.extensions_mut().insert(ResponseShare(share.clone()));
             if let Some(buffer) = &buffer {
                 request.extensions_mut().insert(buffer.clone());
@@ -155,8 +164,9 @@ where
             let response = response.await?;
             let request =
                 if method.streams_responses { Vec::new() } else { std::mem::take(&mut held.lock().permits) };
+            let buffer = buffer.filter(|_| response.extensions().get::<Encoded>().is_none());
             Ok(response.map(|body| {
-                if is_tenant {
+                if is_counted {
                     Body::new(Responses { body, peer, share, request, buffer, _call: call })
                 } else {
                     body
@@ -265,7 +275,7 @@ impl http_body::Body for Responses {
                 && let Err(refusal) = buffers.fit(bytes.len())
             {
                 (*body, *buffer) = (Body::empty(), None);
-                return Frame::trailers(refusal.into_status().into_http::<()>().into_parts().0.headers);
+                return Frame::trailers(trailers(refusal.into_status()));
             }
             frame.map_data(|bytes| peer.buffers().response(bytes, share, !peer.is_node()))
         })

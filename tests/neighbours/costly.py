@@ -1,0 +1,212 @@
+"""The costliest records that a broker accepts, read through every interface at once, beside a bystander. Again after a restart.
+
+The broker is told that its container has --memory MiB, and its resident anonymous memory must stay below that.
+"""
+import argparse
+import gzip
+import http.client
+import json
+import os
+import queue
+import statistics
+import struct
+import subprocess
+import tempfile
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+import grpc
+
+from tests.rig.cluster import Cluster
+from tests.rig.net import free_address
+from tests.rig.shapes import Separate
+from tests.rig.wait import until
+from tests.rig.wire import batches, raw
+from tests.rig.wire.batches import Record
+
+from .apis import Api
+from .clients import decode
+
+MIB, TIMEOUT_S = 1 << 20, 400
+FETCH, SUBSCRIBE = Api("LogService/Fetch"), Api("MessagingService/Subscribe")
+HEADERS = ((b"", None),) * 65_536
+LARGEST = 16 * MIB - 64
+# By topic: one batch, and whether it is compressed. That of `count` has about as many records as fit into max.message.bytes.
+ACCEPTED: dict[str, tuple[list[Record], bool]] = {
+    "expansion": ([Record(None, b"x" * LARGEST, 0)] * 4, True),
+    "headers": ([Record(None, None, 0, HEADERS)] * 64, True),
+    "count": ([Record(None, None, 0)] * 400_000, True),
+    "size": ([Record(None, os.urandom(MIB - 100), 0)], False),
+}
+REFUSED = [[Record(None, b"x" * (LARGEST + MIB), 0)], [Record(None, None, 0, HEADERS + HEADERS[:1])]]
+
+
+def encode(records: list[Record], is_compressed: bool) -> bytes:
+    body = b"".join(batches.encode_record(record, at, 0, "") for at, record in enumerate(records))
+    now = int(time.time() * 1000)
+    checked = struct.pack(">hiqqqhii", is_compressed, len(records) - 1, now, now, -1, -1, -1, len(records))
+    checked += gzip.compress(body) if is_compressed else body
+    return struct.pack(">qiibI", 0, len(checked) + 9, -1, 2, batches.crc32c(checked)) + checked
+
+
+def produce(cluster: Cluster, topic: str, partition: int, batch: bytes) -> object:
+    """The error, or 0."""
+    request = {"Acks": -1, "TimeoutMs": 60_000, "TopicData": [{"Name": topic, "PartitionData": [{"Index": partition, "Records": batch}]}]}
+    return raw.at_leader(cluster, topic, partition, "Produce", 8, request)["ErrorCode"]
+
+
+class Readers:
+    """Each method reads a topic through one interface, and fails unless it gets its records."""
+
+    def __init__(self, cluster: Cluster, console: str, topic: str, partitions: int, run: int) -> None:
+        self.cluster, self.console, self.topic, self.partitions = cluster, console, topic, range(partitions)
+        self.name, self.broker = f"{topic}-{run}", cluster.brokers[0]
+        self.channel = grpc.insecure_channel(self.broker.grpc, [("grpc.max_receive_message_length", -1), ("grpc.enable_http_proxy", 0)])
+
+    def all(self) -> list[Callable[[], None]]:
+        return [self.kafka, self.grpc_fetch, self.subscribe, self.pages, self.events, self.jobs, self.consume, self.consume_in_group, self.browse]
+
+    def each_partition(self, read: Callable[[int], None]) -> None:
+        with ThreadPoolExecutor(len(self.partitions)) as pool:
+            list(pool.map(read, self.partitions))
+
+    def open(self, path: str, body: Any = None, method: str = "GET", address: str = "", **headers: str) -> http.client.HTTPResponse:
+        """Repeats a request that is told to."""
+        def attempt() -> http.client.HTTPResponse | None:
+            connection = http.client.HTTPConnection(address or self.broker.listeners["rest"], timeout=TIMEOUT_S)
+            connection.request(method, path, body and json.dumps(body), headers)
+            response = connection.getresponse()
+            assert response.status in (200, 429, 503, 504), f"{path}: {response.status} {response.read()[:300]!r}"
+            return response if response.status == 200 else None
+        return until(path, attempt, timeout_s=TIMEOUT_S)
+
+    def kafka(self) -> None:
+        def read(partition: int) -> None:
+            assert raw.log(self.cluster, self.topic, partition)
+            assert raw.offset(self.cluster, self.topic, partition, timestamp=1) == 0
+        for partition in self.partitions:
+            read(partition)
+
+    def grpc_fetch(self) -> None:
+        def read(partition: int) -> None:
+            call = self.channel.unary_stream(FETCH.path)(FETCH.encode({"topic": self.topic, "partition": partition}), TIMEOUT_S)
+            try:
+                assert next(filter(None, (decode(FETCH, one).records.records for one in call)))[0].offset == 0
+            finally:
+                call.cancel()
+        self.each_partition(read)
+
+    def subscribe(self) -> None:
+        requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
+        requests.put(SUBSCRIBE.encode({"subscription": {"group_id": f"s-{self.name}", "topics": [self.topic]}}))
+        call = self.channel.stream_stream(SUBSCRIBE.path)(iter(requests.get, None), TIMEOUT_S)
+        try:
+            assert next(filter(None, (decode(SUBSCRIBE, one).records for one in call)))[0].position.offset == 0
+        finally:
+            requests.put(None)
+            call.cancel()
+
+    def pages(self) -> None:
+        def read(partition: int) -> None:
+            path = f"/v1/topics/{self.topic}/records?partition={partition}&offset=0"
+            assert until("a page", lambda: json.load(self.open(path))["records"], timeout_s=TIMEOUT_S)[0]["offset"] == 0
+        self.each_partition(read)
+
+    def events(self) -> None:
+        with self.open(f"/v1/topics/{self.topic}/records?offset=earliest", Accept="text/event-stream") as stream:
+            assert next(line for line in stream if line.startswith(b"data: {") and b'"offset"' in line)
+
+    def jobs(self) -> None:
+        self.open(f"/v1/queues/{self.name}", {"policy": {"topics": [self.topic]}}, "PUT").close()
+        until("a job", lambda: json.load(self.open(f"/v1/queues/{self.name}/receive", None, "POST"))["jobs"], timeout_s=TIMEOUT_S)
+
+    def consume(self, *words: str) -> None:
+        command = [self.cluster.programs / "semel", f"--server={self.broker.grpc}", "--timeout=5m", "consume", self.topic, "--from=earliest",
+                   f"--count={len(self.partitions)}", "--format=%o\n", *words]
+        done = subprocess.run(command, env=self.cluster.environment, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+        assert len(done.stdout.split()) == len(self.partitions), done.stderr
+
+    def consume_in_group(self) -> None:
+        self.consume(f"--group=c-{self.name}")
+
+    def browse(self) -> None:
+        assert json.load(self.open(f"/api/records?topic={self.topic}&partition=0&limit=2", address=self.console))["records"]
+
+
+class Bystander:
+    """Writes small records to a topic of its own, and watches the broker's memory."""
+
+    def __init__(self, cluster: Cluster, cap: int) -> None:
+        self.cluster, self.cap, self.peak, self.is_done = cluster, cap, 0, threading.Event()
+
+    def write(self) -> list[float]:
+        latencies = []
+        while not self.is_done.wait(0.02):
+            begin = time.monotonic()
+            raw.produce(self.cluster, "quiet", ["a"])
+            latencies.append(time.monotonic() - begin)
+        return latencies
+
+    def watch(self) -> None:
+        while not self.is_done.wait(0.01):
+            self.peak = max(self.peak, self.cluster.brokers[0].memory("RssAnon"))
+            if self.peak > self.cap:
+                self.cluster.kill()
+                raise AssertionError(f"the broker took more than {self.cap // MIB} MiB")
+
+    def during(self, what: str, work: list[Callable[[], None]]) -> None:
+        begin = time.monotonic()
+        with ThreadPoolExecutor(len(work) + 2) as pool:
+            watched, written = pool.submit(self.watch), pool.submit(self.write)
+            failures = [(one, done.exception()) for one, done in [(one, pool.submit(one)) for one in work]]
+            self.is_done.set()
+        watched.result()
+        assert not any(error for _, error in failures), [f"{one.__name__}: {error!r}"[:500] for one, error in failures if error]
+        latencies = written.result() or [0]
+        print(f"{what}: {time.monotonic() - begin:.0f} s, at most {self.peak // MIB} of {self.cap // MIB} MiB; "
+              f"the bystander's median {statistics.median(latencies) * 1000:.0f} ms, longest {max(latencies) * 1000:.0f} ms", flush=True)
+
+
+def run(folder: Path, programs: Path, partitions: int, cap: int) -> None:
+    settings = {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1, "group.initial.rebalance.delay.ms": 0}
+    cluster = Cluster(folder, Separate(brokers=[1], listeners=["rest"]), settings, programs)
+    broker, console = cluster.brokers[0], free_address()
+    told = f'mount -t tmpfs none /sys/fs/cgroup && echo {cap} >/sys/fs/cgroup/memory.max && exec "$@"'
+    broker.launcher = ["unshare", "--map-root-user", "--mount", "sh", "-c", told, "sh", *broker.launcher]
+    with cluster:
+        cluster.add("console", programs / "semel", f"--server={broker.grpc}", "console", f"--listen={console}")
+        cluster.semel("topic", "create", "quiet")
+        cluster.semel("topic", "create", *ACCEPTED, f"--partitions={partitions}")
+        for records in REFUSED:
+            assert produce(cluster, "quiet", 0, encode(records, is_compressed=True)) in ("INVALID_RECORD", "MESSAGE_TOO_LARGE")
+
+        def fill(topic: str) -> Callable[[], None]:
+            batch = encode(*ACCEPTED[topic])
+
+            def send() -> None:
+                errors = {produce(cluster, topic, partition, batch) for partition in range(partitions)}
+                assert errors == {0}, f"{topic}: {errors}"
+            return send
+
+        Bystander(cluster, cap).during("written", [fill(topic) for topic in ACCEPTED])
+        for number, what in enumerate(["read", "read after a restart"]):
+            if number:
+                broker.restart()
+            readers = [Readers(cluster, console, topic, partitions, number) for topic in ACCEPTED]
+            Bystander(cluster, cap).during(what, [one for each in readers for one in each.all()])
+        cluster.check_running()
+        cluster.check_no_panic()
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--partitions", type=int, default=64, help="of each of the four topics")
+    parser.add_argument("--memory", type=int, default=2048)
+    parser.add_argument("programs", type=Path)
+    options = parser.parse_args()
+    with tempfile.TemporaryDirectory(prefix="semel-costly-") as scratch:
+        run(Path(scratch), options.programs.absolute(), options.partitions, options.memory * MIB)
