@@ -36,6 +36,8 @@ enum Command {
     /// Demonstrate exactly-once processing while processes are killed
     #[command(subcommand, arg = semel_cli::shadowed_node_secret_file())]
     Demo(semel_demo::Demonstration),
+    /// Write the certificates and configuration files of a secure cluster, add a host, and renew certificates
+    Setup(semel_offline::setup::Arguments),
     /// Import the log directories of a stopped Apache Kafka cluster, or rebuild metadata from Semel's logs after losing all
     /// controllers
     Import {
@@ -104,6 +106,9 @@ fn run(
         Command::Dev(_) | Command::Console(_) => ProgramKind::daemon_unless_interactive(),
         _ => ProgramKind::Foreground,
     })?;
+    if matches!(command, Command::Dev(_) | Command::Demo(_) | Command::Import { .. } | Command::Backup(_)) {
+        semel_env::create_private_files();
+    }
     match command {
         Command::Client(command) => client(command, global, invocation),
         Command::Console(arguments) => console::run(arguments, global).map(|()| ExitCode::SUCCESS),
@@ -116,6 +121,11 @@ fn run(
             Err(anyhow::anyhow!("login flags apply only to commands that connect to a cluster"))
         }
         Command::Dev(arguments) => dev::run(&arguments, global.tls().as_ref()).map(|()| ExitCode::SUCCESS),
+        Command::Setup(arguments) => {
+            let text = semel_offline::setup::run(&arguments, global.output == semel_cli::Output::Json)?;
+            drop(std::io::stdout().write_all(text.as_bytes()));
+            Ok(ExitCode::SUCCESS)
+        }
         Command::Demo(command) => demo(command, &global),
         Command::Import { arguments, yes } => import(&arguments, &global, yes),
         Command::Backup(command) => backup(&command, global),

@@ -1,4 +1,6 @@
-//! The commands that write nodes' data directories before a cluster starts: [`import`] of Kafka's, and [`restore`] of a backup.
+//! The commands that write nodes' files before a cluster starts: [`setup`] of a new one, [`import`] of Kafka's data, and [`restore`] of a
+//! backup.
 
 pub mod import;
 pub mod restore;
+pub mod setup;

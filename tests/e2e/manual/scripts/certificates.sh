@@ -4,12 +4,10 @@
 . "$SOURCE/tests/e2e/manual/scripts/hosts.sh"
 
 for host in semel-{1,2,3}; do new_host "$host"; done
-run docs/how-to/three-hosts/2-create-the-certificates.sh
-run docs/how-to/three-hosts/2-create-the-certificates-2.sh
-run_on docs/how-to/three-hosts/3-write-the-configuration-files.sh semel-{1,2,3}
-run_on docs/how-to/three-hosts/4-start-the-services.sh semel-{1,2,3}
+run docs/how-to/three-hosts/2-create-the-files.sh
+run_on docs/how-to/three-hosts/3-start-the-services.sh semel-{1,2,3}
 for host in semel-{1,2,3}; do await_ready "$host" 929{0,1,2,3}; done
-run docs/how-to/three-hosts/5-connect-from-the-workstation.sh
+run docs/how-to/three-hosts/4-connect-from-the-workstation.sh
 
 # serves TLS_DIR: whether every broker accepts a new connection with these files.
 serves() {
@@ -18,8 +16,10 @@ serves() {
 }
 
 # Another common name is refused, and the host keeps working.
-sh issue.sh semel-2 semel-2 2>/dev/null
-scp -r semel-2/tls root@semel-2:/etc/semel/
+mkdir mistake
+cp ca.{crt,key} mistake
+capture semel setup --dir mistake certificate semel-2
+scp -r mistake/semel-2/tls root@semel-2:/etc/semel/
 names_the_subject() { grep 'CN=semel-2.*not in semel.node.principals' <(semel cluster health); }
 await names_the_subject
 run docs/how-to/security/renew-certificates.sh

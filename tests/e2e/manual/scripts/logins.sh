@@ -1,11 +1,10 @@
 # shellcheck shell=bash
-run docs/how-to/three-hosts/2-create-the-certificates.sh
 run docs/how-to/logins/try-tls-and-two-listeners.sh
 printed $'User:billing\n' 'broker 0 at localhost:9092' 'broker 0 at localhost:9094'
 
 # The files that the examples of settings name.
 mkdir etc
-capture sh issue.sh kafka.example public
+capture semel setup certificate kafka.example
 cp -R kafka.example/tls etc/public
 cp ca.crt etc/login-ca.crt
 openssl rand -hex 32 >etc/node.secret

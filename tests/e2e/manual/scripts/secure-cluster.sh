@@ -2,7 +2,6 @@
 # Lines that begin a command: not those that continue one, nor the configuration file.
 commands=$(sed '/<<EOF$/,/^EOF$/{/<<EOF$/!d}; /^ /d; /^done$/d' "$BLOCKS"/docs/how-to/secure-cluster/* | wc -l)
 ((commands <= 10)) || fail "the page has $commands commands"
-run docs/how-to/three-hosts/2-create-the-certificates.sh
 run docs/how-to/secure-cluster/start-the-nodes.sh
 run docs/how-to/secure-cluster/add-a-tenant.sh
 run docs/how-to/secure-cluster/check-the-result.sh

@@ -84,15 +84,16 @@ wait "$node"
 
 page three-hosts
 for host in semel-{1,2,3}; do new_host "$host"; done
-run docs/how-to/three-hosts/2-create-the-certificates.sh
-run docs/how-to/three-hosts/2-create-the-certificates-2.sh
-run_on docs/how-to/three-hosts/3-write-the-configuration-files.sh semel-{1,2,3}
-run_on docs/how-to/three-hosts/4-start-the-services.sh semel-{1,2,3}
-[[ ! -s $OUTPUT ]] || fail "the configuration has warnings"
+run docs/how-to/three-hosts/2-create-the-files.sh
+run_on docs/how-to/three-hosts/3-start-the-services.sh semel-{1,2,3}
+for role in controller broker {transaction,group}-coordinator registry; do
+  said=$(on semel-1 "/var/lib/programs/semel-$role --config /etc/semel/$role.toml --check-config" 2>&1 >/dev/null)
+  [[ -z $said ]] || fail "the $role's file has warnings: $said"
+done
 for host in semel-{1,2,3}; do await_ready "$host" 929{0,1,2,3}; done
-run docs/how-to/three-hosts/5-connect-from-the-workstation.sh
+run docs/how-to/three-hosts/4-connect-from-the-workstation.sh
 printed semel-{1,2,3}:9092 semel-{1,2,3}:9191
-run_on docs/how-to/three-hosts/6-replace-voters-with-join.sh semel-{1,2,3}
+run docs/how-to/three-hosts/5-finish-the-setup.sh
 on semel-1 'grep -q ^join /etc/semel/controller.toml'
 run docs/how-to/three-hosts/check-the-result.sh
 printed $'\n100\n'
@@ -200,7 +201,6 @@ semel consume shop.receipts -eq -f '%k\n' | sort -n | diff - <(seq 1 100)
 page replace-broker
 new_host semel-4
 run docs/how-to/replace-broker/replace-a-running-broker.sh
-run_on docs/how-to/three-hosts/3-write-the-configuration-files.sh semel-4
 run_on docs/how-to/replace-broker/replace-a-running-broker-2.sh semel-4
 await_ready semel-4 9290
 run docs/how-to/replace-broker/replace-a-running-broker-3.sh
@@ -211,7 +211,6 @@ if grep -q semel-3:9092 <(semel cluster brokers); then fail "broker 3 is still r
 power_off semel-2
 new_host semel-2
 run docs/how-to/replace-broker/replace-a-dead-broker-2.sh
-run_on docs/how-to/three-hosts/3-write-the-configuration-files.sh semel-2
 run_on docs/how-to/replace-broker/replace-a-dead-broker-3.sh semel-2
 await_ready semel-2 9290
 run docs/how-to/replace-broker/check-the-result.sh
@@ -222,11 +221,10 @@ stores_everything() {
   [[ $(for log in "$HOSTS/$1"/lib/semel/broker/smoke-test-?; do semel log read --json "$log"; done | wc -l) == 200 ]]
 }
 for host in semel-{2,4}; do await stores_everything "$host"; done
-semel consume smoke-test --group smoke-test -eq | sort -n | diff - <(seq 101 200)
+semel consume smoke-test --group smoke-test -eq -f '%k\n' | sort -n | diff - <(seq 101 200)
 
 # The new controller is added as soon as it has been started, while it may still be joining.
 page move-the-controller
-run_on docs/how-to/three-hosts/6-replace-voters-with-join.sh semel-4
 on semel-4 'systemctl enable --now semel-controller'
 run docs/how-to/replace-broker/move-the-controller-and-the-coordinators.sh
 printed 'controller 4 is a voter now' 'controller 3 was removed' semel-{1,2,4}:9191
