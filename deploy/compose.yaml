@@ -12,6 +12,9 @@ x-common: &common
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
 
+# Nobody logs in. The containers have a network of their own, and publish their ports only on this machine's loopback.
+x-open: &open {SEMEL_SETTINGS__SEMEL_OPEN_LISTENERS: "*"}
+
 x-controller: &controller
   <<: *common
   image: localhost/semel-controller:${SEMEL_TAG:-0.2.0}
@@ -26,15 +29,16 @@ x-broker: &broker
   depends_on: [controller-1, controller-2, controller-3]
 
 x-broker-environment: &broker-environment
+  <<: *open
   SEMEL_CONTROLLERS: &controllers '["controller-1:9191", "controller-2:9191", "controller-3:9191"]'
   SEMEL_KAFKA__ADVERTISED: "localhost:{19091+id}"
   SEMEL_GRPC__ADVERTISED: "broker-{id}:9190"
   SEMEL_SETTINGS__SEMEL_SCHEMA_REGISTRY_URL: &registry http://registry:8081
 
 services:
-  controller-1: {<<: *controller, environment: {SEMEL_NODE_ID: 1}, volumes: ["controller-1:/var/lib/semel"]}
-  controller-2: {<<: *controller, environment: {SEMEL_NODE_ID: 2}, volumes: ["controller-2:/var/lib/semel"]}
-  controller-3: {<<: *controller, environment: {SEMEL_NODE_ID: 3}, volumes: ["controller-3:/var/lib/semel"]}
+  controller-1: {<<: *controller, environment: {<<: *open, SEMEL_NODE_ID: 1}, volumes: ["controller-1:/var/lib/semel"]}
+  controller-2: {<<: *controller, environment: {<<: *open, SEMEL_NODE_ID: 2}, volumes: ["controller-2:/var/lib/semel"]}
+  controller-3: {<<: *controller, environment: {<<: *open, SEMEL_NODE_ID: 3}, volumes: ["controller-3:/var/lib/semel"]}
 
   broker-1:
     <<: *broker
@@ -56,21 +60,21 @@ services:
     <<: *common
     image: localhost/semel-transaction-coordinator:${SEMEL_TAG:-0.2.0}
     command: [--config, /etc/semel/coordinator.toml]
-    environment: {SEMEL_CONTROLLERS: *controllers, SEMEL_GRPC__ADVERTISED: "transaction-coordinator:9192"}
+    environment: {<<: *open, SEMEL_CONTROLLERS: *controllers, SEMEL_GRPC__ADVERTISED: "transaction-coordinator:9192"}
     volumes: ["./transaction-coordinator.toml:/etc/semel/coordinator.toml:ro", "transactions:/var/lib/semel"]
     depends_on: [broker-1, broker-2, broker-3]
   group-coordinator:
     <<: *common
     image: localhost/semel-group-coordinator:${SEMEL_TAG:-0.2.0}
     command: [--config, /etc/semel/coordinator.toml]
-    environment: {SEMEL_CONTROLLERS: *controllers, SEMEL_GRPC__ADVERTISED: "group-coordinator:9193"}
+    environment: {<<: *open, SEMEL_CONTROLLERS: *controllers, SEMEL_GRPC__ADVERTISED: "group-coordinator:9193"}
     volumes: ["./group-coordinator.toml:/etc/semel/coordinator.toml:ro", "groups:/var/lib/semel"]
     depends_on: [broker-1, broker-2, broker-3]
   registry:
     <<: *common
     image: localhost/semel-registry:${SEMEL_TAG:-0.2.0}
     command: [--config, /etc/semel/registry.toml]
-    environment: {SEMEL_CONTROLLERS: *controllers}
+    environment: {<<: *open, SEMEL_CONTROLLERS: *controllers}
     ports: ["127.0.0.1:18081:8081"]
     volumes: ["./registry.toml:/etc/semel/registry.toml:ro"]
     depends_on: [broker-1, broker-2, broker-3]

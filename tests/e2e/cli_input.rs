@@ -98,7 +98,7 @@ fn a_new_group_is_announced_and_deletions_are_confirmed_at_a_terminal() -> Resul
 
 #[test]
 fn kcat_logs_in_with_a_password_that_was_typed_or_saved_by_any_editor() -> Result<()> {
-    let mut node = Dev::set(&["sasl.enabled.mechanisms=SCRAM-SHA-256"])?;
+    let mut node = Dev::set(&["sasl.enabled.mechanisms=SCRAM-SHA-256", "semel.open.listeners=GRPC"])?;
     let differing = at_terminal(&node, "user set alice", "s3cret\nother")?;
     ensure!(differing.code == Some(1) && differing.stdout.contains("passwords differ"), "{differing:?}");
     let screen = at_terminal(&node, "user set alice", "s3cret\ns3cret")?.ok()?;
@@ -115,6 +115,12 @@ fn kcat_logs_in_with_a_password_that_was_typed_or_saved_by_any_editor() -> Resul
         login.arg(format!("-Xsasl.username={user}"));
         tools::run(login, None, LIMIT)?.ok()?;
     }
+    fs::remove_file(users.join("utf16"))?;
+    let apply = format!("user apply {}", users.display());
+    ensure!(node.semel(&apply)?.code != Some(0) && node.semel("user list")?.ok()?.contains("utf16"));
+    node.semel(&format!("{apply} --yes"))?.ok()?;
+    let left = node.semel("user list")?.ok()?;
+    ensure!(left.contains("alice") && left.contains("bom") && !left.contains("utf16"), "{left}");
     ensure!(node.semel("user delete bom --dry-run")?.ok()? == "would delete user bom\n");
     ensure!(semel_json(&node, "user delete --yes bom")? == json!({"name": "bom", "deleted": true}));
     node.stop()

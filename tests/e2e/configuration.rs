@@ -281,7 +281,9 @@ fn check_config_names_origins_and_touches_nothing() -> Result<()> {
     }
     for role in ROLES {
         fs::copy(tools::root().join(format!("deploy/{role}.toml")), folder.path("example.toml"))?;
-        let output = folder.run(&format!("semel-{role} --config example.toml --check-config"))?;
+        let check = format!("semel-{role} --config example.toml --check-config");
+        has(&folder.run(&check)?.stderr, &["this node does not start", "semel.open.listeners=*"])?;
+        let output = folder.run(&format!("SEMEL_SETTINGS__SEMEL_OPEN_LISTENERS=* {check}"))?;
         ensure!(output.code == Some(0) && output.stderr.is_empty(), "{output:?}");
     }
     ensure!(fs::read_dir(folder.0.path())?.count() == 2, "something was written");

@@ -15,7 +15,7 @@ use semel_tests::programs::semel;
 use semel_tests::tools::{self, Output, kcat};
 use semel_tests::typed::Client;
 use semel_tests::wire::{Body, Conn, frame};
-use semel_tests::{clock, http, wait};
+use semel_tests::{clock, wait};
 
 use crate::nodes::{Authority, ready_address};
 
@@ -49,6 +49,7 @@ fn each_client_is_told_the_addresses_of_its_listener() -> Result<()> {
     fs::remove_file(outer.join("ca.crt"))?;
     let settings = [
         ("sasl.enabled.mechanisms", "SCRAM-SHA-512"),
+        ("semel.open.listeners", "INNER,MAPPED,GRPC"),
         ("listener.name.outer.semel.tls.dir", &*outer.to_string_lossy()),
         ("listener.security.protocol.map", "INNER:PLAINTEXT,OUTER:SASL_SSL,MAPPED:PLAINTEXT"),
         ("offsets.topic.num.partitions", "3"),
@@ -130,48 +131,4 @@ fn listeners_that_were_once_passed_over_open_no_plain_port() -> Result<()> {
         "{log}"
     );
     node.stop()
-}
-
-/// Waits until `semel cluster health` reports exactly these subjects, and returns its output.
-fn await_open(server: SocketAddr, login: &str, subjects: &[&str]) -> Result<String> {
-    wait::until(format!("the open listeners {subjects:?}"), LIMIT, || {
-        let said = semel(server, &format!("{login} cluster health --min-free-disk 0"))?;
-        let found = said.stdout.lines().filter_map(|line| line.strip_prefix("listener_open: "));
-        let is_expected =
-            found.eq(subjects.iter().copied()) && said.code == Some((!subjects.is_empty()).into());
-        Ok(is_expected.then_some(said.stdout))
-    })
-}
-
-#[test]
-fn logins_beside_open_grpc_are_unhealthy_until_the_operator_opts_out() -> Result<()> {
-    let mut node = Dev::set(&["sasl.enabled.mechanisms=SCRAM-SHA-512"])?;
-    let grpc = node.addresses().grpc;
-    let said = await_open(grpc, "", &["broker 0 listener GRPC"])?;
-    let opt_out = "config set semel.open.listeners=GRPC";
-    ensure!(said.contains("set semel.node.secret.file") && said.contains(opt_out), "{said}");
-    wait::until("a ready broker that reports the cause", LIMIT, || {
-        let (status, body) = http::get(node.addresses().http, "/readyz")?;
-        Ok((status == 200 && body.contains("listener_open")).then_some(()))
-    })?;
-    semel(grpc, opt_out)?.ok()?;
-    await_open(grpc, "", &[])?;
-    node.stop()
-}
-
-#[test]
-fn a_secured_broker_reports_the_open_listeners_of_other_nodes() -> Result<()> {
-    let files = Authority::new()?;
-    let path = files.write("secret", "the secret of this cluster")?;
-    let secret = ("semel.node.secret.file", path.as_str());
-    let mut cluster = Cluster::planned(Programs::default(), [1, 2, 0], &[])?;
-    cluster.set_file(Node::Broker(0), &[secret, ("sasl.enabled.mechanisms", "SCRAM-SHA-512")]);
-    cluster.set_file(
-        Node::Broker(1),
-        &[secret, ("listener.name.grpc.sasl.enabled.mechanisms", "SCRAM-SHA-512")],
-    );
-    cluster.start_nodes(&cluster.nodes())?;
-    let open = ["controller 1 listener GRPC", "broker 2 listener PLAINTEXT"];
-    await_open(cluster.grpc_of(0), &format!("--node-secret-file {path}"), &open)?;
-    cluster.stop()
 }

@@ -39,6 +39,7 @@ mod dump_log;
 mod duties;
 mod examples;
 mod explain;
+mod exposure;
 mod failover;
 mod fetch_sessions;
 mod full_disks;

@@ -91,10 +91,10 @@ pub(crate) fn ready_address(cluster: &Cluster, node: Node, field: &str) -> Resul
 
 /// How a connection and its calls show who they come from.
 #[derive(Clone, Copy, Default)]
-struct Caller<'a> {
-    tls_dir: Option<&'a Path>,
-    secret: Option<&'a str>,
-    authorization: Option<&'a str>,
+pub(crate) struct Caller<'a> {
+    pub(crate) tls_dir: Option<&'a Path>,
+    pub(crate) secret: Option<&'a str>,
+    pub(crate) authorization: Option<&'a str>,
 }
 
 impl Caller<'_> {
@@ -126,7 +126,12 @@ impl Caller<'_> {
         })
     }
 
-    fn expect(self, server: SocketAddr, methods: &[impl AsRef<str>], expected: Code) -> Result<()> {
+    pub(crate) fn expect(
+        self,
+        server: SocketAddr,
+        methods: &[impl AsRef<str>],
+        expected: Code,
+    ) -> Result<()> {
         for (code, method) in self.call(server, methods)?.into_iter().zip(methods) {
             ensure!(code == expected, "{} at {server}: {code:?}, not {expected:?}", method.as_ref());
         }
@@ -135,7 +140,7 @@ impl Caller<'_> {
 }
 
 /// The path of every method of a package.
-fn methods_of(package: &str) -> Result<Vec<String>> {
+pub(crate) fn methods_of(package: &str) -> Result<Vec<String>> {
     let files = prost_types::FileDescriptorSet::decode(semel_proto::DESCRIPTORS)?.file;
     let services = files.iter().filter(|file| file.package() == package).flat_map(|file| &file.service);
     let paths = services.flat_map(|service| {
@@ -287,7 +292,7 @@ fn a_node_on_its_way_to_tls_takes_both() -> Result<()> {
 
 #[test]
 fn an_open_node_says_so() -> Result<()> {
-    let mut node = Dev::set(&["sasl.enabled.mechanisms=SCRAM-SHA-256"])?;
+    let mut node = Dev::set(&["sasl.enabled.mechanisms=SCRAM-SHA-256", "semel.open.listeners=GRPC"])?;
     Caller { secret: Some(SECRET), ..Caller::default() }.expect(node.addresses().grpc, &[PROBE], Code::Ok)?;
     semel(node.addresses().grpc, "topic list")?.ok()?;
     let log = fs::read_to_string(node.scratch().join("node.log"))?;

@@ -14,6 +14,8 @@ use tempfile::TempDir;
 
 const LIMIT: Duration = Duration::from_secs(180);
 const SCRAM: &str = "--set=sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512";
+/// Makes the subject of [`Certificates`] a node.
+pub(crate) const AS_NODE: &str = "--set=semel.node.principals=CN=rcgen self signed cert";
 
 /// A folder with a certificate for 127.0.0.1, of an authority of its own.
 pub(crate) struct Certificates(TempDir);
@@ -62,7 +64,7 @@ fn librdkafka(node: &Dev, words: &str) -> Result<Output> {
 fn java_and_librdkafka_get_in_by_their_passwords() -> Result<()> {
     let own = Certificates::new()?;
     let (tls, authority) = (own.option(), own.path("ca.crt"));
-    let mut node = Dev::start_with(&[&tls, SCRAM])?;
+    let mut node = Dev::start_with(&[&tls, SCRAM, AS_NODE, "--set=super.users=User:alice"])?;
     fs::create_dir_all(own.path("users/..data"))?;
     fs::write(own.path("users/alice"), "pencil\n")?;
     semel(&node, &format!("{tls} user apply {}", own.path("users")))?.ok()?;

@@ -23,7 +23,10 @@ use semel_coordinators::{
     transaction::TransactionCoordinator,
 };
 use semel_env::{Disk as _, RealDisk};
-use semel_metadata::config::{Role, broker::GROUP_INITIAL_REBALANCE_DELAY_MS, broker_setting, review};
+use semel_metadata::{
+    config::{Role, broker::GROUP_INITIAL_REBALANCE_DELAY_MS, broker_setting, review},
+    listeners::ListenerPolicy,
+};
 use semel_model::ControllerId;
 use semel_node::{
     identity::{node::Identity, tls},
@@ -48,13 +51,23 @@ pub(crate) fn run(arguments: &Arguments, certificates: Option<&tls::Settings>) -
     let own = node.grpc.listen.parse().ok().map(local);
     let usage = tls::Usage { advertised: own.as_deref(), is_client: true, is_strict: arguments.check_config };
     report.warn(tls::check(node.tls.as_ref(), usage)?);
-    let own_secret = node.take_own_secret(&mut report);
+    let has_logins = node.broker(UNBOUND).has_logins(node.tls.is_some())?;
+    // Reading the log would lock its directory.
+    let stored = if (has_logins || node.tls.is_some()) && !arguments.check_config {
+        semel_controller::stored_listener_policy(&node.controller_dir)?
+    } else {
+        None
+    };
+    let policy = stored.unwrap_or(ListenerPolicy::NEW);
+    let own_secret = node.take_own_secret(has_logins && policy.is_closed, &mut report);
     report.warn(node.broker(UNBOUND).inspect(node.tls.is_some(), arguments.check_config)?);
     let identity = || Identity::load(Role::Broker, &node.settings, node.tls.as_ref());
     if arguments.check_config {
         // A secret that is still to be made has nothing to check.
         if own_secret.is_none_or(|path| path.exists()) {
-            report.warn(identity()?.warnings());
+            let identity = identity()?;
+            report.warn(identity.warnings());
+            node.file(UNBOUND).exposure(&identity, &report)?.standalone().preview(&mut report);
         }
         report.warn(semel_runtime::telemetry::check(&node.telemetry, &node.program())?);
         report.print(Role::Broker, &node.settings)?;
@@ -72,6 +85,7 @@ pub(crate) fn run(arguments: &Arguments, certificates: Option<&tls::Settings>) -
     }
     let identity = identity()?;
     report.warn(identity.warnings());
+    let exposure = node.file(UNBOUND).exposure(&identity, &report)?.standalone();
     tls::install(node.tls.as_ref())?;
     identity.install(usage)?;
     let runtime = semel_runtime::build(None, "semel").context("cannot start the runtime")?;
@@ -80,7 +94,10 @@ pub(crate) fn run(arguments: &Arguments, certificates: Option<&tls::Settings>) -
         semel_runtime::telemetry::init(&node.telemetry, &node.program())?
     };
     report.log_warnings();
-    let served = runtime.block_on(serve(&node, arguments, &telemetry));
+    let served = runtime.block_on(async {
+        exposure.settle(async { policy }).await?;
+        serve(&node, arguments, &telemetry).await
+    });
     telemetry.shutdown();
     // Dropping it would wait for a name lookup that hangs.
     runtime.shutdown_timeout(Duration::from_secs(1));

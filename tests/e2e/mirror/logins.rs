@@ -18,7 +18,11 @@ fn a_mirror_logs_in_with_its_credentials_file_and_stores_no_secret() -> Result<(
     let files = Certificates::new()?;
     let tls = files.option();
     let mut clusters = Clusters {
-        source: Dev::start_with(&[&tls, "--set=sasl.enabled.mechanisms=SCRAM-SHA-256"])?,
+        source: Dev::start_with(&[
+            &tls,
+            crate::security::AS_NODE,
+            "--set=sasl.enabled.mechanisms=SCRAM-SHA-256",
+        ])?,
         target: Dev::set(&[&format!("semel.mirror.credentials.dir={}", files.path(""))])?,
     };
     let Clusters { source, target } = &clusters;

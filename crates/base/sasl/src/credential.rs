@@ -101,6 +101,15 @@ pub enum Unacceptable {
     Malformed,
 }
 
+/// A salt that says who has set the password, to whoever knows `source`, and otherwise looks like `random`. So that needs no state of its
+/// own, and ends with the password.
+#[must_use]
+pub fn salt_of_source(mut random: [u8; 16], source: &str) -> [u8; 16] {
+    let (kept, mark) = random.split_at_mut(9);
+    mark.copy_from_slice(&Mechanism::Sha256.sign(kept, source)[..7]);
+    random
+}
+
 impl Credential {
     /// Of a password as its bytes are: Kafka's clients don't normalise it either. Takes milliseconds.
     pub fn of_password(mechanism: Mechanism, password: &[u8], salt: &[u8]) -> Result<Self, Unacceptable> {
@@ -163,6 +172,12 @@ impl Credential {
         let [salt, stored, server] =
             [&self.salt, &self.stored_key, &self.server_key].map(|bytes| BASE64.encode(bytes));
         format!("salt={salt},stored_key={stored},server_key={server},iterations={}", self.iterations)
+    }
+
+    /// It is no secret: every client that tries to log in is told it.
+    #[must_use]
+    pub fn salt(&self) -> &[u8] {
+        &self.salt
     }
 
     /// Which mechanism it is for.

@@ -19,7 +19,7 @@ pub mod scram_client;
 pub mod stateless;
 
 pub use authorization::{AuthScheme, Authorization, InvalidAuthorization};
-pub use credential::{Credential, ITERATIONS, Mechanism, Unacceptable};
+pub use credential::{Credential, ITERATIONS, Mechanism, Unacceptable, salt_of_source};
 pub use exchange::{Challenge, Denied, Greeting};
 pub use oauthbearer::Bearer;
 pub use plain::{InvalidMessage, Plain};

@@ -92,7 +92,12 @@ fn creation(asked: &AclCreation) -> Result<v1::Acl, Failure> {
         operation: asked.operation.into(),
         permission: asked.permission_type.into(),
     };
-    Acl::try_from(&acl).map_err(invalid)?.validate().map_err(invalid)?;
+    let rule = Acl::try_from(&acl).map_err(invalid)?;
+    rule.validate().map_err(invalid)?;
+    // Kafka's tools create void ALLOW rules, which open nothing. A void DENY would pass for protection.
+    if rule.entry.permission == semel_metadata::acl::Permission::Deny {
+        rule.check_applies().map_err(invalid)?;
+    }
     Ok(acl)
 }
 

@@ -10,13 +10,18 @@ use semel_metadata::{
     ClusterImage,
     access::AccessControl,
     acl::{
-        ANY, Acl, CLUSTER, Entry, Filter, Operation, Pattern, PatternType, Permission, Resource,
+        ANY, Acl, CLUSTER, Entry, Filter, Operation, Pattern, PatternType, Permission, Policy, Resource,
         ResourceType, Subject, USER,
     },
+    config::broker::SUPER_USERS,
 };
-use semel_node::access::{Authorizer, ClientRules, Rights, Verdict};
+use semel_model::ANONYMOUS;
+use semel_node::{
+    access::{Authorizer, ClientRules, Rights, Verdict},
+    identity::node,
+};
 use semel_proto::v1;
-use semel_runtime::metrics::Registry;
+use semel_runtime::{audit, metrics::Registry};
 
 use crate::context::RequestContext;
 
@@ -55,6 +60,26 @@ impl Access {
     /// Errors: CLUSTER_AUTHORIZATION_FAILED.
     pub fn require_on_cluster(&self, context: &RequestContext, operation: Operation) -> Result<(), Failure> {
         Ok(self.of(context).require(operation, CLUSTER)?)
+    }
+
+    /// Without ACLs everybody may do everything else, but who sets passwords can be any user.
+    pub(crate) fn require_user_manager_without_acls(&self, context: &RequestContext) -> Result<(), Failure> {
+        let (user, super_users) = (&*context.principal, self.membership.settings.value(SUPER_USERS));
+        // Where any caller is taken for a node, there is no other credential to ask for.
+        let is_open = user == ANONYMOUS && !node::own().is_enforced();
+        if context.is_node
+            || is_open
+            || self.of(context).is_limited()
+            || Policy::new(&super_users, false).super_users.contains(user)
+        {
+            return Ok(());
+        }
+        let why = format!(
+            "User:{} cannot manage users: add it to super.users, or use a node's credentials",
+            user.escape_debug()
+        );
+        tracing::warn!(target: audit::DENIALS, event = "denied", user, host = ?context.host, "denied: not a super user");
+        Err(Failure::new(ErrorCode::ClusterAuthorizationFailed, why))
     }
 
     pub(crate) fn recent_denials(&self, context: &RequestContext) -> Vec<v1::Denial> {

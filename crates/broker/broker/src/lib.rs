@@ -11,6 +11,7 @@ mod config;
 mod config_file;
 mod cut_off;
 mod error;
+mod exposure;
 mod front_door;
 mod inventory;
 mod join;
@@ -108,12 +109,17 @@ impl Broker {
         surroundings: Surroundings,
         door: &FrontDoor,
     ) -> Result<Self, StartError> {
+        semel_runtime::budget::decoding::install();
         config.validate()?;
         let reviewed = config.review()?;
         reviewed.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         config.settings = reviewed.settings;
         // Before the settings are published: this rejects a URL that contains a secret.
         let bucket = config.object_store()?;
+        if let Some(dir) = semel_broker_object_storage::bucket::directory(&config.settings) {
+            // A network file system may hang.
+            drop(std::thread::Builder::new().spawn(move || semel_node::close_to_other_users(&dir)));
+        }
         let Surroundings { registry, health, grpc, stop } = surroundings;
         let ready = health.component("broker");
         ready.not_ready("opening log directories");
@@ -149,7 +155,7 @@ impl Broker {
             HealthCheck::new(membership.clone(), partitions.clone(), clock.clone()).with_listeners(listeners);
         let storage = layers.storage.clone();
         let check = check.with_object_storage(move || storage.troubles());
-        let check = Arc::new(check.with_logins(plans.logins).with_connection_limit(move || limits.reached()));
+        let check = Arc::new(check.with_connection_limit(move || limits.reached()));
         let operations = Operations::new(
             membership,
             partitions,

@@ -2,17 +2,13 @@
 
 use std::path::PathBuf;
 
-use semel_broker_ops::health::ListenerLogins;
 use semel_kafka_gateway::ListenerConfig;
 use semel_metadata::{
     ClusterImage,
     config::{Effective, StaticConfigs, broker::*, resolve_broker},
     listeners::{GRPC, OAUTHBEARER_SETTINGS, Override, TLS_DIR},
 };
-use semel_node::identity::{
-    node,
-    tls::{self, Speaks, Tls},
-};
+use semel_node::identity::tls::{self, Speaks, Tls};
 
 use crate::config::{Config, ConfigError, are_named};
 
@@ -22,7 +18,6 @@ pub(crate) struct ListenerPlans {
     pub(crate) kafka: Vec<ListenerPlan>,
     /// The settings by which gRPC clients log in.
     pub(crate) grpc: Effective,
-    pub(crate) logins: ListenerLogins,
     /// What is doubtful, and does not keep the broker from starting.
     pub(crate) warnings: Vec<String>,
 }
@@ -60,13 +55,12 @@ impl ListenerPlans {
             return Err(invalid(format!("ssl.client.auth needs {needs}")));
         }
         let grpc = planner.grpc(&kafka)?;
-        let logins = planner.logins(&kafka, &grpc);
-        let mut warnings = planner.warnings(&kafka, &logins);
+        let mut warnings = planner.warnings(&kafka);
         for one in &kafka {
             warnings.extend(token_warnings(&one.config.name, &one.settings, one.speaks.is_some()));
         }
         warnings.extend(token_warnings(GRPC, &grpc, has_tls));
-        Ok(Self { kafka, grpc, logins, warnings })
+        Ok(Self { kafka, grpc, warnings })
     }
 }
 
@@ -88,8 +82,12 @@ impl ListenerPlan {
         has_mechanisms(&self.settings)
     }
 
-    fn asks_for_login(&self) -> bool {
+    pub(crate) fn asks_for_login(&self) -> bool {
         self.has_sasl() || self.speaks.is_some_and(|speaks| speaks != Speaks::ToAnybody)
+    }
+
+    pub(crate) fn needs_login(&self) -> bool {
+        self.has_sasl() || self.speaks == Some(Speaks::ToCertified)
     }
 }
 
@@ -220,52 +218,9 @@ impl Planner<'_> {
         matches!(self.value(SEMEL_TLS_MODE.name()), "accept" | "prefer")
     }
 
-    fn grpc_needs_tls(&self) -> bool {
-        self.has_tls && !self.is_moving_to_tls()
-    }
-
-    fn logins(&self, kafka: &[ListenerPlan], grpc: &Effective) -> ListenerLogins {
-        let grpc_needs_login =
-            node::closes(&self.settings) && (self.grpc_needs_tls() || has_mechanisms(grpc));
-        let open = kafka.iter().filter(|one| !one.has_sasl() && one.speaks != Some(Speaks::ToCertified));
-        let open = open.map(|one| one.config.name.as_str()).chain((!grpc_needs_login).then_some(GRPC));
-        ListenerLogins {
-            are_configured: grpc_needs_login
-                || has_mechanisms(grpc)
-                || kafka.iter().any(ListenerPlan::asks_for_login),
-            open: open.map(str::to_owned).collect(),
-        }
-    }
-
-    fn warnings(&self, kafka: &[ListenerPlan], logins: &ListenerLogins) -> Vec<String> {
+    fn warnings(&self, kafka: &[ListenerPlan]) -> Vec<String> {
         const STEPS: &str = "see docs/how-to/security.md";
         let mut warnings = Vec::new();
-        let is_intended = |name: &str| {
-            semel_model::input::list(self.value(SEMEL_OPEN_LISTENERS.name()))
-                .any(|one| one.eq_ignore_ascii_case(name))
-        };
-        let open: Vec<_> = logins.open.iter().map(String::as_str).filter(|name| !is_intended(name)).collect();
-        let kafka_has_logins = kafka.iter().any(ListenerPlan::asks_for_login);
-        let grpc_bypasses_logins = kafka_has_logins && open.contains(&GRPC);
-        if grpc_bypasses_logins && !node::closes(&self.settings) {
-            let who = if self.grpc_needs_tls() {
-                "any client with a certificate signed by ca.crt is"
-            } else {
-                "any client that can connect is"
-            };
-            warnings.push(format!(
-                "Kafka clients must log in, but gRPC has no node authentication: {who} treated as a node and has full access. \
-                 Set semel.node.secret.file on every node; {STEPS}"
-            ));
-        } else if grpc_bypasses_logins {
-            warnings.push(format!(
-                "Kafka clients must log in, but gRPC serves anonymous clients: set listener.name.grpc.sasl.enabled.mechanisms; {STEPS}"
-            ));
-        } else if logins.are_configured && !kafka_has_logins && open.iter().any(|name| *name != GRPC) {
-            warnings.push(format!(
-"gRPC clients must log in, but Kafka clients are not authenticated: set sasl.enabled.mechanisms or ssl.client.auth; {STEPS}"
-));
-        }
         if self.is_moving_to_tls() && !are_named(&self.settings) {
             warnings.push(format!(
                 "semel.tls.mode applies only to gRPC, and the Kafka listener accepts only TLS: add a PLAINTEXT listener for \
@@ -289,7 +244,7 @@ impl Planner<'_> {
     }
 }
 
-fn has_mechanisms(settings: &Effective) -> bool {
+pub(crate) fn has_mechanisms(settings: &Effective) -> bool {
     !settings.value(SASL_ENABLED_MECHANISMS).is_empty()
 }
 
@@ -376,33 +331,6 @@ mod tests {
         )
         .unwrap();
         assert_eq!(spoken(&plans), [(Some(Speaks::ToCertified), "SCRAM-SHA-512")]);
-        assert!(matches!(&plans.warnings[..], [only] if only.contains("any client with a certificate")));
-    }
-
-    #[test]
-    fn the_listeners_that_bypass_logins_are_known() {
-        let (scram, secret) = ("sasl.enabled.mechanisms=SCRAM-SHA-512", "semel.node.secret.file=/s");
-        for (has_tls, settings, expected) in [
-            (true, String::new(), None),
-            (false, secret.to_owned(), None),
-            (false, scram.to_owned(), Some("GRPC")),
-            (true, "ssl.client.auth=required".to_owned(), Some("GRPC")),
-            (false, format!("{scram} {secret}"), Some("")),
-            (false, format!("{scram} {secret} listener.name.grpc.sasl.enabled.mechanisms="), Some("GRPC")),
-            (false, format!("{secret} listener.name.grpc.{scram}"), Some("PLAINTEXT")),
-            (true, secret.to_owned(), Some("PLAINTEXT")),
-            (true, format!("{secret} ssl.client.auth=requested"), Some("PLAINTEXT")),
-            (true, format!("{secret} ssl.client.auth=required"), Some("")),
-            (true, format!("{secret} ssl.client.auth=required semel.tls.mode=prefer"), Some("GRPC")),
-            (true, format!("{NAMED} {scram} {secret}"), Some("A,B")),
-        ] {
-            let logins = plans(has_tls, &settings).unwrap().logins;
-            assert_eq!(
-                logins.are_configured.then(|| logins.open.join(",")).as_deref(),
-                expected,
-                "{settings}"
-            );
-        }
     }
 
     #[test]

@@ -56,6 +56,7 @@ impl LogDirs {
                         return Err(error.into());
                     }
                 };
+            semel_node::close_to_other_users(path);
             for name in &found.damaged_checkpoints {
                 tracing::warn!(
                     directory = %path.display(), checkpoint = name,

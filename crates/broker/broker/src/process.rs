@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use clap::{CommandFactory as _, Parser};
 use semel_metadata::config::Role;
 use semel_node::{
+    exposure::{self, Exposure},
     identity::{node::Identity, tls},
     transport::{grpc, http, net},
 };
@@ -49,6 +50,7 @@ pub fn main() -> ExitCode {
 
 fn run(arguments: &Arguments) -> anyhow::Result<()> {
     shutdown::handle_signals()?;
+    semel_env::create_private_files();
     let (file, mut report) =
         File::load(&arguments.config, semel_node::config::variables(), arguments.rest.as_deref())?;
     let broker = file.broker();
@@ -60,7 +62,9 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     report.warn(broker.inspect(file.tls.is_some(), arguments.check_config)?);
     let program =
         semel_runtime::telemetry::Program::node("semel-broker", "broker").with_node_id(file.node_id);
+    let exposure = file.exposure(&identity, &report)?;
     if arguments.check_config {
+        exposure.preview(&mut report);
         report.warn(semel_runtime::telemetry::check(&file.telemetry, &program)?);
         report.print(Role::Broker, &broker.settings)?;
         return Ok(broker.check(file.tls.is_some())?);
@@ -71,7 +75,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let entered = runtime.enter();
     let telemetry = semel_runtime::telemetry::init(&file.telemetry, &program)?;
     report.log_warnings();
-    let served = runtime.block_on(serve(&file, &telemetry));
+    let served = runtime.block_on(serve(&file, exposure, &telemetry));
     telemetry.shutdown();
     drop(entered);
     // Dropping it would wait for a name lookup that hangs.
@@ -79,7 +83,11 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     served
 }
 
-async fn serve(file: &File, telemetry: &semel_runtime::telemetry::Guard) -> anyhow::Result<()> {
+async fn serve(
+    file: &File,
+    exposure: Exposure,
+    telemetry: &semel_runtime::telemetry::Guard,
+) -> anyhow::Result<()> {
     let stop = shutdown::on_signal()?;
     let (registry, health) = (Registry::new(), Health::new());
     telemetry.export_metrics(&registry);
@@ -87,8 +95,13 @@ async fn serve(file: &File, telemetry: &semel_runtime::telemetry::Guard) -> anyh
         net::bind(&address).await.with_context(|| format!("cannot listen for {what} on {address}"))
     };
     let http = bind("HTTP", file.http.listen.clone()).await?;
-    let grpc = bind("gRPC", file.grpc.listen.clone()).await?;
-    let (http_address, grpc_address) = (http.local_addr()?, grpc.local_addr()?);
+    let (http_address, stop_servers) = (http.local_addr()?, CancellationToken::new());
+    let serving = http::serve(http, http::router(registry.clone(), health.clone()), stop_servers.clone());
+    let http = tokio::spawn(critical::server("HTTP server", &stop_servers, serving));
+    let settling = exposure.settle(exposure::policy_of(&file.controllers));
+    let Some(on_loopback) = stop.run_until_cancelled(settling).await.transpose()? else { return Ok(()) };
+    let grpc = bind("gRPC", on_loopback.address("grpc.listen", &file.grpc.listen)).await?;
+    let grpc_address = grpc.local_addr()?;
     let rest = match &file.rest.listen {
         Some(listen) => Some(
             RestListener::bind(listen, &file.rest.allowed_hosts, &file.rest.allowed_origins)
@@ -97,10 +110,8 @@ async fn serve(file: &File, telemetry: &semel_runtime::telemetry::Guard) -> anyh
         ),
         None => None,
     };
-    let stop_servers = CancellationToken::new();
-    let serving = http::serve(http, http::router(registry.clone(), health.clone()), stop_servers.clone());
-    let http = tokio::spawn(critical::server("HTTP server", &stop_servers, serving));
-    let config = file.broker();
+    let mut config = file.broker();
+    config.kafka.bind = on_loopback.address("kafka.listen", &config.kafka.bind);
     let door = FrontDoor::with_limits(Limits::of(&config));
     let server =
         door.add_to(grpc::Server::new(grpc::ServerConfig::of_node(&config.settings), &registry, &health));

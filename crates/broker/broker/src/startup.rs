@@ -88,7 +88,9 @@ pub(crate) fn gateway_config(effective: &Effective, open_files: u64) -> GatewayC
         idle_max: idle.map_or(NEVER, Duration::from_millis).min(NEVER),
         request_bytes_max: match effective.size(QUEUED_MAX_REQUEST_BYTES) {
             // Kafka's "no limit" (-1, and 0): there is always one here, which any allowed request fits.
-            0 => defaults.request_bytes_max.max(frame_bytes_max),
+            0 => semel_runtime::budget::memory::KAFKA_REQUESTS
+                .bytes(defaults.request_bytes_max)
+                .max(frame_bytes_max),
             asked => asked,
         },
         ..defaults

@@ -21,10 +21,10 @@ pub const SHARE_VERSION: &str = "share.version";
 pub const STREAMS_VERSION: &str = "streams.version";
 /// How transactions are verified and fenced (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
-/// Whether a listener that lets clients bypass logins makes the cluster unhealthy. Only a new cluster gets it, so that an upgrade fails
-/// nobody's health check. It is not among [`FEATURES`]: no client sees or sets it, and earlier builds keep its record without using it.
-pub const OPEN_LISTENER_CHECK: &str = "semel.open.listener.check";
-/// Whether replicas are reassigned automatically where no setting says so. Only a new cluster gets it, as [`OPEN_LISTENER_CHECK`].
+/// Whether a node refuses to start with a listener that needs no login and was not declared open. Only a new cluster gets it, so that an
+/// upgrade locks nobody out. It is not among [`FEATURES`]: no client sees or sets it, and earlier builds keep its record without using it.
+pub const CLOSED_LISTENERS: &str = "semel.closed.listeners";
+/// Whether replicas are reassigned automatically where no setting says so. Only a new cluster gets it, as [`CLOSED_LISTENERS`].
 pub const AUTO_REASSIGN: &str = "semel.auto.reassign";
 /// Whether clients create no topics by using them, where no setting says so. Only a cluster that began empty gets it.
 pub const EXPLICIT_TOPICS: &str = "semel.explicit.topics";

@@ -1,8 +1,9 @@
-//! A broker's named Kafka listeners: the addresses that it publishes for them, and the settings that one of them has for itself.
+//! Listeners: which may serve callers without a login, the addresses that a broker publishes, and the settings that one has for itself.
 
 use crate::{
     Broker, ClusterImage,
-    config::{FileOwner, broker::*},
+    config::{FileOwner, broker::*, resolve::given},
+    feature::CLOSED_LISTENERS,
 };
 
 /// The name by which gRPC has settings as a listener does.
@@ -67,6 +68,78 @@ impl<'a> Override<'a> {
     pub fn is_for(&self, listener: &str) -> bool {
         let plain = |byte: u8| if b"_-".contains(&byte) { b'.' } else { byte.to_ascii_lowercase() };
         self.listener.bytes().map(plain).eq(listener.bytes().map(plain))
+    }
+}
+
+/// `semel.open.listeners`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OpenListeners(Vec<String>);
+
+impl OpenListeners {
+    /// Stands for every listener, as long as there are no logins: turning them on must not leave a port open by an old declaration.
+    const ALL: &str = "*";
+
+    /// From the setting's value.
+    #[must_use]
+    pub fn parse(list: &str) -> Self {
+        Self(semel_model::input::list(list).map(str::to_owned).collect())
+    }
+
+    /// Adds `*`.
+    pub fn declare_all(&mut self) {
+        self.0.push(Self::ALL.to_owned());
+    }
+
+    /// The entries but `*`.
+    pub fn named(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(String::as_str).filter(|name| *name != Self::ALL)
+    }
+
+    /// Whether it has this name.
+    #[must_use]
+    pub fn names(&self, listener: &str) -> bool {
+        self.named().any(|name| name.eq_ignore_ascii_case(listener))
+    }
+
+    /// Whether a listener may be open, on a node with or without logins.
+    #[must_use]
+    pub fn covers(&self, listener: &str, has_logins: bool) -> bool {
+        self.names(listener) || !has_logins && self.0.iter().any(|name| name == Self::ALL)
+    }
+
+    /// As the setting's value.
+    #[must_use]
+    pub fn to_setting(&self) -> String {
+        self.0.join(",")
+    }
+}
+
+/// What a cluster asks of the listeners of its nodes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListenerPolicy {
+    /// [`CLOSED_LISTENERS`].
+    pub is_closed: bool,
+    /// As it is set for all nodes.
+    pub open: OpenListeners,
+    /// Whether the controller that tells it can tell nodes from other callers.
+    pub authenticates_nodes: bool,
+}
+
+impl ListenerPolicy {
+    /// Of a cluster that is yet to be created.
+    pub const NEW: Self =
+        Self { is_closed: true, open: OpenListeners(Vec::new()), authenticates_nodes: true };
+
+    /// Of the cluster with this metadata; `None` before it has been created.
+    #[must_use]
+    pub fn of(image: &ClusterImage, authenticates_nodes: bool) -> Option<Self> {
+        image.cluster_id()?;
+        let open = given(image, FileOwner::Controller, None, SEMEL_OPEN_LISTENERS).unwrap_or_default();
+        Some(Self {
+            is_closed: image.feature(CLOSED_LISTENERS) > 0,
+            open: OpenListeners(open),
+            authenticates_nodes,
+        })
     }
 }
 

@@ -17,6 +17,8 @@ pub mod files;
 mod history;
 mod lineage;
 #[cfg(feature = "internal")]
+pub mod listeners;
+#[cfg(feature = "internal")]
 pub mod metadata;
 #[cfg(feature = "internal")]
 mod mirror;

@@ -13,9 +13,12 @@ use semel_broker::{
     rest::{self, RestConfig},
     stored_broker_id,
 };
-use semel_metadata::config::{
-    Role,
-    broker::{AUTO_CREATE_TOPICS_ENABLE, SEMEL_NODE_SECRET_FILE},
+use semel_metadata::{
+    config::{
+        Role,
+        broker::{AUTO_CREATE_TOPICS_ENABLE, SEMEL_NODE_SECRET_FILE, SEMEL_OPEN_LISTENERS},
+    },
+    listeners::{GRPC, OpenListeners},
 };
 use semel_node::{
     config::{Key, Kind, Origin, Report, Setting, Sources, Topology, host_of},
@@ -123,9 +126,18 @@ impl Node {
     }
 
     /// Where the settings need a node identity and give none: names a secret file in the data folder, says so, and returns its path.
-    pub(crate) fn take_own_secret(&mut self, report: &mut Report) -> Option<PathBuf> {
-        let needs =
-            node::needed_by(Role::Broker, &self.settings).filter(|_| !node::closes(&self.settings))?;
+    /// `closes_for_logins`: any login needs one, unless gRPC is declared open.
+    pub(crate) fn take_own_secret(
+        &mut self,
+        closes_for_logins: bool,
+        report: &mut Report,
+    ) -> Option<PathBuf> {
+        let open =
+            OpenListeners::parse(self.settings.get(SEMEL_OPEN_LISTENERS.name()).map_or("", String::as_str));
+        let login = (closes_for_logins && !open.names(GRPC)).then_some("a login");
+        let needs = node::needed_by(Role::Broker, &self.settings)
+            .or(login)
+            .filter(|_| !node::closes(&self.settings))?;
         let data = self.data.as_deref().unwrap_or(Path::new(DEFAULT_DATA));
         let has_data_folder = self.data.is_some() || self.controller_dir.starts_with(data);
         let path = if has_data_folder { data } else { &self.controller_dir }.join("node.secret");
@@ -139,9 +151,14 @@ impl Node {
 
     /// The broker's part; `controller` is the address of this process's gRPC.
     pub(crate) fn broker(&self, controller: SocketAddr) -> semel_broker::Config {
+        self.file(controller).broker()
+    }
+
+    /// That, as a broker's file.
+    pub(crate) fn file(&self, controller: SocketAddr) -> semel_broker::File {
         let mut settings = self.settings.clone();
         settings.entry(AUTO_CREATE_TOPICS_ENABLE.name().to_owned()).or_insert_with(|| "true".to_owned());
-        let file = semel_broker::File {
+        semel_broker::File {
             node_id: self.node_id,
             log_dirs: self.log_dirs.clone(),
             controllers: vec![controller.to_string()],
@@ -155,8 +172,7 @@ impl Node {
             settings,
             tls: self.tls.clone(),
             telemetry: self.telemetry.clone(),
-        };
-        file.broker()
+        }
     }
 }
 

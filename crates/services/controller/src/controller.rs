@@ -125,6 +125,7 @@ impl Controller {
             Arc::clone(&clock),
             metrics.sync_seconds.clone(),
         )?;
+        semel_node::close_to_other_users(&config.data_dir);
         let mut node = Node::new(config.node(), config.control.clone(), store, ProtoCodec)?;
         if Store::has_set_aside(&config.data_dir) {
             node.has_lost_a_log();

@@ -34,7 +34,7 @@ mod watchers;
 
 pub use config::{Config, ConfigError};
 pub use controller::{Controller, Environment, StartError, Stopped};
-pub use recover::{found, found_among, recover};
+pub use recover::{found, found_among, recover, stored_listener_policy};
 pub use rpc::{ControllerRpc, RaftRpc};
 pub use store::StoreError;
 

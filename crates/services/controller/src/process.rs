@@ -9,15 +9,19 @@ use std::{
 
 use anyhow::Context as _;
 use clap::{CommandFactory as _, Parser as _};
-use semel_metadata::config::Role;
+use semel_metadata::{config::Role, listeners::ListenerPolicy};
 use semel_node::{
     config::Report,
+    exposure::{self, Exposure},
     identity::{node::Identity, tls},
     transport::{grpc, http, net},
 };
 use semel_runtime::{critical, health::Health, metrics::Registry, shutdown};
 
 use crate::{Controller, Environment, Stopped, settings};
+
+/// How long a voter without a log looks for a cluster among the other voters.
+const FOUNDER_WAIT: Duration = Duration::from_secs(5);
 
 /// The command line of `semel-controller`.
 #[must_use]
@@ -38,6 +42,7 @@ pub fn main() -> ExitCode {
 
 fn run() -> anyhow::Result<ExitCode> {
     shutdown::handle_signals()?;
+    semel_env::create_private_files();
     let flags = settings::Flags::parse();
     let (recovers, accepts_loss, checks) = (flags.recover, flags.accept_loss, flags.check_config);
     let (settings, mut report) = flags.load()?;
@@ -50,7 +55,11 @@ fn run() -> anyhow::Result<ExitCode> {
     report.warn(tls::check(settings.tls.as_ref(), usage)?);
     let identity = Identity::load(Role::Controller, &settings.given(), settings.tls.as_ref())?;
     report.warn(identity.warnings());
+    let port = ("grpc.listen", settings.grpc_listen());
+    let exposure =
+        Exposure::of_port(port, settings.advertised(), false, &settings.given(), &identity, &report);
     if checks {
+        exposure.preview(&mut report);
         report.warn(semel_runtime::telemetry::check(&settings.telemetry(), &settings.program())?);
         report.print(Role::Controller, &settings.given())?;
         // The listener's name may resolve only where the controller will run.
@@ -60,7 +69,7 @@ fn run() -> anyhow::Result<ExitCode> {
     tls::install(settings.tls.as_ref())?;
     identity.install(usage)?;
     let runtime = semel_runtime::build(settings.threads(), "semel-controller")?;
-    let code = runtime.block_on(serve(settings, &report));
+    let code = runtime.block_on(serve(settings, exposure, &report));
     runtime.shutdown_timeout(Duration::from_secs(1));
     code
 }
@@ -95,27 +104,57 @@ fn recover(settings: &settings::Settings, accepts_loss: bool) -> anyhow::Result<
     Ok(ExitCode::SUCCESS)
 }
 
-async fn serve(settings: settings::Settings, report: &Report) -> anyhow::Result<ExitCode> {
+/// From its own log, or else from the other controllers.
+async fn listener_policy(settings: &settings::Settings) -> anyhow::Result<ListenerPolicy> {
+    let config = settings.controller(SocketAddr::from(([127, 0, 0, 1], 1)))?;
+    let others =
+        config.voters.iter().filter(|(id, _)| **id != config.node_id).map(|(_, address)| address.clone());
+    let others: Vec<_> = others.chain(config.join.clone()).collect();
+    match crate::stored_listener_policy(&config.data_dir) {
+        Ok(Some(policy)) => return Ok(policy),
+        Err(error) if others.is_empty() => return Err(error.into()),
+        Ok(None) if others.is_empty() => return Ok(ListenerPolicy::NEW),
+        // A damaged log is refilled by the others.
+        Ok(None) | Err(_) => {}
+    }
+    if !config.join.is_empty() {
+        return Ok(exposure::policy_of(&others).await);
+    }
+    // The founders of a new cluster would wait for each other.
+    Ok(tokio::time::timeout(FOUNDER_WAIT, exposure::policy_of(&others)).await.unwrap_or(ListenerPolicy::NEW))
+}
+
+async fn serve(
+    settings: settings::Settings,
+    exposure: Exposure,
+    report: &Report,
+) -> anyhow::Result<ExitCode> {
     let telemetry = semel_runtime::telemetry::init(&settings.telemetry(), &settings.program())?;
     report.log_warnings();
     let (registry, health) = (Registry::new(), Health::new());
     telemetry.export_metrics(&registry);
     let stop = shutdown::on_signal()?;
-    let grpc_listener = net::bind(settings.grpc_listen()).await?;
     let http_listener = net::bind(settings.http_listen()).await?;
-    let (grpc_address, http_address) = (grpc_listener.local_addr()?, http_listener.local_addr()?);
+    let http_address = http_listener.local_addr()?;
+    let serving = http::serve(http_listener, http::router(registry.clone(), health.clone()), stop.clone());
+    let http = tokio::spawn(critical::server("HTTP server", &stop, serving));
+    let policy = if exposure.needs_policy() {
+        let Some(policy) = stop.run_until_cancelled(listener_policy(&settings)).await else {
+            return Ok(ExitCode::SUCCESS);
+        };
+        policy?
+    } else {
+        ListenerPolicy::NEW
+    };
+    let on_loopback = exposure.settle(async { policy }).await?;
+    let grpc_listener = net::bind(&on_loopback.address("grpc.listen", settings.grpc_listen())).await?;
+    let grpc_address = grpc_listener.local_addr()?;
     let config = settings.controller(grpc_address)?;
     let controller =
         Controller::start(config, &settings.given(), Environment::real(registry.clone(), health.clone()))?;
     let server = grpc::Server::new(grpc::ServerConfig::of_node(&settings.given()), &registry, &health);
     let serving = controller.add_to(server).serve(grpc_listener, stop.clone());
     let grpc = tokio::spawn(critical::server("gRPC server", &stop, serving));
-    let routes = http::router(registry, health.clone());
-    let http = tokio::spawn(critical::server(
-        "HTTP server",
-        &stop,
-        http::serve(http_listener, routes, stop.clone()),
-    ));
     let announce = async {
         controller.ready().await;
         // Whoever started this may have closed the other end: no reason to stop.

@@ -4,7 +4,7 @@ use std::{path::Path, sync::Arc};
 
 use semel_control::recovery::Recovery;
 use semel_env::{Clock as _, RealClock};
-use semel_metadata::ClusterImage;
+use semel_metadata::{ClusterImage, listeners::ListenerPolicy};
 use semel_model::{ControllerId, Timestamp};
 use semel_runtime::metrics::Registry;
 
@@ -53,6 +53,18 @@ pub fn found_among(
     now: Timestamp,
 ) -> Result<(), StartError> {
     Ok(Recovery::of_image(open(data_dir, 0)?, image)?.at(now).commit_with(&ProtoCodec, voters, None)?)
+}
+
+/// The policy of the cluster whose log is in `data_dir`; `None` without one.
+///
+/// Errors: the directory is in use, or its log is damaged.
+pub fn stored_listener_policy(data_dir: &Path) -> Result<Option<ListenerPolicy>, StartError> {
+    if !Store::is_in(data_dir) {
+        return Ok(None);
+    }
+    let sync_seconds = Metrics::new(&Registry::new()).sync_seconds;
+    let store = Store::open(data_dir, OnDamage::Refuse, 1 << 20, Arc::new(RealClock::new()), sync_seconds)?;
+    Ok(Recovery::read(store, &ProtoCodec).ok().and_then(|log| ListenerPolicy::of(log.image(), true)))
 }
 
 /// Errors: `semel backup restore` has not finished this directory, so the controller would create an empty cluster.

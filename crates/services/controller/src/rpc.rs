@@ -11,6 +11,7 @@ use semel_control::{
     ops::unregister_broker::UnregisterBroker,
 };
 use semel_env::Clock;
+use semel_metadata::listeners::ListenerPolicy;
 use semel_metadata::{key_placement::Partitioners, keys::KeyNote};
 use semel_model::{BrokerId, ControllerEpoch, ControllerId, MetadataIndex};
 use semel_proto::{
@@ -352,6 +353,10 @@ impl ControllerService for ControllerRpc {
             versions: version::describe(&image),
             refilling: !store.is_admitted,
             disk_full: store.is_disk_full,
+            listener_policy: Some(semel_proto::listeners::policy_message(ListenerPolicy::of(
+                &image,
+                semel_node::identity::node::own().is_closed(),
+            ))),
         }))
     }
 }

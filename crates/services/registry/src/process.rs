@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use clap::{CommandFactory as _, Parser};
 use semel_metadata::config::{Role, broker, review};
 use semel_node::{
+    exposure::{self, Exposure},
     identity::{node::Identity, tls},
     transport::{http, net},
 };
@@ -63,7 +64,10 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     review(ROLE, &file.settings)?;
     let config = file.config()?;
     let program = semel_runtime::telemetry::Program::node(NAME, "registry");
+    let exposure =
+        Exposure::of_port(("rest.listen", &file.rest.listen), None, true, &file.settings, &identity, &report);
     if arguments.check_config {
+        exposure.preview(&mut report);
         report.warn(semel_runtime::telemetry::check(&file.telemetry, &program)?);
         let _ = write!(std::io::stdout(), "{}", report.describe(&file.settings));
         for warning in report.warnings() {
@@ -78,7 +82,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let entered = runtime.enter();
     let telemetry = semel_runtime::telemetry::init(&file.telemetry, &program)?;
     report.log_warnings();
-    let served = runtime.block_on(serve(&file, config, &telemetry));
+    let served = runtime.block_on(serve(&file, config, exposure, &telemetry));
     telemetry.shutdown();
     drop(entered);
     // Dropping it would wait for a name lookup that hangs.
@@ -90,6 +94,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
 fn drop_foreign_settings(file: &mut File) -> Option<String> {
     let used = [
         broker::SEMEL_TLS_MODE.name(),
+        broker::SEMEL_OPEN_LISTENERS.name(),
         broker::AUTHORIZER_CLASS_NAME.name(),
         broker::SUPER_USERS.name(),
         broker::ALLOW_EVERYONE_IF_NO_ACL_FOUND.name(),
@@ -105,17 +110,21 @@ fn drop_foreign_settings(file: &mut File) -> Option<String> {
 async fn serve(
     file: &File,
     config: Config,
+    exposure: Exposure,
     telemetry: &semel_runtime::telemetry::Guard,
 ) -> anyhow::Result<()> {
     let stop = shutdown::on_signal()?;
     let (metrics, health) = (Registry::new(), Health::new());
     telemetry.export_metrics(&metrics);
     let http = net::bind(&file.http.listen).await.context("cannot listen for metrics and health checks")?;
-    let rest = net::bind(&file.rest.listen).await.context("cannot listen for the REST API")?;
-    let (http_address, rest_address) = (http.local_addr()?, rest.local_addr()?);
-    let stop_http = CancellationToken::new();
+    let (http_address, stop_http) = (http.local_addr()?, CancellationToken::new());
     let serving = http::serve(http, http::router(metrics.clone(), health.clone()), stop_http.clone());
     let http = tokio::spawn(critical::server("HTTP server", &stop_http, serving));
+    let settling = exposure.settle(exposure::policy_of(&config.controllers));
+    let Some(on_loopback) = stop.run_until_cancelled(settling).await.transpose()? else { return Ok(()) };
+    let listen = on_loopback.address("rest.listen", &file.rest.listen);
+    let rest = net::bind(&listen).await.context("cannot listen for the REST API")?;
+    let rest_address = rest.local_addr()?;
     let serving = SchemaRegistry::new(config, rest)?.serve(&metrics, Some(&health), stop.clone());
     let rest = tokio::spawn(critical::until("schema registry", &stop, serving));
 

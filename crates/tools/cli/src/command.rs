@@ -142,6 +142,7 @@ impl Command {
                 | AclCommand::Replace { yes, .. }
                 | AclCommand::Apply { yes, .. },
             )
+            | Self::User(UserCommand::Apply { yes, .. })
             | Self::Config(ConfigCommand::Set { yes, .. } | ConfigCommand::Unset { yes, .. }) => {
                 (*yes).into()
             }

@@ -3,7 +3,7 @@
 use std::io::{self, BufWriter, IsTerminal as _, Read, Write};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use semel_model::input::escaped;
+use semel_model::input::{escaped, escaped_json};
 use serde_json::Value;
 
 use crate::{consent::Confirm, failure::Failure};
@@ -61,7 +61,11 @@ impl Io {
 
     /// Prints lines of text, with every control character but the line feed escaped.
     pub(crate) fn print(&mut self, text: &str) -> Result<(), Failure> {
-        if self.is_json { self.write(text.as_bytes()) } else { self.write(escaped_lines(text).as_bytes()) }
+        if self.is_json {
+            self.write(escaped_json(text).as_bytes())
+        } else {
+            self.write(escaped_lines(text).as_bytes())
+        }
     }
 
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
@@ -150,7 +154,7 @@ impl Io {
 
     /// One value with line breaks, for people who look at JSON.
     pub(crate) fn json(&mut self, value: &Value) -> Result<(), Failure> {
-        self.write(format!("{value:#}\n").as_bytes())
+        self.write(escaped_json(&format!("{value:#}\n")).as_bytes())
     }
 
     /// Says something beside the data. If even that fails there is nobody left to tell.

@@ -4,11 +4,13 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use semel_client::{Admin, ConfigChange, Resource, v1};
+use semel_env::{Entropy as _, RealEntropy};
 use semel_metadata::config::quota::{Entity, Who};
+use semel_sasl::{Credential, Mechanism, salt_of_source};
 use serde_json::{Value, json};
 
 use crate::{
-    consent::Confirm,
+    consent::{Confirm, Yes},
     failure::Failure,
     global::Global,
     login,
@@ -30,11 +32,18 @@ pub enum UserCommand {
         #[arg(long, value_name = "FILE", default_value = "-")]
         password_file: PathBuf,
     },
-    /// Set a user for each file in a directory, such as a mounted Secret; other users are left unchanged
+    /// Set a user for each file in a directory, such as a mounted Secret, and delete those whose files are gone
+    ///
+    /// A user is deleted only if its password was last set from the same source. Other users are left unchanged.
     Apply {
         /// The directory; each file's name is a user name, and its content is the password
         #[arg(value_name = "DIR")]
         folder: PathBuf,
+        /// A name for this set of users, if the directory's path changes between runs [default: the absolute path of DIR]
+        #[arg(long, value_name = "NAME")]
+        source: Option<String>,
+        #[command(flatten)]
+        yes: Yes,
     },
     /// Delete a user; its connections and streams are closed within a minute
     Delete {
@@ -53,28 +62,57 @@ pub(crate) async fn run(command: UserCommand, global: &Global, io: &mut Io) -> R
             let result = set(&admin, &name, &password_file, io).await?;
             if io.is_json { io.json(&result) } else { Ok(()) }
         }
-        UserCommand::Apply { folder } => {
-            let unread = |cause| Failure::Read { name: folder.display().to_string(), cause };
-            let mut files: Vec<_> = folder.read_dir().and_then(Iterator::collect).map_err(unread)?;
-            files.sort_by_key(std::fs::DirEntry::file_name);
-            let mut results = Vec::new();
-            for file in files {
-                // Kubernetes keeps its own in `..data`.
-                if let Some(name) = file.file_name().to_str().filter(|name| !name.starts_with("..")) {
-                    results.push(set(&admin, name, &file.path(), io).await?);
-                }
-            }
-            if io.is_json { io.json(&results.into()) } else { Ok(()) }
-        }
+        UserCommand::Apply { folder, source, .. } => apply(&admin, &folder, source, io).await,
         UserCommand::Delete { name, .. } => {
-            let user = find(&admin, &name).await?;
-            let changes: Vec<_> = user.mechanisms.into_iter().map(ConfigChange::Delete).collect();
-            admin.alter_configs(&Resource::User(user.name), &changes, false).await?;
+            delete(&admin, find(&admin, &name).await?).await?;
             io.report(&format!("user {name}: deleted"), &json!({"name": name, "deleted": true}))?;
             note_leftovers(&admin, &name, io).await;
             Ok(())
         }
     }
+}
+
+async fn apply(admin: &Admin, folder: &Path, source: Option<String>, io: &mut Io) -> Result<(), Failure> {
+    let unread = |cause| Failure::Read { name: folder.display().to_string(), cause };
+    let mut files: Vec<_> = folder.read_dir().and_then(Iterator::collect).map_err(unread)?;
+    files.sort_by_key(std::fs::DirEntry::file_name);
+    // Not by where its links lead: a mounted Secret's change with its content.
+    let path: PathBuf = std::path::absolute(folder).map_err(unread)?.components().collect();
+    let source = source.unwrap_or_else(|| path.display().to_string());
+    let mut wanted = Vec::new();
+    for file in files {
+        // Kubernetes keeps its own in `..data`.
+        if let Some(name) = file.file_name().to_str().filter(|name| !name.starts_with("..")) {
+            let salt = salt_of_source(RealEntropy.uuid().into_bytes(), &source);
+            wanted.push((name.to_owned(), credentials(name, &io.read(&file.path())?, &salt)?));
+        }
+    }
+    let mut gone = admin.describe_users().await?;
+    gone.retain(|user| {
+        <[u8; 16]>::try_from(&user.salt[..]).is_ok_and(|salt| salt_of_source(salt, &source) == salt)
+            && wanted.binary_search_by(|(name, _)| name.cmp(&user.name)).is_err()
+    });
+    io.confirm(&Vec::from_iter(
+        gone.iter().map(|user| format!("delete user {}, whose file is gone", user.name)),
+    ))?;
+    let mut results = Vec::new();
+    for (name, changes) in wanted {
+        results.push(store(admin, &name, &changes, io).await?);
+    }
+    for user in gone {
+        let name = user.name.clone();
+        delete(admin, user).await?;
+        io.tell_line(&format!("user {name}: deleted"));
+        note_leftovers(admin, &name, io).await;
+        results.push(json!({"name": name, "deleted": true}));
+    }
+    if io.is_json { io.json(&results.into()) } else { Ok(()) }
+}
+
+async fn delete(admin: &Admin, user: v1::describe_users_response::User) -> Result<(), Failure> {
+    let changes: Vec<_> = user.mechanisms.into_iter().map(ConfigChange::Delete).collect();
+    admin.alter_configs(&Resource::User(user.name), &changes, false).await?;
+    Ok(())
 }
 
 /// ACLs and quotas belong to the name, so a later user with that name inherits them.
@@ -116,9 +154,21 @@ async fn list(admin: &Admin, io: &mut Io) -> Result<(), Failure> {
 
 async fn set(admin: &Admin, name: &str, file: &Path, io: &mut Io) -> Result<Value, Failure> {
     let password = if io.is_interactive && file == "-" { prompt(name, io)? } else { io.read(file)? };
-    let changes = ConfigChange::password(semel_model::input::password(&password).as_bytes())
-        .map_err(|_| Failure::other(format!("the password of user {name} is empty")))?;
-    admin.alter_configs(&Resource::User(name.to_owned()), &changes, false).await?;
+    store(admin, name, &credentials(name, &password, RealEntropy.uuid().as_bytes())?, io).await
+}
+
+fn credentials(name: &str, password: &str, salt: &[u8]) -> Result<Vec<ConfigChange>, Failure> {
+    let set = |mechanism: Mechanism| {
+        let credential =
+            Credential::of_password(mechanism, semel_model::input::password(password).as_bytes(), salt)
+                .map_err(|_| Failure::other(format!("the password of user {name} is empty")))?;
+        Ok(ConfigChange::Set(mechanism.name().to_owned(), credential.stored()))
+    };
+    Mechanism::ALL.into_iter().map(set).collect()
+}
+
+async fn store(admin: &Admin, name: &str, changes: &[ConfigChange], io: &mut Io) -> Result<Value, Failure> {
+    admin.alter_configs(&Resource::User(name.to_owned()), changes, false).await?;
     io.tell_line(&format!("user {name}: password set"));
     Ok(json!({"name": name, "password_set": true}))
 }

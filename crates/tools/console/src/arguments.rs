@@ -27,7 +27,7 @@ pub struct Arguments {
     /// Reject all changes to the cluster
     #[arg(long)]
     read_only: bool,
-    /// How users log in [default: oidc with --oidc-issuer, otherwise auto]
+    /// How users log in [default: oidc with --oidc-issuer; otherwise auto on loopback, and scram elsewhere]
     #[arg(long, value_name = "METHOD,…", value_enum, value_delimiter = ',')]
     login: Vec<Method>,
     /// How long a session is valid, such as 30m or 8h
@@ -54,7 +54,7 @@ enum Method {
 impl Arguments {
     /// Checks the flags and binds the console's address.
     pub async fn bind(self, upstream: Upstream) -> Result<Console, StartError> {
-        let config = Config {
+        let mut config = Config {
             upstream,
             listen: self.listen,
             url: self.url,
@@ -64,7 +64,13 @@ impl Arguments {
             logins: logins(&self.login, self.oidc).map_err(|why| StartError::Invalid(why.to_owned()))?,
             session_lifetime: self.session_lifetime,
         };
-        Console::new(net::bind(&config.listen).await, &config, self.registry)
+        let socket = net::bind(&config.listen).await;
+        let is_exposed =
+            socket.as_ref().is_ok_and(|one| one.local_addr().is_ok_and(|at| !at.ip().is_loopback()));
+        if is_exposed && self.login.is_empty() && matches!(config.logins, Logins::Auto) {
+            config.logins = Logins::Required { scram: true, oidc: None };
+        }
+        Console::new(socket, &config, self.registry)
     }
 }
 

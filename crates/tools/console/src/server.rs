@@ -71,6 +71,7 @@ impl Console {
         config: &Config,
         registry: RegistryOptions,
     ) -> Result<Self, StartError> {
+        semel_runtime::budget::decoding::install();
         let socket = socket.map_err(StartError::Listen)?;
         let https = config.https_dir.clone().map(|dir| semel_tls::Settings { dir, server_name: None });
         let https = https.as_ref().map(Tls::load_listener).transpose()?.map(|tls| (tls, Speaks::ToAnybody));

@@ -14,4 +14,4 @@ pub use file::{password, read_bytes, read_text};
 pub use properties::{PropertiesError, Property, properties};
 pub use quantity::{QuantityError, duration, integer, size};
 pub use re2::whole_re2;
-pub use text::{EncodingError, decode, escaped, list, nearest};
+pub use text::{EncodingError, decode, escaped, escaped_json, list, nearest};

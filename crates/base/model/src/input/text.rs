@@ -47,8 +47,6 @@ pub fn nearest<'a>(given: &str, known: impl IntoIterator<Item = &'a str>) -> Opt
 /// written as an escape.
 #[must_use]
 pub fn escaped(text: &str) -> Cow<'_, str> {
-    let is_unsafe =
-        |c: char| c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     if !text.contains(is_unsafe) {
         return Cow::Borrowed(text);
     }
@@ -57,6 +55,22 @@ pub fn escaped(text: &str) -> Cow<'_, str> {
         if is_unsafe(c) { shown.extend(c.escape_default()) } else { shown.push(c) }
     }
     Cow::Owned(shown)
+}
+
+/// The same JSON for a terminal: its own escapes end at U+001F, and the other characters that [`escaped`] replaces can only be in strings.
+#[must_use]
+pub fn escaped_json(json: &str) -> Cow<'_, str> {
+    let is_left = |c: char| c > ' ' && is_unsafe(c);
+    if !json.contains(is_left) {
+        return Cow::Borrowed(json);
+    }
+    json.chars()
+        .map(|c| if is_left(c) { format!("\\u{:04x}", u32::from(c)) } else { c.to_string() })
+        .collect()
+}
+
+fn is_unsafe(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 #[cfg(test)]

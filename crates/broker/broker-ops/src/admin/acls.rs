@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use semel_broker_replicas::Failure;
+use semel_kafka_wire::ErrorCode;
 use semel_metadata::acl::{Acl, CLUSTER, Operation};
 use semel_node::controller_client::Repeat;
 use semel_proto::{internal::v1 as internal, v1};
 
 use super::Admin;
-use crate::context::RequestContext;
+use crate::context::{Origin, RequestContext};
 
 impl Admin {
     /// Errors: CLUSTER_AUTHORIZATION_FAILED, SECURITY_DISABLED.
@@ -36,6 +37,14 @@ impl Admin {
     ) -> BoxFuture<'a, Result<v1::AlterAclsResponse, Failure>> {
         Box::pin(async move {
             self.check_may_alter_acls(context)?;
+            if matches!(context.origin, Origin::Grpc { .. }) {
+                // The controller refuses the invalid ones.
+                let mut valid =
+                    change.create.iter().flat_map(Acl::try_from).filter(|acl| acl.validate().is_ok());
+                valid
+                    .try_for_each(|acl| acl.check_applies())
+                    .map_err(|why| Failure::new(ErrorCode::InvalidRequest, why.to_string()))?;
+            }
             let (is_real, request) =
                 (!change.validate_only, internal::AlterAclsRequest { change: Some(change) });
             // A second attempt would not tell what the first has deleted.

@@ -150,7 +150,10 @@ impl Admin {
                 self.membership.metadata.image().cluster_configs().contains_key(SEMEL_ACL_MODE.name());
             let check = |one: &mut Resource| {
                 match one.r#type() {
-                    ResourceType::User => rights.require_always(Right::Alter, CLUSTER),
+                    ResourceType::User => {
+                        self.access.require_user_manager_without_acls(context)?;
+                        rights.require_always(Right::Alter, CLUSTER)
+                    }
                     // Whoever turns enforcement off has every right.
                     ResourceType::Broker
                         if one.changes.iter().any(|change| change.name == SEMEL_ACL_MODE.name())

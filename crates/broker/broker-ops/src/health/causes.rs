@@ -36,7 +36,6 @@ use semel_rsm::shard::route::Owner;
 
 use crate::health::{
     kind::{self, Kind},
-    logins::ListenerLogins,
     sample::sample,
 };
 
@@ -68,9 +67,6 @@ pub(crate) struct Facts {
     pub(super) brokers: BTreeMap<BrokerId, Probed<ProbeBrokerResponse>>,
     /// By producer id.
     pub(super) transactional_ids: BTreeMap<i64, String>,
-    pub(super) logins: BTreeMap<BrokerId, ListenerLogins>,
-    /// The addresses of the nodes that serve a caller without a node identity as a node.
-    pub(super) open_nodes: BTreeSet<String>,
     /// `semel.open.listeners`.
     pub(super) intended_open: Vec<String>,
     /// The work queues whose owners were probed, as those describe them.

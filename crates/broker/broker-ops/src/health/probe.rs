@@ -13,10 +13,7 @@ use semel_metadata::{
     ClusterImage, CoordinatorId, CoordinatorKind, config::broker::SEMEL_OPEN_LISTENERS, queue,
 };
 use semel_model::{BrokerId, MetadataIndex, causes::one_line};
-use semel_node::{
-    identity::node,
-    transport::grpc::{Channel, ChannelPool, OPEN_NODE_HEADER, probe_process},
-};
+use semel_node::transport::grpc::{Channel, ChannelPool, probe_process};
 use semel_proto::{
     diagnosis_v1::ListenerCheck,
     internal::v1::{
@@ -43,7 +40,6 @@ use crate::health::{
     dead_letters::{LetterFailure, LetterFailures},
     disk::{self, Inspector},
     listeners::AdvertisedListener,
-    logins::ListenerLogins,
     metadata_lag::MetadataLag,
     queues::{BY_PROBE, FORWARDED, QueueOutages, overdue_in},
     replicas::{Fault, FaultKind, of_kind},
@@ -67,7 +63,6 @@ pub struct HealthCheck {
     letter_failures: LetterFailures,
     metadata_lag: MetadataLag,
     queue_outages: QueueOutages,
-    logins: ListenerLogins,
     listeners: Vec<AdvertisedListener>,
     /// Gives `max.connections` while that is reached.
     connection_limit: Box<dyn Fn() -> Option<usize> + Send + Sync>,
@@ -124,15 +119,15 @@ impl Prober {
                         .probe_process(internal::ProbeProcessRequest {})
                         .await
                 };
-                let (probed, headers) = self.call_for_headers(&address, call).await;
-                ((address, probed), headers.contains_key(OPEN_NODE_HEADER))
+                let probed = self.call(&address, call).await;
+                (address, probed)
             }));
             let brokers = join_all(peers.into_iter().map(|peer| async move {
                 let call = |channel| async {
                     BrokerProbeServiceClient::new(channel).probe_broker(internal::ProbeBrokerRequest {}).await
                 };
                 let (probed, headers) = self.call_for_headers(&peer.grpc_address, call).await;
-                (((peer.id, probed), (peer.id, ListenerLogins::from_headers(&headers))), overdue_in(&headers))
+                ((peer.id, probed), overdue_in(&headers))
             }));
             let transactional_ids = async {
                 match scope {
@@ -158,20 +153,11 @@ impl Prober {
             }
             let own_process =
                 image.broker(membership.id).map(|me| (me.grpc_address.to_string(), own_process));
-            let own_process = own_process.map(|probed| (probed, !node::own().is_enforced()));
-            let processes: Vec<_> = processes.into_iter().chain(own_process).collect();
-            let open_nodes = processes
-                .iter()
-                .filter(|(_, is_open)| *is_open)
-                .map(|((address, _), _)| address.clone())
-                .collect();
             let failing =
                 queues.iter().filter(|one| one.broker_id == membership.id.get() && one.error.is_some());
             health.queue_outages.observe(failing.map(|one| &*one.name), Instant::now());
             let (brokers, overdue): (Vec<_>, Vec<_>) = brokers.into_iter().unzip();
             let overdue = overdue.into_iter().chain([health.queue_outages.overdue(Instant::now())]);
-            let own = ((membership.id, Ok(own)), (membership.id, health.logins.clone()));
-            let (brokers, logins) = brokers.into_iter().chain([own]).unzip();
             Facts {
                 me: membership.id,
                 now: health.clock.now(),
@@ -180,10 +166,8 @@ impl Prober {
                 stalled_controllers: quorum.iter().filter_map(|(_, stalled)| *stalled).collect(),
                 quorum: quorum.into_iter().map(|(probed, _)| probed).collect(),
                 shards,
-                processes: processes.into_iter().map(|(probed, _)| probed).collect(),
-                brokers,
-                logins,
-                open_nodes,
+                processes: processes.into_iter().chain(own_process).collect(),
+                brokers: brokers.into_iter().chain([(membership.id, Ok(own))]).collect(),
                 intended_open: membership.settings.value(SEMEL_OPEN_LISTENERS),
                 transactional_ids,
                 queues,
@@ -353,7 +337,6 @@ impl HealthCheck {
             letter_failures: LetterFailures::default(),
             metadata_lag: MetadataLag::default(),
             queue_outages: QueueOutages::default(),
-            logins: ListenerLogins::default(),
             listeners: Vec::new(),
             connection_limit: Box::new(|| None),
             storage_faults: Box::new(StorageFaults::new),
@@ -370,12 +353,6 @@ impl HealthCheck {
     #[must_use]
     pub fn with_object_storage(self, faults: impl Fn() -> StorageFaults + Send + Sync + 'static) -> Self {
         Self { storage_faults: Box::new(faults), ..self }
-    }
-
-    /// Sets which of this broker's listeners need a login.
-    #[must_use]
-    pub fn with_logins(self, logins: ListenerLogins) -> Self {
-        Self { logins, ..self }
     }
 
     /// Sets this broker's Kafka listeners.
@@ -397,7 +374,7 @@ impl HealthCheck {
     /// The headers that go with [`report`](Self::report).
     #[must_use]
     pub fn report_headers(&self) -> MetadataMap {
-        let mut headers = self.logins.to_headers();
+        let mut headers = MetadataMap::new();
         self.queue_outages.add_to_headers(&mut headers, Instant::now());
         headers
     }

@@ -39,6 +39,17 @@ impl Report {
         }
     }
 
+    /// Whether nobody has given one of the role's keys, or anything that it follows from.
+    pub(crate) fn is_default(&self, key: &str) -> bool {
+        self.values.iter().any(|(name, _, origin)| *name == key && *origin == Origin::Default)
+    }
+
+    pub(crate) fn change_default(&mut self, key: &str, default: String) {
+        if let Some((_, value, _)) = self.values.iter_mut().find(|(name, ..)| *name == key) {
+            *value = default;
+        }
+    }
+
     /// Notes that a setting has the value of one of the role's keys.
     pub fn attribute(&mut self, setting: &str, key: &str) {
         if let Some((_, _, origin)) = self.values.iter().find(|(name, ..)| *name == key) {

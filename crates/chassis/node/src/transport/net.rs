@@ -211,6 +211,7 @@ impl AsyncRead for Connection {
     ) -> Poll<io::Result<()>> {
         self.check(cx)?;
         let (is_metered, before) = (self.is_metered && !self.peer.is_node(), buf.filled().len());
+        self.peer.buffers().cut_if_stalled();
         if is_metered {
             ready!(self.peer.buffers().poll_room(cx));
         }

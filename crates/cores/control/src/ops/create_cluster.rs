@@ -2,7 +2,7 @@
 
 use semel_metadata::{
     ClusterImage, Record,
-    feature::{AUTO_REASSIGN, EXPLICIT_TOPICS, FEATURES, METADATA_VERSION, OPEN_LISTENER_CHECK},
+    feature::{AUTO_REASSIGN, CLOSED_LISTENERS, EXPLICIT_TOPICS, FEATURES, METADATA_VERSION},
     version,
 };
 use semel_rsm::{Ctx, Outcome};
@@ -39,7 +39,7 @@ impl Control {
                 None => Random::new(ctx.entropy).id().to_string(),
             };
             changes.push(Record::ClusterCreated { cluster_id: cluster_id.into() });
-            for name in [OPEN_LISTENER_CHECK, AUTO_REASSIGN, EXPLICIT_TOPICS] {
+            for name in [CLOSED_LISTENERS, AUTO_REASSIGN, EXPLICIT_TOPICS] {
                 changes.push(Record::FeatureLevel { name: name.into(), level: 1 });
             }
         }

@@ -2,6 +2,8 @@
 
 use std::{fmt, net::IpAddr, sync::Arc};
 
+use semel_model::TopicName;
+
 use crate::acl::{Operation, PatternType, Permission, ResourceType};
 
 /// As a literal name, a user's name or a host: every one.
@@ -74,6 +76,28 @@ pub enum InvalidAcl {
     /// No response could carry it.
     #[error("a name, principal or host is longer than {TEXT_BYTES_MAX} bytes")]
     TooLong,
+}
+
+/// Why a valid ACL could never apply to a request.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum VoidAcl {
+    /// Only a whole literal name is one.
+    #[error("the * in {0} {1:?} is not a wildcard: use * alone for all names, or a prefixed rule")]
+    Wildcard(ResourceType, Arc<str>),
+    /// Neither its name nor its beginning.
+    #[error(
+        "no topic can be named {0:?}: a rule has one name, of letters, digits, dots, hyphens and underscores"
+    )]
+    TopicName(Arc<str>),
+    /// Its kind of resource has others.
+    #[error("the operation {0} does not apply to a {1}")]
+    Operation(Operation, ResourceType),
+    /// Names are not resolved.
+    #[error("host {0:?} is not an IP address, a range such as 10.0.0.0/8, or *")]
+    Host(Arc<str>),
+    /// There are no groups of users.
+    #[error("principal {0:?} matches no client: every client's principal is User:NAME")]
+    Principal(Arc<str>),
 }
 
 impl<'a> Resource<'a> {
@@ -153,6 +177,32 @@ impl Acl {
             Err(InvalidAcl::Principal(principal.clone()))
         } else if host.contains('/') && range(host).is_none() {
             Err(InvalidAcl::Range(host.clone()))
+        } else {
+            Ok(())
+        }
+    }
+}
+
+impl Acl {
+    /// For a rule that somebody writes. Stored ones, and those of other clusters, may be void.
+    pub fn check_applies(&self) -> Result<(), VoidAcl> {
+        let (Pattern { kind, pattern_type, name }, Entry { principal, host, operation, .. }) =
+            (&self.pattern, &self.entry);
+        let (is_prefix, is_all) = (*pattern_type == PatternType::Prefixed, &**name == ANY);
+        // `.` is no name, but begins one.
+        let is_topic = is_all || TopicName::new(name).is_ok() || is_prefix && matches!(&**name, "." | "..");
+        // It stands for DELETE on every topic.
+        let is_implied = (*kind, *operation) == (ResourceType::Cluster, Operation::Delete);
+        if name.ends_with(ANY) && (is_prefix || !is_all) {
+            Err(VoidAcl::Wildcard(*kind, name.clone()))
+        } else if *kind == ResourceType::Topic && !is_topic {
+            Err(VoidAcl::TopicName(name.clone()))
+        } else if *operation != Operation::All && !is_implied && !kind.operations().contains(operation) {
+            Err(VoidAcl::Operation(*operation, *kind))
+        } else if &**host != ANY && range(host).is_none() {
+            Err(VoidAcl::Host(host.clone()))
+        } else if principal.strip_prefix(USER).is_none_or(str::is_empty) {
+            Err(VoidAcl::Principal(principal.clone()))
         } else {
             Ok(())
         }

@@ -15,7 +15,7 @@ mod filter;
 mod kinds;
 mod set;
 
-pub use binding::{ANY, Acl, CLUSTER, Entry, InvalidAcl, Pattern, Resource, USER};
+pub use binding::{ANY, Acl, CLUSTER, Entry, InvalidAcl, Pattern, Resource, USER, VoidAcl};
 pub use decide::{Decision, Policy, Subject};
 pub use filter::{Filter, PatternFilter};
 pub use kinds::{Operation, PatternType, Permission, ResourceType};

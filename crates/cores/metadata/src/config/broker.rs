@@ -272,7 +272,8 @@ settings! {
     MAX_CONNECTIONS: i32 = plain("max.connections", "2147483647").at_least(1).live();
     /// The maximum number of Kafka connections from one IP address.
     MAX_CONNECTIONS_PER_IP: i32 = plain("max.connections.per.ip", "2147483647").at_least(1).live();
-    /// The maximum decompressed size of a record in a compressed batch.
+    /// The maximum decompressed size of a record in a compressed batch. Unless it is set, the limit is 16 MiB, or the largest batch if that
+    /// is larger.
     MAX_DECOMPRESSED_MESSAGE_BYTES: i32 = bytes("max.decompressed.message.bytes", "2147483639").at_least(1).live();
     /// How many incremental fetch sessions are kept.
     MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS: i32 = plain("max.incremental.fetch.session.cache.slots", "1000").at_least(0).of_node();
@@ -402,7 +403,8 @@ settings! {
     /// Whether topics check idempotency keys by default.
     SEMEL_IDEMPOTENCY_KEYS: bool = plain("semel.idempotency.keys", "false").live().decided_by(Controller);
     /// The maximum memory for idempotency keys on a broker. A quarter holds the newest keys, and the rest holds filters, which use 2
-    /// bytes for each key on disk. Above this limit, filters are read from disk and appends are slower.
+    /// bytes for each key on disk. Above this limit, filters are read from disk and appends are slower. Unless it is set, it is at most
+    /// 5% of the broker's memory.
     SEMEL_IDEMPOTENCY_MEMORY_BYTES: i64 = bytes("semel.idempotency.memory.bytes", "150994944").at_least(65536).live();
     /// The default for the minimum time for which a topic remembers an idempotency key.
     SEMEL_IDEMPOTENCY_WINDOW_MS: i64 = millis("semel.idempotency.window.ms", "86400000").at_least(1).live().decided_by(Controller);
@@ -454,8 +456,8 @@ settings! {
     /// The location of tiered topics and backups: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX`, `az://ACCOUNT/CONTAINER/PREFIX` or
     /// `file:///DIRECTORY`. Set it on every broker.
     SEMEL_OBJECT_STORE_URL: String = plain("semel.object.store.url", UNSET).decided_by(Controller);
-    /// The names of listeners that intentionally accept unauthenticated clients while other listeners require a login. Use GRPC for the
-    /// gRPC listener. Any other such listener is reported as a health problem. This setting does not change authentication.
+    /// The listeners that may serve clients without a login, or `*` for all of a cluster that has no logins. GRPC stands for the gRPC
+    /// ports, the HTTP API and the schema registry. A change takes effect when a node starts, and at once in the health check.
     SEMEL_OPEN_LISTENERS: Vec<String> = plain("semel.open.listeners", UNSET).live();
     /// The maximum number of producer state entries on a broker, one for each producer and partition. At the limit, new producers are
     /// rejected until others expire.
@@ -493,7 +495,8 @@ settings! {
     SSL_CLIENT_AUTH: String = plain("ssl.client.auth", "none").one_of(&["none", "requested", "required"]).of_node();
     /// Rules that turn the subject of a client's certificate into a user's name; DEFAULT keeps the subject.
     SSL_PRINCIPAL_MAPPING_RULES: String = plain("ssl.principal.mapping.rules", "DEFAULT").of_node();
-    /// The principals that have full access, separated by semicolons: `User:admin;User:CN=ops`.
+    /// The principals that have full access, separated by semicolons: `User:admin;User:CN=ops`. Without ACLs, only they and nodes manage
+    /// users.
     SUPER_USERS: String = plain("super.users", UNSET).decided_by(Controller);
     /// The largest push of a client's metrics, before and after decompression; more than 3 MiB is treated as 3 MiB.
     TELEMETRY_MAX_BYTES: i32 = bytes("telemetry.max.bytes", "1048576").at_least(1);

@@ -10,12 +10,13 @@ use crate::listeners::Override;
 const OF_BROKERS: &str = "Takes effect only in a broker's own file.";
 
 /// How a process secures its gRPC: these act in the own file of every role, and in no other.
-const OF_EVERY_NODE: [&str; 6] = [
+const OF_EVERY_NODE: [&str; 7] = [
     broker::SEMEL_GRPC_KEEPALIVE_INTERVAL_MS.name(),
     broker::SEMEL_GRPC_KEEPALIVE_TIMEOUT_MS.name(),
     broker::SEMEL_NODE_AUTHENTICATION.name(),
     broker::SEMEL_NODE_PRINCIPALS.name(),
     broker::SEMEL_NODE_SECRET_FILE.name(),
+    broker::SEMEL_OPEN_LISTENERS.name(),
     broker::SEMEL_TLS_MODE.name(),
 ];
 

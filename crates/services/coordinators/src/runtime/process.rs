@@ -9,6 +9,7 @@ use anyhow::Context as _;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 use semel_metadata::config::Role;
 use semel_node::{
+    exposure::{self, Exposure},
     identity::{node::Identity, tls},
     transport::{grpc, http, net},
 };
@@ -86,6 +87,7 @@ pub fn main<C: Coordinator>() -> ExitCode {
 
 fn run<C: Coordinator>(arguments: &Arguments) -> anyhow::Result<()> {
     shutdown::handle_signals()?;
+    semel_env::create_private_files();
     let (file, mut report) = File::load::<C>(&arguments.config, semel_node::config::variables())?;
     let advertised = file.grpc.advertised.as_deref();
     let usage = tls::Usage { advertised, is_client: true, is_strict: arguments.check_config };
@@ -93,7 +95,11 @@ fn run<C: Coordinator>(arguments: &Arguments) -> anyhow::Result<()> {
     let identity = Identity::load(C::ROLE, &file.settings, file.tls.as_ref())?;
     report.warn(identity.warnings());
     let program = semel_runtime::telemetry::Program::node(C::NAME, C::NAME.trim_start_matches("semel-"));
+    let listen = address_of(&file.grpc, C::GRPC_PORT);
+    let exposure =
+        Exposure::of_port(("grpc.listen", &listen), advertised, true, &file.settings, &identity, &report);
     if arguments.check_config {
+        exposure.preview(&mut report);
         report.warn(semel_runtime::telemetry::check(&file.telemetry, &program)?);
         report.print(C::ROLE, &file.settings)?;
         let config = config_of(&file, SocketAddr::from(([127, 0, 0, 1], C::GRPC_PORT)));
@@ -106,7 +112,7 @@ fn run<C: Coordinator>(arguments: &Arguments) -> anyhow::Result<()> {
     let entered = runtime.enter();
     let telemetry = semel_runtime::telemetry::init(&file.telemetry, &program)?;
     report.log_warnings();
-    let served = runtime.block_on(serve::<C>(&file, &telemetry));
+    let served = runtime.block_on(serve::<C>(&file, exposure, &telemetry));
     telemetry.shutdown();
     drop(entered);
     // Dropping it would wait for a name lookup that hangs.
@@ -116,22 +122,26 @@ fn run<C: Coordinator>(arguments: &Arguments) -> anyhow::Result<()> {
 
 async fn serve<C: Coordinator>(
     file: &File,
+    exposure: Exposure,
     telemetry: &semel_runtime::telemetry::Guard,
 ) -> anyhow::Result<()> {
     let stop = shutdown::on_signal()?;
     let (registry, health) = (Registry::new(), Health::new());
     telemetry.export_metrics(&registry);
-    let bind = |what: &'static str, listener: &Listener, port: u16| {
-        let address = listener.listen.clone().unwrap_or_else(|| format!("0.0.0.0:{port}"));
-        async move { net::bind(&address).await.with_context(|| format!("cannot listen for {what} on {address}")) }
+    let bind = |what: &'static str, address: String| async move {
+        net::bind(&address).await.with_context(|| format!("cannot listen for {what} on {address}"))
     };
-    let http = bind("HTTP", &file.http, C::HTTP_PORT).await?;
-    let grpc = bind("gRPC", &file.grpc, C::GRPC_PORT).await?;
-    let (http_address, grpc_address) = (http.local_addr()?, grpc.local_addr()?);
-    let stop_servers = CancellationToken::new();
+    let http = bind("HTTP", address_of(&file.http, C::HTTP_PORT)).await?;
+    let (http_address, stop_servers) = (http.local_addr()?, CancellationToken::new());
     let serving = http::serve(http, http::router(registry.clone(), health.clone()), stop_servers.clone());
     let http = tokio::spawn(critical::server("HTTP server", &stop_servers, serving));
+    let settling = exposure.settle(exposure::policy_of(&file.controllers));
+    let Some(on_loopback) = stop.run_until_cancelled(settling).await.transpose()? else { return Ok(()) };
+    let grpc =
+        bind("gRPC", on_loopback.address("grpc.listen", &address_of(&file.grpc, C::GRPC_PORT))).await?;
+    let grpc_address = grpc.local_addr()?;
 
+    file.checkpoints.iter().for_each(|dir| semel_node::close_to_other_users(dir));
     let config = config_of(file, grpc_address);
     let surroundings = Surroundings::real(registry.clone(), health.clone());
     let coordinator = C::start(config, &surroundings)?;
@@ -160,6 +170,10 @@ async fn serve<C: Coordinator>(
     grpc.await.context("the gRPC server panicked")??;
     http.await.context("the HTTP server panicked")??;
     Ok(())
+}
+
+fn address_of(listener: &Listener, port: u16) -> String {
+    listener.listen.clone().unwrap_or_else(|| format!("0.0.0.0:{port}"))
 }
 
 fn config_of(file: &File, bound: SocketAddr) -> Config {

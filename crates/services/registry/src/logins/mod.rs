@@ -8,6 +8,7 @@ use axum::http::HeaderMap;
 use semel_metadata::ClusterImage;
 use semel_model::ANONYMOUS;
 use semel_node::{
+    exposure,
     identity::{
         node::{self, SCHEMA_READER_HEADER, Transport},
         passwords::{PasswordCheck, PasswordVerifier},
@@ -117,7 +118,9 @@ impl Logins {
                 ));
             }
             (None, Some(subject)) => Credential::Certificate(subject.to_owned()),
-            (None, None) if requires_tls => return Err(refused(LOGIN_REQUIRED)),
+            (None, None) if requires_tls || exposure::refuses_anonymous(address) => {
+                return Err(refused(LOGIN_REQUIRED));
+            }
             (None, None) => Credential::None,
         };
         self.delegated.verify(credential, address).await.map(Login::User)

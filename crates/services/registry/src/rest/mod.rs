@@ -62,12 +62,7 @@ impl SchemaRegistry {
 
     fn warn_of_exposure(&self) {
         let address = self.listener.address();
-        if address.ip().is_loopback() {
-            return;
-        }
-        if !node::own().is_closed() && node::own().transport() != node::Transport::Tls {
-            tracing::warn!(%address, "anyone who can reach the schema registry can change schemas; see docs/how-to/schema-registry.md");
-        } else if !self.listener.is_encrypted() {
+        if !address.ip().is_loopback() && node::own().is_closed() && !self.listener.is_encrypted() {
             tracing::warn!(%address, "credentials are sent to the schema registry unencrypted, unless it is behind a TLS proxy");
         }
     }

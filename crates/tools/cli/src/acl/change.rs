@@ -6,6 +6,7 @@ use semel_client::{
     Admin,
     v1::{self, AclOperation, AclPatternType, AclPermission, AclResourceType},
 };
+use semel_metadata::acl::Acl;
 use serde_json::{Value, json};
 
 use super::rule;
@@ -30,6 +31,10 @@ impl Change {
     pub(super) async fn run(self, global: &Global, io: &mut Io) -> Result<(), Failure> {
         let Self { delete, mut create, must_delete, dry_run } = self;
         rule::sort(&mut create);
+        // As the cluster would, and before it is asked what else would change.
+        for acl in create.iter().flat_map(Acl::try_from) {
+            acl.check_applies().map_err(|why| Failure::other(why.to_string()))?;
+        }
         let admin = global.connect().await?.admin();
         let mut request = v1::AlterAclsRequest { delete, create, validate_only: dry_run };
         if !dry_run && io.needs_consent() && !request.delete.is_empty() {
@@ -102,12 +107,6 @@ fn report(changed: v1::AlterAclsResponse, dry_run: bool, io: &mut Io) -> Result<
     let v1::AlterAclsResponse { mut created, mut deleted } = changed;
     rule::sort(&mut created);
     rule::sort(&mut deleted);
-    let principals: BTreeSet<_> = created.iter().map(|acl| &acl.principal).collect();
-    for principal in principals.into_iter().filter(|principal| !principal.starts_with(rule::USER)) {
-        io.tell_line(&format!(
-            "warning: the rules for {principal} match no client, because every client's principal begins with User:"
-        ));
-    }
     if io.is_json {
         let [created, deleted] =
             [created, deleted].map(|acls| acls.iter().map(rule::json).collect::<Value>());

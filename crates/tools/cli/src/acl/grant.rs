@@ -52,7 +52,7 @@ pub struct GrantArgs {
           default_missing_value = "topic,group,transactional-id")]
     prefixed: Vec<NamedResource>,
     /// Only for clients at this IP address, or in a range such as 10.0.0.0/8
-    #[arg(long, value_name = "HOST", default_value = "*", value_parser = super::host)]
+    #[arg(long, value_name = "HOST", default_value = "*")]
     host: String,
     /// Show what would be done, and change nothing
     #[arg(long)]
@@ -88,7 +88,7 @@ impl GrantArgs {
                     kind,
                     name,
                     self.prefixed.contains(&named),
-                )?);
+                ));
             }
         }
         if let Some(application) = &self.streams {
@@ -98,9 +98,9 @@ impl GrantArgs {
             // Streams creates and checks its changelog and repartition topics, and deletes the records of the latter.
             let (prefix, internal) =
                 (format!("{application}-"), [Read, Write, Create, Delete, DescribeConfigs]);
-            create.extend(rule::rules(&template, &internal, Topic, &prefix, true)?);
-            create.extend(rule::rules(&template, &[Read], Group, application, false)?);
-            create.extend(rule::rules(&template, &[Write], TransactionalId, &prefix, true)?);
+            create.extend(rule::rules(&template, &internal, Topic, &prefix, true));
+            create.extend(rule::rules(&template, &[Read], Group, application, false));
+            create.extend(rule::rules(&template, &[Write], TransactionalId, &prefix, true));
         }
         Ok(Change { create, dry_run: self.dry_run, ..Change::default() })
     }

@@ -6,7 +6,7 @@ mod file;
 mod grant;
 mod rule;
 
-use std::{net::IpAddr, path::PathBuf};
+use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
 pub(crate) use explain::{ExplainArgs, is_denied};
@@ -47,7 +47,7 @@ pub enum AclCommand {
         #[arg(long)]
         prefixed: bool,
         /// Only for clients at this IP address, or in a range such as 10.0.0.0/8
-        #[arg(long, value_name = "HOST", default_value = "*", value_parser = host)]
+        #[arg(long, value_name = "HOST", default_value = "*")]
         host: String,
         /// Add deny rules, which take precedence over allow rules
         #[arg(long)]
@@ -148,7 +148,7 @@ pub(crate) async fn run(command: AclCommand, global: &Global, io: &mut Io) -> Re
                 v1::Acl { principal, host, permission: permission(deny).into(), ..v1::Acl::default() };
             let mut create = Vec::new();
             for (kind, name) in resources.all() {
-                create.extend(rule::rules(&template, &operations, kind, name, prefixed)?);
+                create.extend(rule::rules(&template, &operations, kind, name, prefixed));
             }
             Change { create, dry_run, ..Change::default() }
         }
@@ -255,14 +255,4 @@ const fn permission(is_denied: bool) -> AclPermission {
 
 fn operation(text: &str) -> Result<AclOperation, String> {
     OPERATIONS.parse(text)
-}
-
-/// The cluster would store a host's name too, and the rule would apply to nobody.
-fn host(text: &str) -> Result<String, &'static str> {
-    let address = text.split_once('/').map_or(text, |(network, _)| network);
-    if text == rule::ANY || address.parse::<IpAddr>().is_ok() {
-        Ok(text.to_owned())
-    } else {
-        Err("expected an IP address, a range such as 10.0.0.0/8, or *")
-    }
 }

@@ -4,8 +4,6 @@ use semel_client::v1::{self, AclOperation, AclPatternType, AclPermission, AclRes
 use semel_troubleshoot::explain::quoted;
 use serde_json::{Value, json};
 
-use crate::failure::Failure;
-
 /// As a literal name, a user's name or a host: every one.
 pub(super) const ANY: &str = "*";
 pub(super) const CLUSTER_NAME: &str = "kafka-cluster";
@@ -84,31 +82,13 @@ pub(super) fn pattern_type(kind: AclResourceType, is_prefixed: bool) -> AclPatte
 }
 
 /// `template` for each of the operations on one resource.
-///
-/// Errors: a rule that the cluster would store, and that could never apply.
 pub(super) fn rules(
     template: &v1::Acl,
     operations: &[AclOperation],
     kind: AclResourceType,
     name: &str,
     is_prefixed: bool,
-) -> Result<Vec<v1::Acl>, Failure> {
-    let resource = RESOURCE_TYPES.word(kind);
-    if name.ends_with(ANY) && (is_prefixed || name != ANY) {
-        return Err(Failure::Other {
-            what: format!("the * in {resource} {name} is not a wildcard"),
-            next: Some("use '*' alone to match all names, or give a prefix with --prefixed".to_owned()),
-        });
-    }
-    let known = operations_on(kind);
-    if let Some(&operation) = operations.iter().find(|one| **one != AclOperation::All && !known.contains(one))
-    {
-        let known: Vec<_> = known.iter().map(|&one| OPERATIONS.word(one)).collect();
-        return Err(Failure::Other {
-            what: format!("the operation {} does not apply to a {resource}", OPERATIONS.word(operation)),
-            next: Some(format!("the operations on a {resource} are {}, all", known.join(", "))),
-        });
-    }
+) -> Vec<v1::Acl> {
     let rule = |&operation: &AclOperation| v1::Acl {
         resource_type: kind.into(),
         name: name.to_owned(),
@@ -116,22 +96,7 @@ pub(super) fn rules(
         operation: operation.into(),
         ..template.clone()
     };
-    Ok(operations.iter().map(rule).collect())
-}
-
-fn operations_on(kind: AclResourceType) -> &'static [AclOperation] {
-    use AclOperation::*;
-    match kind {
-        AclResourceType::Topic => {
-            &[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs]
-        }
-        AclResourceType::Group => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs],
-        AclResourceType::TransactionalId => &[Write, Describe, TwoPhaseCommit],
-        AclResourceType::Cluster => {
-            &[Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs, ClusterAction, IdempotentWrite]
-        }
-        AclResourceType::DelegationToken | AclResourceType::User | AclResourceType::Unspecified => &[],
-    }
+    operations.iter().map(rule).collect()
 }
 
 /// By principal, then by resource; each rule once.

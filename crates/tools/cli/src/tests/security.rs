@@ -117,16 +117,18 @@ async fn a_rule_that_could_never_apply_is_refused() {
         &fake,
         expect![[r#"
             $ semel acl add alice read --topic orders*
-            ! semel: the * in topic orders* is not a wildcard
-            !   use '*' alone to match all names, or give a prefix with --prefixed
+            ! semel: the * in topic "orders*" is not a wildcard: use * alone for all names, or a prefixed rule
             exit 1
             $ semel acl grant alice --consumer --topic * --prefixed
-            ! semel: the * in topic * is not a wildcard
-            !   use '*' alone to match all names, or give a prefix with --prefixed
+            ! semel: the * in topic "*" is not a wildcard: use * alone for all names, or a prefixed rule
             exit 1
             $ semel acl add alice read,write --topic t --group g
             ! semel: the operation write does not apply to a group
-            !   the operations on a group are read, delete, describe, describe-configs, alter-configs, all
+            exit 1
+            $ semel acl add alice read --topic t --host localhost
+            ! semel: host "localhost" is not an IP address, a range such as 10.0.0.0/8, or *
+            exit 1
+            $ semel acl add alice read --topic a,b! --deny
             exit 1
             $ semel acl replace alice --file -
             ! semel: standard input: it is empty; use [] for no rules
@@ -141,7 +143,6 @@ async fn a_rule_that_could_never_apply_is_refused() {
 fn what_could_mean_too_much_does_not_parse() {
     for words in [
         "acl add alice read",
-        "acl add alice read --topic t --host localhost",
         "acl remove --yes alice",
         "acl remove --yes alice read --all",
         "acl remove --yes alice --all --topic t",

@@ -10,7 +10,7 @@ use semel_env::RealDisk;
 use semel_log::survey::{KAFKA_METADATA, Repairs, segments};
 use semel_metadata::{
     ClusterImage, CoordinatorKind, PartitionState, Record, Shard, ShardLease,
-    feature::{AUTO_REASSIGN, FEATURES, OPEN_LISTENER_CHECK},
+    feature::{AUTO_REASSIGN, CLOSED_LISTENERS, FEATURES},
 };
 use semel_model::{
     BrokerEpoch, BrokerId, ControllerEpoch, CoordinatorEpoch, LeaderEpoch, MetadataIndex, PartitionEpoch,
@@ -73,7 +73,7 @@ impl Plan {
         }
         if source.is_kafkas() {
             // To Semel this is a new cluster; one that is rebuilt from its logs is not.
-            for name in [OPEN_LISTENER_CHECK, AUTO_REASSIGN] {
+            for name in [CLOSED_LISTENERS, AUTO_REASSIGN] {
                 plan.push(&Record::FeatureLevel { name: name.into(), level: 1 });
             }
             translate::kafkas_metadata(source, &mut plan)?;

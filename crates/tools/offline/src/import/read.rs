@@ -13,7 +13,10 @@ use anyhow::{Context as _, Result, ensure};
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use clap::{Args, ValueEnum};
 use semel_log::{PartitionName, short_segments};
-use semel_model::{Offset, ProducerId, input::escaped};
+use semel_model::{
+    Offset, ProducerId,
+    input::{escaped, escaped_json},
+};
 use semel_record::{Batch, ControlRecord, DecodeLimits, Outcome, Record};
 use serde_json::{Value, json};
 
@@ -78,7 +81,8 @@ pub fn run(
     }
     for (place, (path, piece)) in pieces(&segments).enumerate() {
         let batch = piece.and_then(|batch| {
-            let records = batch.records(&LIMITS).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+            let records =
+                batch.payload(&LIMITS).and_then(|payload| payload.check().map(|()| payload.records()));
             let offset = batch.header.base_offset;
             Ok((batch.header, records.map_err(|error| format!("the batch at offset {offset}: {error}"))?))
         });
@@ -111,11 +115,19 @@ pub fn run(
             *left_out.entry(outcome).or_default() += i64::from(header.record_count);
             continue;
         }
-        for record in &records {
+        for record in records {
+            let record = &match record {
+                Ok(record) => record,
+                Err(error) => {
+                    note(format!("{}: skipped the rest of a batch: {error}", path.display()));
+                    damaged += 1;
+                    break;
+                }
+            };
             let line =
                 Line { offset: header.base_offset.plus(record.offset_delta.into()), transaction, record };
             if is_json {
-                writeln!(out, "{}", line.json(partition.as_ref()))
+                writeln!(out, "{}", escaped_json(&line.json(partition.as_ref()).to_string()))
             } else {
                 writeln!(out, "{}", line.text())
             }?;

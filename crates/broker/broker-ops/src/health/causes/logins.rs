@@ -1,6 +1,6 @@
-//! The listeners through which clients can bypass the logins that other listeners ask for.
+//! The listeners that serve callers without a login, and that nobody has declared open.
 
-use semel_metadata::{feature::OPEN_LISTENER_CHECK, health::HealthSubject, listeners::GRPC};
+use semel_metadata::{health::HealthSubject, listeners::OpenListeners};
 use semel_proto::v1::HealthCause;
 
 use super::{Diagnosis, Facts, cause};
@@ -8,37 +8,43 @@ use crate::health::kind;
 
 impl Diagnosis<'_> {
     pub(super) fn open_listeners(&mut self) {
-        let Facts { image, logins, open_nodes, intended_open, .. } = self.facts;
-        if image.feature(OPEN_LISTENER_CHECK) == 0 || !logins.values().any(|one| one.are_configured) {
-            return;
-        }
+        let Facts { processes, intended_open, .. } = self.facts;
+        let declared = OpenListeners::parse(&intended_open.join(","));
+        let has_logins = processes.values().flatten().any(|process| process.has_logins);
         let mut found = Vec::new();
-        for (_, node) in self.facts.nodes().into_iter().filter(|(address, _)| open_nodes.contains(*address)) {
-            let fix = "set semel.node.secret.file on every node, without semel.node.authentication=log";
-            found.push((node, GRPC, "does not authenticate nodes, so any caller has full access", fix));
+        for (address, node) in self.facts.nodes() {
+            let open = processes.get(address).into_iter().flatten().flat_map(|one| &one.open_listeners);
+            let open =
+                open.filter(|one| (has_logins || one.is_exposed) && !declared.covers(&one.name, has_logins));
+            found.extend(open.map(|listener| (node, listener)));
         }
-        for (id, own) in logins {
-            let is_reported = image.broker(*id).is_some_and(|one| open_nodes.contains(&*one.grpc_address));
-            for name in own.open.iter().filter(|name| *name != GRPC || !is_reported) {
-                let fix = if name == GRPC {
-                    "set listener.name.grpc.sasl.enabled.mechanisms=SCRAM-SHA-512"
-                } else {
-                    "give it SASL (sasl.enabled.mechanisms) or ssl.client.auth=required, or remove it"
-                };
-                found.push((HealthSubject::Broker(*id), name, "accepts unauthenticated clients", fix));
-            }
-        }
-        found.retain(|(_, name, ..)| !intended_open.iter().any(|one| one.eq_ignore_ascii_case(name)));
-        for (node, name, what, fix) in found {
-            let message = format!("the cluster requires authentication, but this listener {what}");
-            // The command replaces the list, so it repeats what is there.
-            let list: Vec<_> = intended_open.iter().map(String::as_str).chain([name]).collect();
+        found.dedup_by(|one, other| one.0 == other.0 && one.1.name == other.1.name);
+        let guide = kind::LISTENER_OPEN.remedy;
+        if !has_logins {
+            let Some((node, first)) = found.first() else { return };
+            let message = format!(
+                "anybody who can reach the nodes has full access; listeners without a login: {}, such as {} of {node}",
+                found.len(),
+                first.name
+            );
             let remedy = format!(
-                "{fix}; {}; to keep it open: semel config set semel.open.listeners={}",
-                kind::LISTENER_OPEN.remedy,
+                "secure the cluster, {guide}; if its network is trusted: semel config set 'semel.open.listeners=*'"
+            );
+            let cause = cause(kind::LISTENER_OPEN, HealthSubject::Cluster, message, None);
+            return self.causes.push(HealthCause { remedy, ..cause });
+        }
+        for (node, listener) in found {
+            let message =
+                "the cluster requires authentication, but this listener is a way around it".to_owned();
+            // The command replaces the list, so it repeats what is there.
+            let list: Vec<_> = declared.named().chain([listener.name.as_str()]).collect();
+            let remedy = format!(
+                "{}; {guide}; to keep it open: semel config set semel.open.listeners={}",
+                listener.remedy,
                 list.join(",")
             );
-            let cause = cause(kind::LISTENER_OPEN, format!("{node} listener {name}"), message, None);
+            let cause =
+                cause(kind::LISTENER_OPEN, format!("{node} listener {}", listener.name), message, None);
             self.causes.push(HealthCause { remedy, ..cause });
         }
     }

@@ -50,8 +50,6 @@ fn healthy() -> Facts {
         brokers: [(ME, Ok(ProbeBrokerResponse { directories: vec![directory], ..Default::default() }))]
             .into(),
         transactional_ids: BTreeMap::new(),
-        logins: BTreeMap::new(),
-        open_nodes: BTreeSet::new(),
         intended_open: Vec::new(),
         queues: Vec::new(),
         overdue_queues: BTreeSet::new(),
@@ -269,20 +267,22 @@ fn lists_of_names_are_bounded() {
 }
 
 #[test]
-fn an_open_listener_counts_only_in_a_new_cluster_with_logins() {
-    for (is_new, are_configured, intended, expected) in [
-        (true, true, "B", "listener_open listener_open"),
+fn an_open_listener_counts_beside_logins_or_where_other_hosts_reach_it() {
+    use semel_proto::internal::v1::probe_process_response::OpenListener;
+    for (has_logins, is_exposed, intended, expected) in [
+        (true, false, "B", "listener_open listener_open"),
+        (true, true, "*", "listener_open listener_open"),
         (true, true, "grpc", "listener_open"),
         (true, true, "GRPC,A", ""),
-        (true, false, "B", ""),
-        (false, true, "B", ""),
+        (false, true, "B", "listener_open"),
+        (false, true, "*", ""),
+        (false, false, "B", ""),
     ] {
         let change = |facts: &mut Facts| {
-            let name = semel_metadata::feature::OPEN_LISTENER_CHECK.into();
-            Arc::make_mut(&mut facts.image)
-                .apply(MetadataIndex(5), &Record::FeatureLevel { name, level: is_new.into() });
-            facts.logins.insert(ME, ListenerLogins { are_configured, open: vec!["A".into(), "GRPC".into()] });
-            facts.open_nodes.insert("b1".into());
+            let open = |name: &str| OpenListener { name: name.into(), is_exposed, ..Default::default() };
+            let open_listeners = vec![open("A"), open("GRPC")];
+            let process = ProbeProcessResponse { has_logins, open_listeners, ..Default::default() };
+            facts.processes.insert("b1".into(), Ok(process));
             facts.intended_open = intended.split(',').map(str::to_owned).collect();
         };
         check(change, expected);

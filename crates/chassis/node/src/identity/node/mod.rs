@@ -272,7 +272,7 @@ pub fn closes(settings: &StaticConfigs) -> bool {
     is_given(settings, SEMEL_NODE_SECRET_FILE) || is_given(settings, SEMEL_NODE_PRINCIPALS)
 }
 
-/// What in these settings must not be used while gRPC is open. SCRAM may: it always could.
+/// What in these settings must not be used while gRPC is open, even if it is declared so.
 #[must_use]
 pub fn needed_by(role: Role, settings: &StaticConfigs) -> Option<&'static str> {
     if is_given(settings, AUTHORIZER_CLASS_NAME) {

@@ -1,4 +1,4 @@
-//! Every process tells other nodes that it runs, and a health check when its certificates expire.
+//! Every process tells other nodes that it runs, and a health check when its certificates expire and what it leaves open.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -10,12 +10,9 @@ use semel_proto::{
     },
 };
 use tokio::{sync::Mutex, time::Instant};
-use tonic::{Request, Response, Status, metadata::MetadataValue};
+use tonic::{Request, Response, Status};
 
 use crate::identity::tls::{self, Tls};
-
-/// In the response of a node that serves a caller without a node identity as a node. A new field would change a released struct.
-pub const OPEN_NODE_HEADER: &str = "semel-open-node";
 
 /// Every broker asks every few seconds; the files are read once for all of them.
 const CACHED_FOR: Duration = Duration::from_secs(1);
@@ -30,11 +27,7 @@ impl ProcessProbeService for ProcessProbe {
         &self,
         _: Request<ProbeProcessRequest>,
     ) -> Result<Response<ProbeProcessResponse>, Status> {
-        let mut response = Response::new(probe_process().await?);
-        if !crate::identity::node::own().is_enforced() {
-            response.metadata_mut().insert(OPEN_NODE_HEADER, MetadataValue::from_static("true"));
-        }
-        Ok(response)
+        Ok(Response::new(probe_process().await?))
     }
 }
 
@@ -51,6 +44,11 @@ impl PingService for ProcessProbe {
 
 /// This process's response to a probe. Errors: the runtime is shutting down.
 pub async fn probe_process() -> Result<ProbeProcessResponse, Status> {
+    let (has_logins, open_listeners) = crate::exposure::undeclared();
+    Ok(ProbeProcessResponse { has_logins, open_listeners, ..probe_certificates().await? })
+}
+
+async fn probe_certificates() -> Result<ProbeProcessResponse, Status> {
     let all = tls::all();
     if all.is_empty() {
         return Ok(ProbeProcessResponse::default());
@@ -76,5 +74,9 @@ fn read_certificates(all: &[Tls]) -> ProbeProcessResponse {
         path: path.display().to_string(),
         not_after_ms: i64::try_from(not_after.as_millis()).unwrap_or(i64::MAX),
     });
-    ProbeProcessResponse { certificates: certificates.collect(), certificate_error: errors.join("; ") }
+    ProbeProcessResponse {
+        certificates: certificates.collect(),
+        certificate_error: errors.join("; "),
+        ..Default::default()
+    }
 }

@@ -26,7 +26,7 @@ use tonic::{
     service::{Routes, RoutesBuilder},
 };
 use tonic_health::{ServingStatus, server::HealthReporter};
-use tower::Layer as _;
+use tower::{Layer as _, util::MapResponse};
 
 use super::{
     admission::Admit,
@@ -173,7 +173,9 @@ impl Server {
 
             let calls = Budget::new("grpc_calls", config.in_flight_max.div_ceil(4));
             let identity = crate::identity::node::own();
-            let inner = Admit { inner: routes.routes().prepare(), calls, is_closed: identity.is_closed() };
+            let routes =
+                MapResponse::new(routes.routes().prepare(), super::encoded::put_in_place as fn(_) -> _);
+            let inner = Admit { inner: routes, calls, is_closed: identity.is_closed() };
             let service = ObserveLayer::new(&registry, config.in_flight_max).layer(Authenticate {
                 inner,
                 identity,

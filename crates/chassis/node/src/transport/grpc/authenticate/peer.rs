@@ -11,7 +11,7 @@ use std::{
 use parking_lot::Mutex;
 use semel_runtime::{
     audit,
-    budget::{Budget, Permit, Principal, Seat, buffer_bytes},
+    budget::{Budget, Permit, Principal, Seat, memory},
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
@@ -21,7 +21,7 @@ use super::{PUBLIC_CALLS_MAX, cut, logins::Logins, policy::Shown};
 use crate::transport::grpc::admission::{Buffers, header_bytes};
 
 /// Of calls whose callers are not known yet.
-static LOGIN_BYTES: LazyLock<Budget> = LazyLock::new(|| Budget::new("grpc_login_bytes", buffer_bytes()));
+static LOGIN_BYTES: LazyLock<Budget> = LazyLock::new(|| Budget::of_memory(memory::GRPC_LOGINS, 256 << 20));
 /// What each connection may have of those in any case, so that strangers cannot keep a user from logging in.
 const OWN_LOGIN_BYTES: usize = 192 << 10;
 /// What such a call takes besides its headers.
@@ -137,6 +137,7 @@ impl Peer {
             node: text(semel_sasl::node::HEADER),
             authorization: text(AUTHORIZATION.as_str()),
             subject: handshake.and_then(|handshake| handshake.subject.as_deref()),
+            needs_credential: crate::exposure::refuses_anonymous(self.address()),
         }
     }
 

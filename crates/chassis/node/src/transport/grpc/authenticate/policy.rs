@@ -51,6 +51,8 @@ pub(super) struct Shown<'a> {
     pub(super) node: Option<&'a str>,
     pub(super) authorization: Option<&'a str>,
     pub(super) subject: Option<&'a str>,
+    /// It comes from where [nobody is served without a credential](crate::exposure::refuses_anonymous).
+    pub(super) needs_credential: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -124,7 +126,7 @@ pub(super) fn decide<'a>(
         // It may be a node that is not closed yet, and reads its shards as clients do.
         (None, None, Some(_)) if is_tolerated => Decision::Tolerate,
         (None, None, Some(subject)) => verify(Credential::Certificate(subject)),
-        (None, None, None) if needs_certificate => verify(Credential::Missing),
+        (None, None, None) if needs_certificate || shown.needs_credential => verify(Credential::Missing),
         (None, None, None) => {
             Decision::Verify { credential: Credential::Anonymous, or_tolerate: is_tolerated }
         }
