@@ -342,7 +342,7 @@ groups:
         for: 30m
         labels: {severity: ticket}
         annotations:
-          summary: Clients can bypass logins through a listener without authentication
+          summary: A listener accepts clients without a login
           description: 'Secure it, or list it in semel.open.listeners. For details: semel cluster health.'
           runbook: docs/how-to/runbooks.md#semellisteneropen
       - alert: SemelLoginsFail

@@ -100,7 +100,8 @@ broker:
   extraVolumeMounts: []
   # Access for Kafka clients outside the Kubernetes cluster. They connect to the entry in `listeners` that is `external`. Without
   # `listeners`, these addresses are advertised to all Kafka clients, including those inside the cluster. If an upgrade changes the
-  # external listener's port, each broker is unreachable from outside until its pod is replaced.
+  # external listener's port, each broker is unreachable from outside until its pod is replaced. The listener needs a login, unless
+  # networkPolicy.clients or networkPolicy.open is set.
   external:
     enabled: false
     # NodePort or LoadBalancer. The chart creates one bootstrap Service and one Service for each broker.
@@ -342,8 +343,8 @@ nodes:
   authentication: required
 
 users:
-  # A Secret that maps user names to passwords. The default listener then requires SCRAM. The users are updated after the installation and
-  # each upgrade. Users that are not listed are left unchanged.
+  # A Secret that maps user names to passwords. The default listener then requires SCRAM. It needs `nodes`. The users are updated after the
+  # installation and each upgrade. Removing one from the Secret deletes it. Users that were never listed are left unchanged.
   secretName: ""
   # If false, the users are created, but the default listener requires no login. In a running cluster, upgrade with false first.
   required: true
@@ -443,8 +444,12 @@ keepVolumes: true
 
 networkPolicy:
   enabled: true
-  # NetworkPolicy peers that may connect as Kafka clients, and to the schema registry. An empty list allows all.
+  # NetworkPolicy peers that may connect as Kafka clients, and to the schema registry. With an empty list, any source may reach a listener
+  # that needs a login, and `open` decides about the others.
   clients: []
+  # Who may connect without a login if `clients` is empty. true: any source. false: pods in this namespace with the label
+  # RELEASE-client=true. Default: false, but true in a release that was first installed with a 0.1 chart. With render-only tools, set it.
+  open: null
   # Peers other than Semel's pods that may use gRPC, such as clients and the `semel` CLI. Without `acls`, they can administer the cluster.
   grpcClients: []
   # Peers that may use the HTTP API, in addition to Semel's pods and grpcClients.

@@ -23,7 +23,7 @@ def values(**named: Any) -> tuple[str, ...]:
 
 
 # All but the ACLs.
-LOGINS = (*secrets.SETTINGS, "--set=nodes.generateSecret=true", f"--set=broker.external.enabled=true,broker.external.port={NODE_PORT}",
+LOGINS = (*secrets.SETTINGS, f"--set=broker.external.enabled=true,broker.external.port={NODE_PORT}",
           *values(listeners=LISTENERS, topics=[{"name": "granted"}, {"name": "hidden"}]))
 SETTINGS = (*LOGINS, *values(acls={"enabled": True, "principals": RULES}))
 

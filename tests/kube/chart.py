@@ -24,10 +24,17 @@ REFUSED = [
     ("enabled=false", "with `condition: semel.enabled`"),
     ("fullnameOverride=" + "n" * 40, "at '/fullnameOverride': maxLength"),
     ("users.secretName=users", "set tls.secretName or tls.issuer.name"),
+    ("users.secretName=users,tls.secretName=tls", "gRPC is a way around that: set nodes.generateSecret"),
+    (r"broker.settings.sasl\.enabled\.mechanisms=SCRAM-SHA-512", "gRPC is a way around that"),
+    ("broker.external.enabled=true", "would serve clients without a login"),
+    ("broker.external.enabled=true,networkPolicy.enabled=false", "would serve clients without a login"),
+    ("begun=false", "set networkPolicy.open to false or true"),
+    ("networkPolicy.open=true,networkPolicy.clients[0].ipBlock.cidr=10.0.0.0/8", "set one of them"),
     ("replicationFactor=5", "a topic can't have more replicas than there are brokers"),
     ("minInSyncReplicas=4", "acks=all writes could never succeed"),
-    ("broker.external.enabled=true,broker.external.type=LoadBalancer", "set broker.external.host"),
-    ("broker.external.enabled=true,broker.external.type=LoadBalancer,broker.external.host=kafka.example.com", "of each broker, such as kafka-{id}"),
+    ("networkPolicy.open=true,broker.external.enabled=true,broker.external.type=LoadBalancer", "set broker.external.host"),
+    ("networkPolicy.open=true,broker.external.enabled=true,broker.external.type=LoadBalancer,broker.external.host=kafka.example.com",
+     "of each broker, such as kafka-{id}"),
     ("broker.moveRate=50M", "at '/broker/moveRate': got string, want null or integer"),
     ("broker.rackFrom=zone", "at '/broker/rackFrom': 'zone' does not match pattern"),
     ("rest.allowedOrigins={*}", "at '/rest/allowedOrigins/0': '*' does not match pattern"),
@@ -85,6 +92,7 @@ REFUSED = [
         ("tls.secretName=,nodes.principals=null", "listener internal: SASL_SSL needs a certificate"),
         ("listeners[0].protocol=SSL", "SSL does not use SASL mechanisms"),
         ("listeners[0].protocol=SASL_PLAINTEXT", "PLAIN sends the password"),
+        ("listeners[2].clientAuth=requested", "listener MUTUAL is a way around that"),
         ("listeners[0].port=9190", "port 9190 is taken"),
         ("listeners[1].name=internal", "its name is taken"),
         ("listeners[1].external=false", "broker.external needs exactly one external listener"),
@@ -108,8 +116,8 @@ def helm(*words, **options):
     return run(cluster.helm_program(), *words, **options)
 
 
-def render(values, folder=CHART):
-    return helm("template", "semel", folder, KUBERNETES, "--namespace=log", f"--values={values}")
+def render(values, folder=CHART, *words):
+    return helm("template", "semel", folder, KUBERNETES, "--namespace=log", f"--values={values}", *words)
 
 
 def write_golden():

@@ -19,7 +19,8 @@ from .tools import ROOT, fail, programs, run, skip
 ADDRESS = "fd00:5e::10"
 NAMES = "semel", "semel-controller-1.semel-controller.log.svc.cluster.local", "semel-broker-0.semel-broker.log.svc.cluster.local"
 NAMESPACES = "unshare", "--net", "--mount", "--pid", "--fork", "--kill-child"
-VALUES = f"--values={chart.VALUES}/single-node.yaml", "--set=ipv6=true,broker.external.enabled=true,schemaRegistry.enabled=true"
+VALUES = (f"--values={chart.VALUES}/single-node.yaml",
+          "--set=ipv6=true,broker.external.enabled=true,networkPolicy.open=true,schemaRegistry.enabled=true")
 LISTENERS = [{"name": "in", "port": 9092, "protocol": "PLAINTEXT"},
              {"name": "out", "port": 9094, "protocol": "PLAINTEXT", "external": True}]
 

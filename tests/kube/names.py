@@ -41,7 +41,7 @@ PREFIXES = [
 REFUSED = [
     (LONGEST, "semel.enabled=true,audit.enabled=true,semel.begun=true,audit.begun=true", "set a different fullnameOverride"),
     ("shop", "semel.enabled=true,audit.enabled=true,audit.nameOverride=semel", "an alias or a nameOverride"),
-    ("2048", "semel.enabled=true,semel.begun=false", "a name that starts with a letter"),
+    ("2048", "semel.enabled=true,semel.begun=false,semel.networkPolicy.open=false", "a name that starts with a letter"),
 ]
 
 
@@ -115,7 +115,7 @@ def check_stable(parent: pathlib.Path, server: upgrades.ApiServer) -> None:
     if upgrade(LONGEST[:-1], enable("audit"))["audit"] in both.values():
         fail("a release with a similar name takes the volumes of another")
     # Released charts used this prefix, which is valid from Kubernetes 1.36 on.
-    if not upgrade("2048", enable("semel"), "--set=semel.begun=false") == upgrade("2048", enable("semel")) == {"semel": "2048-semel"}:
+    if not upgrade("2048", enable("semel"), "--set=semel.begun=true") == upgrade("2048", enable("semel")) == {"semel": "2048-semel"}:
         fail("an existing release whose name starts with a digit is renamed")
 
 

@@ -42,7 +42,9 @@ def offered(folder: pathlib.Path) -> set[str]:
     schema = json.loads((folder / "values.schema.json").read_text())
     lines = set(values_of(schema, schema))
     for values in RELEASED_CHART / "values.yaml", *sorted(RELEASED_CHART.glob("tests/values/*.yaml")):
-        lines.update(f"{values.name} renders {one}" for one in objects_in(chart.render(values, folder)))
+        # Only a running release keeps an external listener that needs no login: exposure.py.
+        words = ["--set=networkPolicy.open=true"] if folder == chart.CHART and values.name == "platform.yaml" else []
+        lines.update(f"{values.name} renders {one}" for one in objects_in(chart.render(values, folder, *words)))
     return lines
 
 

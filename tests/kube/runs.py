@@ -150,12 +150,12 @@ def dependency(found: Cluster) -> None:
 class Report:
     """The rows of the long run's table."""
 
-    def __init__(self, found):
-        self.found, self.rows = found, []
+    def __init__(self, found, **credentials):
+        self.found, self.rows, self.credentials = found, [], credentials
 
     def under_load(self, what, action, **credentials):
         """Does something while a bank is at work, whose books must be exact afterwards."""
-        load = Load(self.found, f"load-{len(self.rows)}", **credentials)
+        load = Load(self.found, f"load-{len(self.rows)}", **self.credentials | credentials)
         # It has begun once its first transfers are through; then the pauses are ours.
         time.sleep(5)
         begin = time.monotonic()
@@ -249,7 +249,7 @@ def long(found, minutes):
         seconds = install(found, "--set=spread.nodes=preferred", *secrets.SETTINGS)
         print(f"ready {seconds:.0f} s after `helm install`", flush=True)
         print("| under load | took | transfers | aborted and done again | longest pause, ms |\n| --- | --- | --- | --- | --- |")
-        report = Report(found)
+        report = Report(found, has_node_secret=True)
         report.under_load("nothing", lambda: time.sleep(20))
         report.under_load("coordinators of each kind 2 → 4", lambda: scale_coordinators(found, 4))
         report.under_load("coordinators of each kind 4 → 2", lambda: scale_coordinators(found, 2))

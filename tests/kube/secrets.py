@@ -4,7 +4,7 @@ import tempfile
 from .tools import run
 
 USER, PASSWORD = "billing", "pencil"
-SETTINGS = ("--set=tls.secretName=certificate", "--set=users.secretName=users")
+SETTINGS = ("--set=tls.secretName=certificate", "--set=users.secretName=users", "--set=nodes.generateSecret=true")
 
 
 def server_name(found):

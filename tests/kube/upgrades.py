@@ -41,7 +41,7 @@ REFUSED = [
     (ACLS, NODE, "ACLs can't go from enforce to off"),
     ("", PLAIN.replace("9092", "9093"), "give that listener port 9092"),
     (PLAIN, "", "keep listeners in the values"),
-    (f"{TLS},users.secretName=users", TLS, "would allow unauthenticated access"),
+    (f"{TLS},{NODE},users.secretName=users", f"{TLS},{NODE}", "would allow unauthenticated access"),
 ]
 
 
@@ -57,22 +57,23 @@ class ApiServer(http.server.ThreadingHTTPServer):
         kubeconfig.touch(mode=0o600)
         kubeconfig.write_text(json.dumps({"clusters": [cluster], "contexts": [context], "current-context": "it"}))
 
-    def render(self, settings: str, refusal: str = "") -> str:
+    def render(self, settings: str, refusal: str = "", folder: pathlib.Path = chart.CHART) -> str:
         """The upgrade to these values; it must be refused if `refusal` says with what."""
-        words = "template", "semel", chart.CHART, chart.KUBERNETES, "--dry-run=server", f"--kubeconfig={self.kubeconfig}"
+        words = "template", "semel", folder, chart.KUBERNETES, "--dry-run=server", f"--kubeconfig={self.kubeconfig}"
         done = chart.helm(*words, *([f"--set={settings}"] if settings else []), check=False)
         if bool(done.returncode) != bool(refusal) or refusal not in done.stderr:
             fail(f"an upgrade to {settings!r} must be {f'refused with {refusal!r}' if refusal else 'allowed'}:\n{done.stderr}")
         return str(done.stdout)
 
-    def upgrade(self, settings: str, *, has_hooks: bool = True) -> str:
+    def upgrade(self, settings: str, *, has_hooks: bool = True, folder: pathlib.Path = chart.CHART) -> str:
         """Makes that upgrade what runs."""
-        made = self.render(settings)
+        made = self.render(settings, folder=folder)
         for document in re.split(r"^---\n", made, flags=re.MULTILINE):
             head = re.search(r'^apiVersion: (\S+)\nkind: (\S+)\nmetadata:\n  name: "?([^\s"]+)', document, flags=re.MULTILINE)
             if head and (has_hooks or "helm.sh/hook:" not in document):
+                closed = {"semel/closed": "true"} if 'semel/closed: "true"' in document else {}
                 self.objects[head[2], head[3]] = {
-                    "apiVersion": head[1], "kind": head[2], "metadata": {"name": head[3]}, "data": data_of(document),
+                    "apiVersion": head[1], "kind": head[2], "metadata": {"name": head[3], "annotations": closed}, "data": data_of(document),
                     "spec": {"template": {"spec": document}}, "status": {"replicas": 3, "updatedReplicas": 3, "readyReplicas": 3},
                 }
         return made

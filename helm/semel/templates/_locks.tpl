@@ -6,8 +6,7 @@
 
 {{- /* The locks as a JSON list, each with its state: locked, released or absent. */ -}}
 {{- define "semel.locks" -}}
-{{- $hasLogin := get .Values.broker.settings "sasl.enabled.mechanisms" | empty | not }}
-{{- if eq (get .Values.broker.settings "ssl.client.auth" | toString) "required" }}{{ $hasLogin = true }}{{ end }}
+{{- $hasLogin := include "semel.settingsNeedLogin" . | empty | not }}
 {{- range include "semel.listeners" . | fromJsonArray }}{{ $hasLogin = or $hasLogin .hasLogin }}{{ end }}
 {{- $logins := $hasLogin | ternary "required" (and (not (empty .Values.users.required)) (not .Values.listeners) | ternary "off" "optional") }}
 {{- /* Without `tls`, a listener's own certificate is all that keeps its port from plain text. */}}

@@ -23,6 +23,9 @@
 
 {{- /* Settings of every role, as YAML. */ -}}
 {{- define "semel.nodeSettings" -}}
+{{- with include "semel.openListeners" . }}
+semel.open.listeners: {{ toJson . }}
+{{- end }}
 {{- if has (include "semel.tlsStep" .) (list "accept" "prefer") }}
 semel.tls.mode: {{ .Values.tls.mode }}
 {{- end }}

@@ -45,7 +45,7 @@ allowed-origins = {{ toJson . }}
 {{- if not .root.Values.broker.rebalance }}{{ $_ := set $security "semel.auto.reassign.balance" "false" }}{{ end }}
 {{- if (.root.Values.mirror).credentialsSecretName }}{{ $_ := set $security "semel.mirror.credentials.dir" "/etc/semel-mirror" }}{{ end }}
 
-{{ include "semel.settings" (merge dict .root.Values.broker.settings $security (include "semel.storageSettings" .root | fromYaml) (include "semel.registrySettings" .root | fromYaml) (dict "min.insync.replicas" (include "semel.minInSyncReplicas" .root))) }}
+{{ include "semel.settings" (merge dict (omit .root.Values.broker.settings "semel.open.listeners") $security (include "semel.storageSettings" .root | fromYaml) (include "semel.registrySettings" .root | fromYaml) (dict "min.insync.replicas" (include "semel.minInSyncReplicas" .root))) }}
 
 {{ include "semel.telemetry" .root }}
 {{- end }}
@@ -55,6 +55,10 @@ kind: ConfigMap
 metadata:
   name: {{ $name }}
   labels: {{- include "semel.labels" $this | nindent 4 }}
+  {{- if not (include "semel.keepsOpenPorts" .) }}
+  annotations:
+    semel/closed: "true"
+  {{- end }}
 data:
   {{- include "semel.protectionKeys" $this }}
   broker.toml: |

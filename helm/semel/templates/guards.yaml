@@ -84,6 +84,34 @@
 {{- fail "oidc is set, but no listener accepts tokens: add the mechanism OAUTHBEARER to a listener" }}
 {{- end }}
 
+{{- /* A node would refuse to start with these. */}}
+{{- $withoutLogin := include "semel.listenersWithoutLogin" . | fromJson }}
+{{- $declared := include "semel.openListeners" . | splitList "," }}
+{{- $isMigrating := or (has $tls (list "accept" "prefer")) (eq $node "log") }}
+{{- if and (include "semel.hasLogins" .) (not $isMigrating) (not (include "semel.keepsOpenPorts" .)) }}
+{{- if and (eq $node "off") (not (has "GRPC" $declared)) }}
+{{- fail (printf "clients must log in, but gRPC is a way around that: %s" $identify) }}
+{{- end }}
+{{- range $name, $_ := $withoutLogin }}
+{{- if not (has $name $declared) }}
+{{- fail (printf "clients must log in, but listener %s is a way around that: give it a login, or add %s to semel.open.listeners in broker.settings" $name $name) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- $policy := .Values.networkPolicy }}
+{{- if and $policy.open $policy.clients }}
+{{- fail "networkPolicy.open admits any source, and networkPolicy.clients only some: set one of them" }}
+{{- end }}
+{{- if not (or $policy.open (and $policy.enabled $policy.clients) (include "semel.keepsOpenPorts" .)) }}
+{{- if and .Values.broker.external.enabled (has (print (include "semel.externalListener" . | fromJson).port) (values $withoutLogin)) }}
+{{- fail "broker.external would serve clients without a login: set users.secretName and `nodes`, or name the clients in networkPolicy.clients, or set networkPolicy.open=true" }}
+{{- end }}
+{{- if and $withoutLogin (kindIs "invalid" $policy.open) (not (kindIs "invalid" .Values.begun)) }}
+{{- fail "clients need no login, and a render cannot tell later that this release was installed closed: with `begun`, set networkPolicy.open to false or true" }}
+{{- end }}
+{{- end }}
+
 {{- /* In `settings` these would pass the guards above, or win over what the values say. */}}
 {{- $owners := dict "authorizer.class.name" "acls.enabled" "semel.acl.mode" "acls.mode" "semel.tls.mode" "tls.mode"
   "semel.node.secret.file" "nodes" "semel.node.principals" "nodes" "semel.node.authentication" "nodes" }}

@@ -5,9 +5,12 @@
 {{- /* By port: from whom; an empty list is everybody. Without `nodes` and `acls`, whoever reaches gRPC administers the cluster. */ -}}
 {{- $grpc := concat $own .grpcClients }}
 {{- $kafka := .clients | empty | ternary list (concat $own .clients) }}
+{{- $labelled := list (dict "podSelector" (dict "matchLabels" (dict (include "semel.clientLabel" $root) "true"))) }}
+{{- $anonymous := or .clients (include "semel.admitsAnybody" $root) | empty | ternary (concat $own $labelled) $kafka }}
+{{- $withoutLogin := include "semel.listenersWithoutLogin" $root | fromJson | values }}
 {{- $ports := dict "9190" $grpc "9290" .metrics }}
 {{- range include "semel.listeners" $root | fromJsonArray }}
-{{- $_ := set $ports (print .port) $kafka }}
+{{- $_ := set $ports (print .port) (has (print .port) $withoutLogin | ternary $anonymous $kafka) }}
 {{- end }}
 {{- if ($root.Values.rest).enabled }}
 {{- $_ := set $ports "9490" (concat $grpc (.restClients | default list)) }}
@@ -19,7 +22,8 @@
   (dict "component" "group-coordinator" "ports" (dict "9193" $grpc "9293" .metrics))
 }}
 {{- if ($root.Values.schemaRegistry).enabled }}
-{{- $rest := .clients | empty | ternary list (concat $grpc .clients) }}
+{{- $rest := $withoutLogin | empty | ternary $kafka $anonymous }}
+{{- if $rest }}{{ $rest = concat $grpc $rest | uniq }}{{ end }}
 {{- if include "semel.registryBypassesLogins" $root }}{{ $rest = $grpc }}{{ end }}
 {{- $policies = append $policies (dict "component" "registry" "ports" (dict "8081" $rest "9294" .metrics)) }}
 {{- end }}

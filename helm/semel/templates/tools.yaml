@@ -217,7 +217,7 @@ spec:
         {{- end }}
         {{- if .Values.users.secretName }}
         - name: users
-          args: [user, apply, /etc/semel]
+          args: [user, apply, --yes, /etc/semel]
           {{- include "semel.tool" . | nindent 10 }}
           volumeMounts:
             {{- include "semel.secretMounts" (list $ 12) }}

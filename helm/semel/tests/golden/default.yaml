@@ -48,6 +48,14 @@ spec:
   policyTypes: [Ingress]
   ingress:
     - ports: [{port: 9092}]
+      from:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/instance: semel
+              app.kubernetes.io/name: semel
+        - podSelector:
+            matchLabels:
+              semel-client: "true"
     - ports: [{port: 9190}]
       from:
         - podSelector:
@@ -212,6 +220,8 @@ metadata:
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: semel-0.2.0
+  annotations:
+    semel/closed: "true"
 data:
   broker.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
@@ -228,6 +238,7 @@ data:
     
     [settings]
     "min.insync.replicas" = "2"
+    "semel.open.listeners" = "*,PLAINTEXT"
     
     [telemetry]
     log-filter = "info"
@@ -253,6 +264,9 @@ data:
     join = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
     data = "/var/lib/semel/controller"
     num-partitions = 1
+    
+    [settings]
+    "semel.open.listeners" = "*,PLAINTEXT"
     
     [telemetry]
     log-filter = "info"
@@ -281,6 +295,7 @@ data:
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
     checkpoints = "/var/lib/semel"
     [settings]
+    "semel.open.listeners" = "*,PLAINTEXT"
     
     [telemetry]
     log-filter = "info"
@@ -303,6 +318,7 @@ data:
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
     checkpoints = "/var/lib/semel"
     [settings]
+    "semel.open.listeners" = "*,PLAINTEXT"
     
     [telemetry]
     log-filter = "info"
@@ -557,7 +573,7 @@ spec:
         app.kubernetes.io/instance: "semel"
         app.kubernetes.io/component: transaction-coordinator
       annotations:
-        checksum/config: 64ac0436659ec04e96e810bee8da9f088dff5939149f70d74cc8a0ae165919f2
+        checksum/config: 2a061dc59885653cc12e75b776b4c2ad4f26b262f3e52f4c6a4d2c036f4a250f
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -671,7 +687,7 @@ spec:
         app.kubernetes.io/instance: "semel"
         app.kubernetes.io/component: group-coordinator
       annotations:
-        checksum/config: 64ac0436659ec04e96e810bee8da9f088dff5939149f70d74cc8a0ae165919f2
+        checksum/config: 2a061dc59885653cc12e75b776b4c2ad4f26b262f3e52f4c6a4d2c036f4a250f
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -848,7 +864,7 @@ spec:
         app.kubernetes.io/component: broker
       annotations:
         # Without the controllers' addresses: brokers learn of new ones by themselves.
-        checksum/config: 322a0bac006ac89f5237cc38e62a792cfcb10c369e5a95ce52e092eedcbfcc04
+        checksum/config: 536e98dcc1988ad55787c73e832818f3ebe6c8723fa55606330effa5eb3af2d3
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -976,7 +992,7 @@ spec:
         app.kubernetes.io/component: controller
       annotations:
         # Without the controllers' addresses: those that run have them in their log.
-        checksum/config: 591a301f69fbe11e882a132db12bad17e9eaad47d5384eafe3ba82eb05522b8a
+        checksum/config: f62eef1f7cf4a4710f178d702419d04cc22ace7aadbb3525315819132e878ebd
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false

@@ -2056,7 +2056,7 @@ spec:
           for: 30m
           labels: {severity: ticket}
           annotations:
-            summary: Clients can bypass logins through a listener without authentication
+            summary: A listener accepts clients without a login
             description: 'Secure it, or list it in semel.open.listeners. For details: semel cluster health.'
             runbook: docs/how-to/runbooks.md#semellisteneropen
         - alert: SemelLoginsFail
@@ -2574,7 +2574,7 @@ spec:
             - {name: tls, mountPath: /etc/semel-tls, readOnly: true}
             - {name: topics, mountPath: /etc/semel, readOnly: true}
         - name: users
-          args: [user, apply, /etc/semel]
+          args: [user, apply, --yes, /etc/semel]
           
           image: registry.example/semel/semel:0.1.0-rc.1
           imagePullPolicy: IfNotPresent

@@ -277,6 +277,8 @@ metadata:
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: semel-0.2.0
+  annotations:
+    semel/closed: "true"
 data:
   broker.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
@@ -296,6 +298,7 @@ data:
     
     [settings]
     "min.insync.replicas" = "2"
+    "semel.open.listeners" = "*,PLAINTEXT"
     "semel.schema.registry.url" = "http://semel-registry.log.svc:8081"
     
     [telemetry]
@@ -329,6 +332,9 @@ data:
     [http]
     listen = "[::]:9291"
     
+    [settings]
+    "semel.open.listeners" = "*,PLAINTEXT"
+    
     [telemetry]
     log-filter = "info"
     log-format = "json"
@@ -356,6 +362,7 @@ data:
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
     checkpoints = "/var/lib/semel"
     [settings]
+    "semel.open.listeners" = "*,PLAINTEXT"
     
     [telemetry]
     log-filter = "info"
@@ -384,6 +391,7 @@ data:
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
     checkpoints = "/var/lib/semel"
     [settings]
+    "semel.open.listeners" = "*,PLAINTEXT"
     
     [telemetry]
     log-filter = "info"
@@ -419,6 +427,7 @@ data:
     listen = "[::]:9294"
     
     [settings]
+    "semel.open.listeners" = "*,PLAINTEXT"
     
     [telemetry]
     log-filter = "info"
@@ -918,7 +927,7 @@ spec:
         app.kubernetes.io/instance: "semel"
         app.kubernetes.io/component: transaction-coordinator
       annotations:
-        checksum/config: f36bc1a85c272f454c5b0d080835e8aefdf0eb4455064f3e6cbdde3292ef3c14
+        checksum/config: 5f9fef780445849a1dd6d1097d7f5bf2162d918953f1bdfb6d52cb104f9d6455
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -1034,7 +1043,7 @@ spec:
         app.kubernetes.io/instance: "semel"
         app.kubernetes.io/component: group-coordinator
       annotations:
-        checksum/config: 6813464f88a838855c4964f004d935dc0a336f6472cba385e37cb771d14f62db
+        checksum/config: ee1ec8a29b40e1caea67efacf579cd8b18f56faa990c9dce41945c54a8cecab7
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -1149,7 +1158,7 @@ spec:
         app.kubernetes.io/instance: "semel"
         app.kubernetes.io/component: registry
       annotations:
-        checksum/config: 95477912c3c9e607fcdad27de9fac9211a1a34117c4bf9b8d74c81d8eb1d26fd
+        checksum/config: fe3bdb3680e4de5461925a2665be703fe4a737423ad8708b392bdaef0ae77d91
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -1328,7 +1337,7 @@ spec:
         app.kubernetes.io/component: broker
       annotations:
         # Without the controllers' addresses: brokers learn of new ones by themselves.
-        checksum/config: e450fbbbf26e940a91b0e687e6f91d28f21807b82a4a318708831f0320b56fe8
+        checksum/config: ed78d4a3783164da039403ae9e348b78af5d1743339085c028e7702c7a3f6a18
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -1464,7 +1473,7 @@ spec:
         app.kubernetes.io/component: controller
       annotations:
         # Without the controllers' addresses: those that run have them in their log.
-        checksum/config: 14b66d01cce8de511f8dc54bdc82c9b65282028c1fc7fb71640a68e16885ca6b
+        checksum/config: a520562da103c62caa40ff42ec278f08d3052e25fcbdacd261d5896f40a468ac
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false

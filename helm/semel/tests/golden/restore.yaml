@@ -68,6 +68,14 @@ spec:
             app: minio
   ingress:
     - ports: [{port: 9092}]
+      from:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/instance: semel
+              app.kubernetes.io/name: semel
+        - podSelector:
+            matchLabels:
+              semel-client: "true"
     - ports: [{port: 9190}]
       from:
         - podSelector:
@@ -232,6 +240,8 @@ metadata:
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: semel-0.2.0
+  annotations:
+    semel/closed: "true"
 data:
   broker.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
@@ -251,6 +261,7 @@ data:
     "semel.object.store.credentials.file" = "/etc/semel-store-keys/credentials"
     "semel.object.store.endpoint" = "http://minio:9000"
     "semel.object.store.url" = "s3://semel"
+    "semel.open.listeners" = "*,PLAINTEXT"
     
     [telemetry]
     log-filter = "info"
@@ -276,6 +287,9 @@ data:
     join = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
     data = "/var/lib/semel/controller"
     num-partitions = 1
+    
+    [settings]
+    "semel.open.listeners" = "*,PLAINTEXT"
     
     [telemetry]
     log-filter = "info"
@@ -304,6 +318,7 @@ data:
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
     checkpoints = "/var/lib/semel"
     [settings]
+    "semel.open.listeners" = "*,PLAINTEXT"
     
     [telemetry]
     log-filter = "info"
@@ -326,6 +341,7 @@ data:
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
     checkpoints = "/var/lib/semel"
     [settings]
+    "semel.open.listeners" = "*,PLAINTEXT"
     
     [telemetry]
     log-filter = "info"
@@ -580,7 +596,7 @@ spec:
         app.kubernetes.io/instance: "semel"
         app.kubernetes.io/component: transaction-coordinator
       annotations:
-        checksum/config: 64ac0436659ec04e96e810bee8da9f088dff5939149f70d74cc8a0ae165919f2
+        checksum/config: 2a061dc59885653cc12e75b776b4c2ad4f26b262f3e52f4c6a4d2c036f4a250f
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -694,7 +710,7 @@ spec:
         app.kubernetes.io/instance: "semel"
         app.kubernetes.io/component: group-coordinator
       annotations:
-        checksum/config: 64ac0436659ec04e96e810bee8da9f088dff5939149f70d74cc8a0ae165919f2
+        checksum/config: 2a061dc59885653cc12e75b776b4c2ad4f26b262f3e52f4c6a4d2c036f4a250f
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -871,7 +887,7 @@ spec:
         app.kubernetes.io/component: broker
       annotations:
         # Without the controllers' addresses: brokers learn of new ones by themselves.
-        checksum/config: 48beca1a06616205f6b50181e7ac9da7bb8c28fab14a41833be05e0cbbdb31f2
+        checksum/config: 49e97e57ca714c77649d62f016f0fc7bc85de779386fd721d4b088a275274806
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -1036,7 +1052,7 @@ spec:
         app.kubernetes.io/component: controller
       annotations:
         # Without the controllers' addresses: those that run have them in their log.
-        checksum/config: 591a301f69fbe11e882a132db12bad17e9eaad47d5384eafe3ba82eb05522b8a
+        checksum/config: f62eef1f7cf4a4710f178d702419d04cc22ace7aadbb3525315819132e878ebd
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false

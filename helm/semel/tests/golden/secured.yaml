@@ -354,6 +354,8 @@ metadata:
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: semel-0.2.0
+  annotations:
+    semel/closed: "true"
 data:
   has-tls: "yes"
   has-nodes: "yes"
@@ -2033,7 +2035,7 @@ spec:
             - {name: scratch, mountPath: /tmp}
       containers:
         - name: users
-          args: [user, apply, /etc/semel]
+          args: [user, apply, --yes, /etc/semel]
           
           image: localhost/semel:0.2.0
           imagePullPolicy: IfNotPresent

@@ -68,6 +68,14 @@ spec:
   policyTypes: [Ingress]
   ingress:
     - ports: [{port: 9092}]
+      from:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/instance: semel
+              app.kubernetes.io/name: semel
+        - podSelector:
+            matchLabels:
+              semel-client: "true"
     - ports: [{port: 9190}]
       from:
         - podSelector:
@@ -232,6 +240,8 @@ metadata:
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: semel-0.2.0
+  annotations:
+    semel/closed: "true"
 data:
   broker.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191"]
@@ -248,6 +258,7 @@ data:
     
     [settings]
     "min.insync.replicas" = "1"
+    "semel.open.listeners" = "*,PLAINTEXT"
     
     [telemetry]
     log-filter = "info"
@@ -274,6 +285,9 @@ data:
     data = "/var/lib/semel/controller"
     num-partitions = 1
     
+    [settings]
+    "semel.open.listeners" = "*,PLAINTEXT"
+    
     [telemetry]
     log-filter = "info"
     log-format = "json"
@@ -299,6 +313,7 @@ data:
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191"]
     checkpoints = "/var/lib/semel"
     [settings]
+    "semel.open.listeners" = "*,PLAINTEXT"
     
     [telemetry]
     log-filter = "info"
@@ -321,6 +336,7 @@ data:
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191"]
     checkpoints = "/var/lib/semel"
     [settings]
+    "semel.open.listeners" = "*,PLAINTEXT"
     
     [telemetry]
     log-filter = "info"
@@ -617,7 +633,7 @@ spec:
         app.kubernetes.io/instance: "semel"
         app.kubernetes.io/component: transaction-coordinator
       annotations:
-        checksum/config: 64ac0436659ec04e96e810bee8da9f088dff5939149f70d74cc8a0ae165919f2
+        checksum/config: 2a061dc59885653cc12e75b776b4c2ad4f26b262f3e52f4c6a4d2c036f4a250f
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -733,7 +749,7 @@ spec:
         app.kubernetes.io/instance: "semel"
         app.kubernetes.io/component: group-coordinator
       annotations:
-        checksum/config: 64ac0436659ec04e96e810bee8da9f088dff5939149f70d74cc8a0ae165919f2
+        checksum/config: 2a061dc59885653cc12e75b776b4c2ad4f26b262f3e52f4c6a4d2c036f4a250f
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -912,7 +928,7 @@ spec:
         app.kubernetes.io/component: broker
       annotations:
         # Without the controllers' addresses: brokers learn of new ones by themselves.
-        checksum/config: aa56f7fcf52d5b54bc965ba65ae8fad24794c7793af0cdd9562453c08b8dfc25
+        checksum/config: e066bdc54846f691ea665764b5774e36dbd23efb18f22235150f771b68dc995c
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -1042,7 +1058,7 @@ spec:
         app.kubernetes.io/component: controller
       annotations:
         # Without the controllers' addresses: those that run have them in their log.
-        checksum/config: 591a301f69fbe11e882a132db12bad17e9eaad47d5384eafe3ba82eb05522b8a
+        checksum/config: f62eef1f7cf4a4710f178d702419d04cc22ace7aadbb3525315819132e878ebd
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false

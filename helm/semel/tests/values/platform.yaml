@@ -21,5 +21,6 @@ toolbox:
     - {name: exports, persistentVolumeClaim: {claimName: exports}}
   extraVolumeMounts:
     - {name: exports, mountPath: /exports}
+networkPolicy: {open: true}
 console: {enabled: true, login: [none]}
 schemaRegistry: {enabled: true}
