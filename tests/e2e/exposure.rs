@@ -1,7 +1,7 @@
-//! No way around a login: what each port of each role gives to a caller without one, in new clusters and after an upgrade.
+//! No way around a login: what each port of each role gives to a caller without one.
 
 use std::fs;
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
@@ -10,7 +10,6 @@ use semel_tests::cluster::{Cluster, Node};
 use semel_tests::node::{Dev, Process, free_port};
 use semel_tests::programs::{Programs, semel};
 use semel_tests::tools::{self, kcat};
-use semel_tests::wait;
 use tonic::Code;
 
 use crate::nodes::{Authority, Caller, methods_of, ready_address};
@@ -166,44 +165,5 @@ fn a_node_that_would_be_a_way_in_names_the_missing_step() -> Result<()> {
         let status = process.wait("its refusal", LIMIT)?;
         ensure!(!status.success() && process.tail().contains(step), "{role} with {keys}: {}", process.tail());
     }
-    Ok(())
-}
-
-/// Waits until `semel cluster health` reports exactly these subjects, and returns its output.
-fn await_open(server: SocketAddr, subjects: &[&str]) -> Result<String> {
-    wait::until(format!("the open listeners {subjects:?}"), LIMIT, || {
-        let said = semel(server, "cluster health --min-free-disk 0")?.stdout;
-        let found = said.lines().filter_map(|line| line.strip_prefix("listener_open: "));
-        Ok(found.eq(subjects.iter().copied()).then(|| said.clone()))
-    })
-}
-
-#[test]
-fn an_upgraded_cluster_keeps_its_ports_and_is_unhealthy_until_its_owner_chooses() -> Result<()> {
-    let mut cluster = Cluster::planned(Programs::released("80d608e6"), [1, 1, 0], &[SCRAM])?;
-    cluster.start_nodes(&cluster.nodes())?;
-    cluster.use_programs(Programs::default());
-    for node in cluster.nodes() {
-        cluster.stop_node(node)?;
-        cluster.start_node(node)?;
-    }
-    let grpc = cluster.grpc_of(0);
-    semel(grpc, "cluster upgrade --yes")?.ok()?;
-    let said = await_open(grpc, &["controller 1 listener GRPC", "broker 1 listener GRPC"])?;
-    let choice = "config set semel.open.listeners=GRPC";
-    ensure!(said.contains("set semel.node.secret.file") && said.contains(choice), "{said}");
-
-    // A node without any state, on all addresses.
-    let (files, port) = (Authority::new()?, free_port()?);
-    let file = format!(
-        "controllers = ['{}']\nhttp.listen = '127.0.0.1:0'\ngrpc.listen = '0.0.0.0:{port}'",
-        cluster.controller_address(0)
-    );
-    let mut coordinator = spawn(&files, "group-coordinator", &file)?;
-    coordinator.line("the ready line", LIMIT, |line| line.contains(" ready ").then_some(()))?;
-    TcpStream::connect(("127.0.0.2", port))?;
-
-    semel(grpc, choice)?.ok()?;
-    await_open(grpc, &[])?;
     Ok(())
 }

@@ -234,7 +234,10 @@ fn certificates_tell_nodes_from_clients() -> Result<()> {
     let (own, alice, forged) =
         (ca.issue("node", |_| ())?, ca.issue("alice", |_| ())?, other.issue("node", |_| ())?);
     fs::copy(own.join("ca.crt"), forged.join("ca.crt"))?;
-    let rules = [("listener.name.grpc.ssl.principal.mapping.rules", "RULE:^CN=(.*)$/$1/")];
+    let rules = [
+        ("listener.name.grpc.ssl.principal.mapping.rules", "RULE:^CN=(.*)$/$1/"),
+        ("ssl.client.auth", "required"),
+    ];
     let cluster =
         start(Programs::default().with_tls(&own), &rules, &[("semel.node.principals", "User:CN=node")])?;
     let by = |tls_dir| Caller { tls_dir: Some(tls_dir), ..Caller::default() };
@@ -296,11 +299,7 @@ fn an_open_node_says_so() -> Result<()> {
     Caller { secret: Some(SECRET), ..Caller::default() }.expect(node.addresses().grpc, &[PROBE], Code::Ok)?;
     semel(node.addresses().grpc, "topic list")?.ok()?;
     let log = fs::read_to_string(node.scratch().join("node.log"))?;
-    ensure!(
-        log.contains("gRPC has no node authentication")
-            && log.contains("a caller has a node identity but this node has none"),
-        "{log}"
-    );
+    ensure!(log.contains("a caller has a node identity but this node has none"), "{log}");
     node.stop()
 }
 

@@ -27,6 +27,7 @@ from tests.rig.shapes import Separate
 from tests.rig.wait import until
 from tests.rig.wire import batches, raw
 from tests.rig.wire.batches import Record
+from tests.rig.wire.errors import code
 
 from .apis import Api
 from .clients import decode
@@ -125,7 +126,7 @@ class Readers:
         until("a job", lambda: json.load(self.open(f"/v1/queues/{self.name}/receive", None, "POST"))["jobs"], timeout_s=TIMEOUT_S)
 
     def consume(self, *words: str) -> None:
-        command = [self.cluster.programs / "semel", f"--server={self.broker.grpc}", "--timeout=5m", "consume", self.topic, "--from=earliest",
+        command = [self.cluster.programs / "semel", f"--server={self.broker.grpc}", "--timeout=5m", "consume", self.topic,
                    f"--count={len(self.partitions)}", "--format=%o\n", *words]
         done = subprocess.run(command, env=self.cluster.environment, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
         assert len(done.stdout.split()) == len(self.partitions), done.stderr
@@ -182,7 +183,7 @@ def run(folder: Path, programs: Path, partitions: int, cap: int) -> None:
         cluster.semel("topic", "create", "quiet")
         cluster.semel("topic", "create", *ACCEPTED, f"--partitions={partitions}")
         for records in REFUSED:
-            assert produce(cluster, "quiet", 0, encode(records, is_compressed=True)) in ("INVALID_RECORD", "MESSAGE_TOO_LARGE")
+            assert produce(cluster, "quiet", 0, encode(records, is_compressed=True)) == code("INVALID_RECORD")
 
         def fill(topic: str) -> Callable[[], None]:
             batch = encode(*ACCEPTED[topic])

@@ -200,7 +200,7 @@ fn open_prepared(
     restore_deleted_topic(&site)?;
     site.stop()?;
 
-    let site = unpacked(&[("sasl.enabled.mechanisms", "SCRAM-SHA-512"), ("semel.open.listeners", "GRPC")])?;
+    let site = unpacked(&[("sasl.enabled.mechanisms", "SCRAM-SHA-512")])?;
     let mut login = kcat(&["-L", "-m", "30", "-b", &site.kafka()[0].to_string()]);
     login.args(["-Xsecurity.protocol=SASL_PLAINTEXT", "-Xsasl.mechanism=SCRAM-SHA-512"]);
     login.args([

@@ -17,6 +17,7 @@ use tokio::runtime::Runtime;
 use self::side_work::SideWork;
 use crate::{LAST_RELEASE, LIMIT, RELEASES, archive, released};
 
+mod exposure;
 mod side_work;
 
 /// The levels of `metadata.version` of today's programs.

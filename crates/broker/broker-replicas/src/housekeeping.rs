@@ -236,7 +236,11 @@ fn sync_some(partitions: &Partitions, directory: &Directory, left: &mut Vec<Topi
 
 /// Closes the segments with the largest indexes, if those of the directory take more than its share of the broker's budget.
 fn free_index_memory(partitions: &Partitions, directory: &Arc<Directory>, now: Timestamp) {
-    let budget = usize::try_from(partitions.settings.value(SEMEL_INDEX_MEMORY_BYTES)).unwrap_or(usize::MAX);
+    let settings = &partitions.settings.now().all;
+    let mut budget = settings.size(SEMEL_INDEX_MEMORY_BYTES);
+    if !settings.is_given(SEMEL_INDEX_MEMORY_BYTES) {
+        budget = budget.min(semel_runtime::budget::memory::buffer_bytes());
+    }
     let share = budget / partitions.directories().len();
     let online = partitions.all_in(directory).into_iter().filter(|partition| !partition.is_offline());
     let mut sizes: Vec<_> =
