@@ -129,8 +129,10 @@ fn one_setting_closes_a_development_node_and_only_super_users_manage_users() -> 
             .ok()?;
     }
     run(&user("alice"), "topic create t")?.ok()?;
-    let refused = run(&user("alice"), "user delete admin --yes")?;
-    ensure!(refused.code == Some(1) && refused.stderr.contains("super.users"), "{refused:?}");
+    for words in ["user delete admin --yes", "config set semel.open.listeners=GRPC"] {
+        let refused = run(&user("alice"), words)?;
+        ensure!(refused.code == Some(1) && refused.stderr.contains("super.users"), "{refused:?}");
+    }
     run(&user("admin"), "user delete alice --yes")?.ok()?;
     for path in [node.partition_dir("t", 0)?, node.data().join("node.secret")] {
         ensure!(fs::metadata(&path)?.permissions().mode() & 0o007 == 0, "others can read {}", path.display());

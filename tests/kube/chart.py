@@ -23,7 +23,7 @@ REFUSED = [
     ("ssl.enabled=true", "additional properties 'ssl' not allowed"),
     ("enabled=false", "with `condition: semel.enabled`"),
     ("fullnameOverride=" + "n" * 40, "at '/fullnameOverride': maxLength"),
-    ("users.secretName=users", "set tls.secretName or tls.issuer.name"),
+    ("users.secretName=users", "needs a node identity"),
     ("users.secretName=users,tls.secretName=tls", "gRPC is a way around that: set nodes.generateSecret"),
     (r"broker.settings.sasl\.enabled\.mechanisms=SCRAM-SHA-512", "gRPC is a way around that"),
     ("broker.external.enabled=true", "would serve clients without a login"),

@@ -14,7 +14,7 @@
 {{- fail (printf "tls.mode is %s, but the default listener would require TLS immediately: set listeners, including one for clients that do not use TLS yet" $tls) }}
 {{- end }}
 {{- if and .Values.users.secretName (ne $tls "required") (eq $node "off") }}
-{{- fail (printf "users.secretName needs TLS or a node identity, or clients could bypass passwords through gRPC: set tls.secretName or tls.issuer.name, with tls.mode=required; or %s" $identify) }}
+{{- fail (printf "users.secretName needs a node identity, or clients could bypass passwords through gRPC: %s" $identify) }}
 {{- end }}
 
 {{- if and $nodes.generateSecret $nodes.secretName }}

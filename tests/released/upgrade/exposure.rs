@@ -4,6 +4,7 @@ use std::fs;
 use std::net::TcpStream;
 
 use anyhow::{Context as _, Result, ensure};
+use semel_tests::cluster::Node;
 use semel_tests::node::{Process, free_port};
 use semel_tests::programs::{Programs, semel};
 use semel_tests::site::{Shape, Site};
@@ -43,5 +44,10 @@ fn an_open_cluster_keeps_its_ports_and_is_unhealthy_until_its_owner_chooses() ->
     let said = await_health(true)?;
     ensure!(said.contains("semel config set 'semel.open.listeners=*'"), "{said}");
     semel(grpc, "config set semel.open.listeners=*")?.ok()?;
-    await_health(false).map(drop)
+    await_health(false)?;
+
+    // Having chosen, it is as closed as a new one.
+    cluster.stop_broker(0)?;
+    cluster.set_file(Node::Broker(0), &[("sasl.enabled.mechanisms", "SCRAM-SHA-512")]);
+    super::refused(cluster, Node::Broker(0), &Programs::default(), "listener GRPC is a way around that")
 }

@@ -75,7 +75,7 @@ impl Access {
             return Ok(());
         }
         let why = format!(
-            "User:{} cannot manage users: add it to super.users, or use a node's credentials",
+            "User:{} cannot manage users or open listeners: add it to super.users, or use a node's credentials",
             user.escape_debug()
         );
         tracing::warn!(target: audit::DENIALS, event = "denied", user, host = ?context.host, "denied: not a super user");

@@ -71,6 +71,8 @@ pub struct Exposure {
     trusts_brokers: bool,
     /// Its logins are worth nothing beside controllers that serve anybody.
     needs_closed_controllers: bool,
+    /// Its addresses stand for a declaration.
+    is_open_by_address: bool,
 }
 
 /// Why a node does not start.
@@ -111,6 +113,7 @@ impl Exposure {
                 || matches!(identity.transport(), Transport::AcceptsTls | Transport::PrefersTls),
             trusts_brokers: false,
             needs_closed_controllers: has_logins && identity.is_enforced(),
+            is_open_by_address: false,
         }
     }
 
@@ -151,7 +154,10 @@ impl Exposure {
     /// For a node that is all of its cluster, and whose every address is on loopback unless its owner has chosen another.
     #[must_use]
     pub fn standalone(mut self) -> Self {
-        self.own.declare_all();
+        self.is_open_by_address = self.own == OpenListeners::default();
+        if self.is_open_by_address {
+            self.own.declare_all();
+        }
         Self { needs_closed_controllers: false, ..self }
     }
 
@@ -184,7 +190,8 @@ impl Exposure {
             let is_exposed = !is_loopback(&address) && !self.own.covers(&listener.name, false);
             if on_loopback.0.contains(&listener.key) {
                 tracing::info!("{} is {address}, because it needs no login; {GUIDE}", listener.key);
-            } else if (is_exposed || self.has_logins) && !policy.open.covers(&listener.name, self.has_logins)
+            } else if (is_exposed || self.has_logins || self.is_open_by_address && !is_loopback(&address))
+                && !policy.open.covers(&listener.name, self.has_logins)
             {
                 tracing::warn!("{}", self.problem(listener));
             }
@@ -318,6 +325,7 @@ mod tests {
             is_migrating: false,
             trusts_brokers: false,
             needs_closed_controllers: false,
+            is_open_by_address: false,
         };
         exposure.decide(policy).map_or("refused".to_owned(), |on| on.address("grpc.listen", address))
     }

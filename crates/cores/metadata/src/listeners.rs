@@ -117,7 +117,7 @@ impl OpenListeners {
 /// What a cluster asks of the listeners of its nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListenerPolicy {
-    /// [`CLOSED_LISTENERS`].
+    /// It has [`CLOSED_LISTENERS`], or its owner has declared that it has no logins, so later ones must close it.
     pub is_closed: bool,
     /// As it is set for all nodes.
     pub open: OpenListeners,
@@ -135,11 +135,9 @@ impl ListenerPolicy {
     pub fn of(image: &ClusterImage, authenticates_nodes: bool) -> Option<Self> {
         image.cluster_id()?;
         let open = given(image, FileOwner::Controller, None, SEMEL_OPEN_LISTENERS).unwrap_or_default();
-        Some(Self {
-            is_closed: image.feature(CLOSED_LISTENERS) > 0,
-            open: OpenListeners(open),
-            authenticates_nodes,
-        })
+        let is_closed =
+            image.feature(CLOSED_LISTENERS) > 0 || open.iter().any(|name| name == OpenListeners::ALL);
+        Some(Self { is_closed, open: OpenListeners(open), authenticates_nodes })
     }
 }
 

@@ -44,7 +44,7 @@ pub struct ConsumeArgs {
     /// Only these partitions of each topic
     #[arg(short, long, value_name = "N", value_delimiter = ',')]
     partition: Vec<i32>,
-    /// Where to start in each partition: earliest, latest, an offset, -N for the last N, -1h for an hour ago, or @TIME
+    /// Where to start in each partition: earliest, latest, an offset, -N for the last N offsets, -1h for an hour ago, or @TIME
     #[arg(
         short = 'o',
         long,
@@ -203,9 +203,9 @@ async fn share(
         };
         let records = match records {
             // The offsets of a group can be reset only once its members have left.
-            Err(gone @ Failure::Consumer(ConsumerError::Gone { .. })) => {
+            Err(stuck @ Failure::Consumer(ConsumerError::Gone { .. } | ConsumerError::Corrupt { .. })) => {
                 let _ = consumer.close().await;
-                return Err(gone);
+                return Err(stuck);
             }
             records => records?,
         };

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use clap::Args;
 use semel_client::{
-    Cluster, ConsumerError, DeadLetters, IDEMPOTENCY_KEY, Isolation, Offset, PartitionIndex, ProcessConfig,
-    ProcessError, ProducerRecord, TransactionError,
+    Cluster, Codec, ConsumerError, DeadLetters, IDEMPOTENCY_KEY, Isolation, Offset, PartitionIndex,
+    ProcessConfig, ProcessError, ProducerRecord, TransactionError,
 };
 use serde_json::json;
 
@@ -35,6 +35,9 @@ pub struct CopyArgs {
     /// Let the target check the records' idempotency keys and drop duplicates; by default every record is copied
     #[arg(long)]
     check_idempotency_keys: bool,
+    /// Compression, for records that fit the target only when compressed: none, gzip, snappy, lz4, zstd
+    #[arg(short = 'z', long, default_value = "none", value_parser = crate::produce::codec)]
+    codec: Codec,
     /// Do not print a summary
     #[arg(short, long)]
     quiet: bool,
@@ -53,7 +56,8 @@ pub(crate) async fn run(args: CopyArgs, global: &Global, io: &mut Io) -> Result<
         Some(group) => group.clone(),
         None => default_group(&cluster, &args, sizes.1, io).await?,
     };
-    let config = ProcessConfig { dead_letters, ..ProcessConfig::new(&group, [&args.from], &args.id) };
+    let mut config = ProcessConfig { dead_letters, ..ProcessConfig::new(&group, [&args.from], &args.id) };
+    config.transaction.producer.codec = args.codec;
     let mut process = cluster.process(config).await.map_err(|error| Failure::chain(&error))?;
     let stop = stop_signal(Cleanup::Remote)?;
     let mut copied = 0;
@@ -88,7 +92,10 @@ pub(crate) async fn run(args: CopyArgs, global: &Global, io: &mut Io) -> Result<
     };
     if let Some(error) = failure {
         // The offsets of a group can be reset only once its members have left.
-        if matches!(&error, ProcessError::Consumer(ConsumerError::Gone { .. })) {
+        if matches!(
+            &error,
+            ProcessError::Consumer(ConsumerError::Gone { .. } | ConsumerError::Corrupt { .. })
+        ) {
             let _ = process.close().await;
         }
         return Err(Failure::chain(&error));

@@ -83,6 +83,12 @@ async fn apply(admin: &Admin, folder: &Path, source: Option<String>, io: &mut Io
     for file in files {
         // Kubernetes keeps its own in `..data`.
         if let Some(name) = file.file_name().to_str().filter(|name| !name.starts_with("..")) {
+            if name.starts_with('.') || name.ends_with('~') {
+                return Err(Failure::other(format!(
+                    "{} is a hidden or backup file, and would become a user: remove it; nothing was changed",
+                    file.path().display()
+                )));
+            }
             let salt = salt_of_source(RealEntropy.uuid().into_bytes(), &source);
             wanted.push((name.to_owned(), credentials(name, &io.read(&file.path())?, &salt)?));
         }

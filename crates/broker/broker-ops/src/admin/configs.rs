@@ -10,7 +10,7 @@ use semel_metadata::{
     acl::{CLUSTER, Operation as Right, Resource as Guarded},
     config::{
         Change, Effective, FileOwner, Resolved, Source,
-        broker::{SEMEL_ACL_MODE, SEMEL_SCHEMA_REGISTRY_URL},
+        broker::{SEMEL_ACL_MODE, SEMEL_OPEN_LISTENERS, SEMEL_SCHEMA_REGISTRY_URL},
         resolve_broker, resolve_group, resolve_topic,
         topic::enables_schema_validation,
         validate_group,
@@ -149,14 +149,16 @@ impl Admin {
             let is_mode_set =
                 self.membership.metadata.image().cluster_configs().contains_key(SEMEL_ACL_MODE.name());
             let check = |one: &mut Resource| {
+                let opens = one.changes.iter().any(|change| change.name == SEMEL_OPEN_LISTENERS.name());
+                if opens || one.r#type() == ResourceType::User {
+                    self.access.require_user_manager_without_acls(context)?;
+                }
                 match one.r#type() {
-                    ResourceType::User => {
-                        self.access.require_user_manager_without_acls(context)?;
-                        rights.require_always(Right::Alter, CLUSTER)
-                    }
+                    ResourceType::User => rights.require_always(Right::Alter, CLUSTER),
                     // Whoever turns enforcement off has every right.
                     ResourceType::Broker
-                        if one.changes.iter().any(|change| change.name == SEMEL_ACL_MODE.name())
+                        if opens
+                            || one.changes.iter().any(|change| change.name == SEMEL_ACL_MODE.name())
                             || (one.replace && is_mode_set) =>
                     {
                         rights

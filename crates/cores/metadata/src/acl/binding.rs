@@ -98,6 +98,9 @@ pub enum VoidAcl {
     /// There are no groups of users.
     #[error("principal {0:?} matches no client: every client's principal is User:NAME")]
     Principal(Arc<str>),
+    /// Only a whole name is one.
+    #[error("the * in principal {0:?} is not a wildcard: use User:* for all users, or a rule for each")]
+    PrincipalWildcard(Arc<str>),
 }
 
 impl<'a> Resource<'a> {
@@ -203,6 +206,8 @@ impl Acl {
             Err(VoidAcl::Host(host.clone()))
         } else if principal.strip_prefix(USER).is_none_or(str::is_empty) {
             Err(VoidAcl::Principal(principal.clone()))
+        } else if principal.ends_with(ANY) && principal.strip_prefix(USER) != Some(ANY) {
+            Err(VoidAcl::PrincipalWildcard(principal.clone()))
         } else {
             Ok(())
         }

@@ -128,7 +128,8 @@ async fn a_rule_that_could_never_apply_is_refused() {
             $ semel acl add alice read --topic t --host localhost
             ! semel: host "localhost" is not an IP address, a range such as 10.0.0.0/8, or *
             exit 1
-            $ semel acl add alice read --topic a,b! --deny
+            $ semel acl add al* read --topic t --deny
+            ! semel: the * in principal "User:al*" is not a wildcard: use User:* for all users, or a rule for each
             exit 1
             $ semel acl replace alice --file -
             ! semel: standard input: it is empty; use [] for no rules

@@ -44,6 +44,10 @@ impl Holder {
         Self { common_name: common_name.to_owned(), names: Vec::new() }
     }
 
+    pub(super) fn is(&self, common_name: &str) -> bool {
+        self.common_name == common_name
+    }
+
     fn of(certificate: &Pem) -> Result<Self> {
         let certificate = certificate.parse_x509()?;
         let subject = certificate.subject();
@@ -106,6 +110,8 @@ impl Authority {
 
     /// Makes everybody trust only this CA.
     pub(super) fn retire_others(&self, directory: &mut Directory) -> Result<()> {
+        let has_others = Pem::iter_from_buffer(self.trusted.as_bytes()).nth(1).is_some();
+        ensure!(has_others, "ca.crt has only one CA, so there is no rotation to finish");
         let own = self.own.parse_x509()?;
         for name in directory.those_with(CERTIFICATE)? {
             ensure!(

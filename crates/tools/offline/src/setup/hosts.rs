@@ -25,6 +25,12 @@ pub(super) struct Known {
 }
 
 #[derive(Deserialize)]
+struct Settings {
+    #[serde(default)]
+    settings: toml::Table,
+}
+
+#[derive(Deserialize)]
 struct Quorum {
     voters: Option<BTreeMap<String, String>>,
 }
@@ -64,7 +70,11 @@ impl Host {
     }
 
     fn at(&self, port: u16) -> String {
-        if self.is_ipv6() { format!("[{}]:{port}", self.0) } else { format!("{}:{port}", self.0) }
+        format!("{}:{port}", self.in_address())
+    }
+
+    fn in_address(&self) -> String {
+        if self.is_ipv6() { format!("[{}]", self.0) } else { self.0.clone() }
     }
 
     fn is_ipv6(&self) -> bool {
@@ -85,13 +95,14 @@ pub(super) fn in_directory(directory: &Directory) -> Result<Vec<Known>> {
     directory.those_with("broker.toml")?.into_iter().map(known).collect()
 }
 
-/// `is_founder`: its controller is one of those that create the cluster.
+/// `is_founder`: its controller is one of those that create the cluster. `model`: the host whose settings it gets.
 pub(super) fn write(
     directory: &mut Directory,
     host: &Host,
     id: i32,
     controllers: &[String],
     is_founder: bool,
+    model: Option<&str>,
 ) -> Result<()> {
     let voters: Vec<_> = (1..).zip(controllers).map(|(id, address)| format!("{id} = {address:?}")).collect();
     let quorum = if is_founder { format!("voters = {{ {} }}", voters.join(", ")) } else { join(controllers) };
@@ -127,15 +138,35 @@ pub(super) fn write(
             ),
         ),
     ];
-    files.iter().try_for_each(|(role, text)| {
-        directory.write(&format!("{}/{role}.toml", host.0), text, Readers::Everybody)
-    })
+    for (role, mut text) in files {
+        if let Some(model) = model.filter(|model| directory.has(&format!("{model}/{role}.toml"))) {
+            let Settings { settings } = parse(directory, &format!("{model}/{role}.toml"))?;
+            let [old, new] = [&Host(model.to_owned()), host].map(|one| format!("//{}:", one.in_address()));
+            text.truncate(text.find("[settings]").unwrap_or(text.len()));
+            text += &format!("[settings]\n{}", lines("", &settings).replace(&old, &new));
+        }
+        directory.write(&format!("{}/{role}.toml", host.0), &text, Readers::Everybody)?;
+    }
+    Ok(())
+}
+
+/// A line for each setting, however its name was dotted.
+fn lines(prefix: &str, table: &toml::Table) -> String {
+    let line = |(name, value): (&String, &toml::Value)| match value {
+        toml::Value::Table(inner) => lines(&format!("{prefix}{name}."), inner),
+        value => format!("\"{prefix}{name}\" = {value}\n"),
+    };
+    table.iter().map(line).collect()
 }
 
 /// Changes only that line of each controller's file, so that edits stay.
 pub(super) fn replace_voters(directory: &mut Directory) -> Result<()> {
     let hosts = directory.those_with("controller.toml")?;
-    ensure!(!hosts.is_empty(), "{} has no HOST/controller.toml", directory.path("").display());
+    ensure!(
+        !hosts.is_empty(),
+        "{} has no HOST/controller.toml: copy each host's from /etc/semel into its directory",
+        directory.path("").display()
+    );
     for name in hosts.iter().map(|host| format!("{host}/controller.toml")) {
         let Quorum { voters: Some(voters) } = parse(directory, &name)? else { continue };
         let (text, join) = (directory.read(&name)?, join(&Vec::from_iter(voters.into_values())));

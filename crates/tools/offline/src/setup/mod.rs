@@ -137,7 +137,7 @@ fn init(directory: &mut Directory, hosts: &[Host]) -> Result<&'static str> {
     let controllers: Vec<_> = voters.iter().map(Host::controller_address).collect();
     for (id, host) in (1..).zip(hosts) {
         authority.issue(directory, host.as_str(), &Holder::new(NODE, host))?;
-        hosts::write(directory, host, id, &controllers, voters.contains(host))?;
+        hosts::write(directory, host, id, &controllers, voters.contains(host), None)?;
     }
     Ok(
         "Copy the contents of each host's directory to /etc/semel on that host. Keep ca.key safe, and off the hosts.",
@@ -152,14 +152,27 @@ fn add(directory: &mut Directory, host: &Host, id: Option<i32>) -> Result<&'stat
             directory.path("").display()
         )
     })?;
+    let authority = Authority::load(directory)?;
+    if id.is_none() {
+        let is_unknown =
+            |(name, holder): &(String, Holder)| holder.is(NODE) && known.iter().all(|one| one.name != *name);
+        if let Some((name, _)) = authority.holders(directory)?.into_iter().find(is_unknown) {
+            bail!(
+                "{name}/broker.toml is missing, so the id of that host is unknown: choose a free one with --id"
+            );
+        }
+    }
     let id = id.unwrap_or(newest.id.saturating_add(1));
     if let Some(owner) = known.iter().find(|one| one.id == id) {
         bail!("the host {} has the id {id}", owner.name);
     }
     directory.check_free(host.as_str())?;
-    Authority::load(directory)?.issue(directory, host.as_str(), &Holder::new(NODE, host))?;
-    hosts::write(directory, host, id, &newest.controllers, false)?;
-    Ok("Copy the contents of that directory to /etc/semel on the host.")
+    authority.issue(directory, host.as_str(), &Holder::new(NODE, host))?;
+    hosts::write(directory, host, id, &newest.controllers, false, Some(&newest.name))?;
+    Ok(
+        "These files have the [settings] of the host with the highest id, and none of its other edits. Copy the contents of \
+        that directory to /etc/semel on the host.",
+    )
 }
 
 fn renew(directory: &mut Directory) -> Result<&'static str> {

@@ -73,7 +73,12 @@ fn later_hosts_join_and_edits_stay() {
     setup(dir, "init a b c d").unwrap();
     let edited = format!("# Ours.\r\n{}", text(dir, "a/controller.toml").replace('\n', "\r\n"));
     fs::write(dir.join("a/controller.toml"), edited).unwrap();
+    let listeners = "advertised.listeners = \"IN://d:9092\"\n";
+    fs::write(dir.join("d/broker.toml"), text(dir, "d/broker.toml") + listeners).unwrap();
     setup(dir, "add e").unwrap();
+    assert!(text(dir, "e/broker.toml").contains("\"advertised.listeners\" = \"IN://e:9092\"\n"));
+    fs::remove_file(dir.join("b/broker.toml")).unwrap();
+    assert!(setup(dir, "add f").unwrap_err().contains("--id"));
     assert!(text(dir, "e/broker.toml").starts_with("node-id = 5\n"));
     let joins = |host| {
         text(dir, &format!("{host}/controller.toml")).contains(r#"join = ["a:9191", "b:9191", "c:9191"]"#)

@@ -191,7 +191,9 @@ pub(super) fn remove_topic(case: &Case<'_>, queue: &Queue, topic: &str) -> Optio
 fn unreadable(case: &Case<'_>, status: &QueueStatus) -> Option<Draft> {
     (!status.unreadable.is_empty()).then(|| {
         let message = format!("Queue {} cannot read some of its partitions, so their records do not become jobs.", case.name);
-        let remedy = "Fix the reported error; the queue retries automatically. The health check reports what is wrong with the brokers.";
+        let remedy = "Fix the reported error; the queue retries automatically. The health check reports what is wrong with the brokers. \
+                      For a record that is too large, give the brokers more memory. To give up a record that cannot be decoded, finish \
+                      the jobs before it, and delete the records up to it with `semel topic delete-records`.";
         Draft::new(Cause::PartitionsUnreadable, Severity::Critical, message)
             .evidence(status.unreadable.clone())
             .remedy(remedy, [case.command("cluster health").finish()])
