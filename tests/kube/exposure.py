@@ -1,4 +1,4 @@
-"""Who can reach a release without a login: a new one is closed, and one from the 0.1 chart keeps its network policy until its owner chooses."""
+"""Who can reach a release without a login: a new one is closed, and one from the 0.1 chart keeps its policy until its owner chooses."""
 import subprocess
 
 from . import manifests, released, upgrades

@@ -133,7 +133,8 @@ def by_rendering(found: Cluster) -> None:
     """Values that have lost `users` are applied: no broker starts without logins, until that is said to be meant."""
     def apply(*settings: str, hook: str = "") -> None:
         made = chart.helm("template", "semel", chart.CHART, chart.KUBERNETES, f"--namespace={found.namespace}", *SMALL,
-                          *found.image_settings(), "--set=broker.replicas=2,tls.secretName=certificate,nodes.principals={CN=semel}", *settings)
+                          *found.image_settings(), "--set=broker.replicas=2,tls.secretName=certificate",
+                          "--set=nodes.principals={CN=semel}", *settings)
         objects = [one for one in made.split("\n---\n") if (f"helm.sh/hook: {hook}" in one) == bool(hook)]
         found.kubectl("apply", "--filename=-", input="\n---\n".join(objects))
 

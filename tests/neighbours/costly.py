@@ -69,7 +69,8 @@ class Readers:
         self.channel = grpc.insecure_channel(self.broker.grpc, [("grpc.max_receive_message_length", -1), ("grpc.enable_http_proxy", 0)])
 
     def all(self) -> list[Callable[[], None]]:
-        return [self.kafka, self.grpc_fetch, self.subscribe, self.pages, self.events, self.jobs, self.consume, self.consume_in_group, self.browse]
+        return [self.kafka, self.grpc_fetch, self.subscribe, self.pages, self.events, self.jobs,
+                self.consume, self.consume_in_group, self.browse]
 
     def each_partition(self, read: Callable[[int], None]) -> None:
         with ThreadPoolExecutor(len(self.partitions)) as pool:

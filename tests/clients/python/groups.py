@@ -19,7 +19,7 @@ class Member(threading.Thread):
     """A consumer that notes what it owns, and commits what it has seen when it gives partitions up."""
 
     def __init__(self, bootstrap, group, topic, book, name, **settings):
-        super().__init__(name=name)
+        super().__init__(name=name, daemon=True)
         self.topic, self.book, self.ending, self.trouble = topic, book, threading.Event(), None
         self.owned, self.generations = set(), 0
         self.consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": group, "client.id": name,
@@ -103,6 +103,10 @@ def share(bootstrap, protocol, strategy):
     for number in range(600):
         sender.produce(topic, str(number), partition=number % partitions)
     check(sender.flush(LIMIT) == 0, "not flushed")
+    # If a partition is revoked while librdkafka looks up its earliest offset, the late answer makes it fetch that partition all the same.
+    starts = ConsumerGroupTopicPartitions(topic, [TopicPartition(topic, partition, 0) for partition in range(partitions)])
+    starter = admin(bootstrap)
+    starter.alter_consumer_group_offsets([starts])[topic].result(LIMIT)
     settings = {"group.protocol": "consumer", "group.remote.assignor": strategy} if protocol == "consumer" else {
         "partition.assignment.strategy": strategy, "session.timeout.ms": 6000, "heartbeat.interval.ms": 500}
     book = Book()

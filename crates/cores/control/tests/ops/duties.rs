@@ -74,7 +74,7 @@ fn features_change_together_or_not_at_all() {
     check(
         &told.join("\n"),
         &expect![[r#"
-            eligible.leader.replicas.version=1 group.version=1 metadata.version=32 semel.auto.reassign=1 semel.explicit.topics=1 semel.open.listener.check=1 share.version=2 streams.version=1 transaction.version=2
+            eligible.leader.replicas.version=1 group.version=1 metadata.version=32 semel.auto.reassign=1 semel.closed.listeners=1 semel.explicit.topics=1 share.version=2 streams.version=1 transaction.version=2
             group.version: InvalidUpdateVersion: feature group.version is at level 1: a downgrade to 0 must be requested explicitly
             transaction.version: FeatureUpdateFailed: another feature of the request was refused: none was changed
             x: InvalidUpdateVersion: there is no feature x
@@ -84,6 +84,6 @@ fn features_change_together_or_not_at_all() {
             group.version: InvalidRequest: feature group.version is in the request twice
             eligible.leader.replicas.version: ok
             transaction.version: ok
-            group.version=1 metadata.version=32 semel.auto.reassign=1 semel.explicit.topics=1 semel.open.listener.check=1 share.version=2 streams.version=1 transaction.version=1"#]],
+            group.version=1 metadata.version=32 semel.auto.reassign=1 semel.closed.listeners=1 semel.explicit.topics=1 share.version=2 streams.version=1 transaction.version=1"#]],
     );
 }

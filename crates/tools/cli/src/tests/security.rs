@@ -123,7 +123,7 @@ async fn a_rule_that_could_never_apply_is_refused() {
             ! semel: the * in topic "*" is not a wildcard: use * alone for all names, or a prefixed rule
             exit 1
             $ semel acl add alice read,write --topic t --group g
-            ! semel: the operation write does not apply to a group
+            ! semel: the operation WRITE does not apply to a group
             exit 1
             $ semel acl add alice read --topic t --host localhost
             ! semel: host "localhost" is not an IP address, a range such as 10.0.0.0/8, or *
