@@ -173,6 +173,15 @@ class Bystander:
               f"the bystander's median {statistics.median(latencies) * 1000:.0f} ms, longest {max(latencies) * 1000:.0f} ms", flush=True)
 
 
+def check_unread_stream(readers: Readers) -> None:
+    """A large event that nobody reads holds up no small page."""
+    with readers.open(f"/v1/topics/{readers.topic}/records?partition=0&offset=0", Accept="text/event-stream") as stream:
+        until("the event's beginning", lambda: b"xxx" in stream.read(4096), 0)
+        connection = http.client.HTTPConnection(readers.broker.listeners["rest"], timeout=TIMEOUT_S)
+        connection.request("GET", "/v1/topics/quiet/records?offset=0")
+        assert connection.getresponse().status == 200
+
+
 def run(folder: Path, programs: Path, partitions: int, cap: int) -> None:
     settings = {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1, "group.initial.rebalance.delay.ms": 0}
     cluster = Cluster(folder, Separate(brokers=[1], listeners=["rest"]), settings, programs)
@@ -195,6 +204,7 @@ def run(folder: Path, programs: Path, partitions: int, cap: int) -> None:
             return send
 
         Bystander(cluster, cap).during("written", [fill(topic) for topic in ACCEPTED])
+        check_unread_stream(Readers(cluster, console, "expansion", partitions, 0))
         for number, what in enumerate(["read", "read after a restart"]):
             if number:
                 broker.restart()

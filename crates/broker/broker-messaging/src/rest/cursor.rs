@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// What a leader decodes for one response, and its JSON.
-const PAGE_BYTES: usize = 6 << 20;
+pub(super) const PAGE_BYTES: usize = 6 << 20;
 /// Log that is fetched for each record that is asked for, up to [`FETCH_BYTES_MAX`]. All of it counts against the quota.
 const FETCH_BYTES_PER_RECORD: usize = 4 << 10;
 const FETCH_BYTES_MAX: usize = 1 << 20;
@@ -95,12 +95,13 @@ impl Cursor {
         limit: usize,
         wait: Duration,
     ) -> Result<Fetched, Problem> {
-        let (started, memory) = (Instant::now(), &request.response_memory);
+        let started = Instant::now();
         let has_records = |response: &v1::FetchResponse| {
             response.records.as_ref().is_some_and(|list| !list.records.is_empty())
         };
         let mut bytes = PAGE_BYTES;
         loop {
+            let memory = request.page_memory(bytes);
             let reserved =
                 timeout(MEMORY_TIMEOUT, memory.acquire(bytes)).await.map_err(|_| Problem::out_of_memory())?;
             let response = self.fetch(limit, Instant::now()).await?;
@@ -128,8 +129,9 @@ impl Cursor {
                 () = request.stop.cancelled() => return Ok(Fetched { response, memory: None }),
                 awaited = self.fetch(limit, started + wait) => awaited?,
             };
+            let needed = json_bytes_max(&awaited);
             if has_records(&awaited)
-                && let Some(reserved) = memory.try_acquire(json_bytes_max(&awaited))
+                && let Some(reserved) = request.page_memory(needed).try_acquire(needed)
             {
                 return Ok(Fetched { response: awaited, memory: Some(reserved) });
             }

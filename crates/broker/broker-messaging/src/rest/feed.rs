@@ -206,7 +206,7 @@ impl Feed {
             let (id, partition, encoding) = (self.id(), self.cursors[index].reader.index(), self.encoding);
             let bytes = page.estimated_bytes() + count * id.next_offsets.len() * size_of::<i64>();
             let write = move || as_events(&page, id, index, partition, encoding);
-            events = Some(self.request.charged(self.request.compute(bytes, write).await??));
+            events = Some(self.request.charged_page(self.request.compute(bytes, write).await??));
         }
         self.cursors[index].offset = next_offset;
         self.remaining -= count;

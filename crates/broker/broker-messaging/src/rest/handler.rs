@@ -30,6 +30,7 @@ pub(crate) struct Handler {
     allowed_origins: Vec<AllowedOrigin>,
     request_bytes: Budget,
     response_bytes: Budget,
+    large_page_bytes: Budget,
     read_bytes: Budget,
     stop: CancellationToken,
 }
@@ -81,6 +82,7 @@ impl Handler {
                 memory::REST_REQUESTS.bytes(256 << 20).max(largest_request),
             ),
             response_bytes: Budget::of_memory(memory::REST_RESPONSES, 256 << 20),
+            large_page_bytes: Budget::new("rest_large_page_bytes", super::cursor::PAGE_BYTES),
             read_bytes: Budget::of_memory(memory::REST_READS, 256 << 20),
             backend,
             stop,
@@ -171,7 +173,8 @@ impl Handler {
         let call = self.backend.messaging.direct(context)?;
         call.quotas().throttle(call.context(), QuotaKind::RequestTime).await;
         let response_memory = self.response_bytes.of(call.principal());
+        let large_page_memory = self.large_page_bytes.of(call.principal());
         let (stop, client) = (self.stop.clone(), client.clone());
-        Ok(ApiRequest { name, parameters, call, login, response_memory, stop, client })
+        Ok(ApiRequest { name, parameters, call, login, response_memory, large_page_memory, stop, client })
     }
 }

@@ -78,7 +78,7 @@ async fn serve_page(
     let json = request
         .compute(page.estimated_bytes(), move || as_json(&page, lineage.log_id, options.encoding))
         .await??;
-    Ok(json_response(request.charged(json)))
+    Ok(json_response(request.charged_page(json)))
 }
 
 fn check_position(

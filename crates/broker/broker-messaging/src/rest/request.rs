@@ -25,6 +25,7 @@ pub(crate) struct ApiRequest {
     pub(crate) call: DirectCall,
     pub(crate) login: Login,
     pub(crate) response_memory: Share,
+    pub(crate) large_page_memory: Share,
     pub(crate) stop: CancellationToken,
     pub(crate) client: Client,
 }
@@ -69,6 +70,18 @@ impl ApiRequest {
             .await
             .map(drop)
             .map_err(|_| Problem::out_of_memory())
+    }
+
+    /// A page that would take most of the user's share is counted apart, so that a client that does not read it stops only such pages.
+    pub(crate) fn page_memory(&self, bytes: usize) -> &Share {
+        let is_large = bytes > super::cursor::PAGE_BYTES.max(self.response_memory.limit() / 2);
+        if is_large { &self.large_page_memory } else { &self.response_memory }
+    }
+
+    /// [`charged`](Self::charged), for records whose memory a cursor has waited for.
+    pub(crate) fn charged_page(&self, bytes: Vec<u8>) -> Bytes {
+        let memory = self.page_memory(bytes.len());
+        self.client.charged(bytes, memory)
     }
 
     /// Counts a part of the response until it is sent.
