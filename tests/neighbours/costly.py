@@ -33,6 +33,7 @@ from .apis import Api
 from .clients import decode
 
 MIB, TIMEOUT_S = 1 << 20, 400
+COMMAND_BYTES_MAX = 512 * MIB
 FETCH, SUBSCRIBE = Api("LogService/Fetch"), Api("MessagingService/Subscribe")
 HEADERS = ((b"", None),) * 65_536
 LARGEST = 16 * MIB - 64
@@ -70,7 +71,7 @@ class Readers:
 
     def all(self) -> list[Callable[[], None]]:
         return [self.kafka, self.grpc_fetch, self.subscribe, self.pages, self.events, self.jobs,
-                self.consume, self.consume_in_group, self.browse]
+                self.consume, self.consume_in_group, self.copy, self.read_files, self.browse]
 
     def each_partition(self, read: Callable[[int], None]) -> None:
         with ThreadPoolExecutor(len(self.partitions)) as pool:
@@ -126,11 +127,32 @@ class Readers:
         self.open(f"/v1/queues/{self.name}", {"policy": {"topics": [self.topic]}}, "PUT").close()
         until("a job", lambda: json.load(self.open(f"/v1/queues/{self.name}/receive", None, "POST"))["jobs"], timeout_s=TIMEOUT_S)
 
+    def command(self, *words: object) -> subprocess.Popen[str]:
+        command = [self.cluster.programs / "semel", f"--server={self.broker.grpc}", "--timeout=5m", *map(str, words)]
+        return subprocess.Popen(command, env=self.cluster.environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+
     def consume(self, *words: str) -> None:
-        command = [self.cluster.programs / "semel", f"--server={self.broker.grpc}", "--timeout=5m", "consume", self.topic,
-                   f"--count={len(self.partitions)}", "--format=%o\n", *words]
-        done = subprocess.run(command, env=self.cluster.environment, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
-        assert len(done.stdout.split()) == len(self.partitions), done.stderr
+        with self.command("consume", self.topic, f"--count={len(self.partitions)}", "--format=%o\n", *words) as child:
+            said = child.stdout.read()
+            peak = os.wait4(child.pid, 0)[2].ru_maxrss * 1024
+        assert len(said.split()) == len(self.partitions), said
+        assert peak < COMMAND_BYTES_MAX, f"it took {peak // MIB} MiB"
+
+    def copy(self) -> None:
+        target = f"copy-{self.name}"
+        self.cluster.semel("topic", "create", target, "--set=max.message.bytes=2000000")
+        with self.command("copy", self.topic, target, f"--id={target}", "--codec=zstd") as child:
+            try:
+                until("a copy", lambda: child.poll() is not None or raw.offset(self.cluster, target, committed=True), 0.2, TIMEOUT_S)
+                assert child.poll() is None, child.stdout.read()
+            finally:
+                child.kill()
+
+    def read_files(self) -> None:
+        with self.command("log", "read", self.broker.data / f"{self.topic}-0", "--json") as child:
+            first = next(line for line in child.stdout if line.startswith("{"))
+            child.kill()
+        assert json.loads(first)["offset"] == 0
 
     def consume_in_group(self) -> None:
         self.consume(f"--group=c-{self.name}")

@@ -10,7 +10,8 @@ import shutil
 import xml.etree.ElementTree as xml
 
 from tests.rig import ROOT, run
-from tests.suites.runner.suite import FAILED, PASSED, SKIPPED, Suite, brief
+from tests.suites.runner.brokers import CREATES_TOPICS
+from tests.suites.runner.suite import FAILED, NEEDS, PASSED, SECOND_TRY, SKIPPED, Suite, brief
 
 CLIENTS, SERVER, STREAMS = "org.apache.kafka.clients", "kafka.server", "org.apache.kafka.streams.integration"
 CLASSES = [
@@ -49,6 +50,7 @@ NEEDS_SHARE_STATE_TOPIC = r"testSharePartitionLagOn(Group|Share)CoordinatorMovem
 @dataclasses.dataclass
 class Junit(Suite):
     class_limit_s: int = 3600
+    outside_settings = ""
 
     def prepare(self, home):
         home.mkdir(parents=True, exist_ok=True)
@@ -67,6 +69,17 @@ class Junit(Suite):
             for outcomes in pool.map(lambda name: self.of_class(home, bootstrap, name, only), names):
                 yield from outcomes
 
+    def outcomes(self, home, bootstrap, only):
+        """What fails is tried again, and on Semel then with Kafka's default. Each test has its own cluster, so none runs alone."""
+        found = {name: (outcome, why) for name, outcome, why in self.tests(home, bootstrap, only)}
+        tries = [("", SECOND_TRY), (CREATES_TOPICS, f"{NEEDS} {CREATES_TOPICS}")]
+        for settings, note in tries[:1 + (bootstrap == "semel")]:
+            self.outside_settings = settings
+            if failed := [name for name, (outcome, _) in found.items() if outcome == FAILED]:
+                again = self.tests(home, bootstrap, failed)
+                found |= {name: (PASSED, note) for name, outcome, _ in again if outcome == PASSED and name in failed}
+        yield from ((name, *said) for name, said in found.items())
+
     def of_class(self, home, bootstrap, name, only):
         short = name.rsplit(".", 1)[1]
         reports = home / bootstrap / short
@@ -84,7 +97,8 @@ class Junit(Suite):
         command.append(f"--select-class={name}")
         if short not in only:
             command += [f"--include-methodname=.*#{re.split(r'[.(]', test)[1]}" for test in only if test.startswith(f"{short}.")]
-        said = list(run.lines(command, reports / "log", self.class_limit_s, environment={"PYTHONPATH": str(ROOT)}))
+        environment = {"PYTHONPATH": str(ROOT), "OUTSIDE_SETTINGS": self.outside_settings}
+        said = list(run.lines(command, reports / "log", self.class_limit_s, environment=environment))
         report = reports / "TEST-junit-jupiter.xml"
         if not report.exists():
             return [(short, FAILED, brief(said[-1].removeprefix("=== ")))]

@@ -10,6 +10,9 @@ from tests.rig import ROOT
 from tests.rig.cluster import Cluster, parse_settings
 from tests.rig.shapes import ApacheKafka, Dev, Separate
 
+# Kafka's default, and that of `semel dev`.
+CREATES_TOPICS = "auto.create.topics.enable=true"
+
 
 def known(settings):
     """Tests also set what tunes Kafka's insides, and Semel does not start with a setting that it lacks."""
@@ -24,7 +27,7 @@ def fresh(peer, nodes, settings, work, port=None, of_broker=None, broker_id=0):
     """Brokers that are not started yet: `start`, `bootstrap`, `version`, `stop`."""
     if peer == "semel":
         # As scripts/kafka has it for the other.
-        settings = known(["group.initial.rebalance.delay.ms=0", "auto.create.topics.enable=true", *settings])
+        settings = known(["group.initial.rebalance.delay.ms=0", *settings])
         of_broker = {number: known(own) for number, own in (of_broker or {}).items()}
     settings, security = parse_settings(settings), None
     # Ids begin with 0, as those of Kafka's own tests.

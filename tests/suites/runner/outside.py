@@ -1,9 +1,10 @@
 """A cluster for tests in another language: `python3 -m tests.suites.runner.outside semel|kafka FOLDER BROKERS [[ID:]NAME=VALUE]...`
 
-Semel is given a SCRAM user for each `user:NAME=PASSWORD` among the settings.
+Semel is given a SCRAM user for each `user:NAME=PASSWORD` among the settings. Those in OUTSIDE_SETTINGS come first.
 
 It prints `ready HOST:PORT,...`, then obeys `stop ID` and `start ID` on its input, each answered by `done`, and ends with it.
 """
+import os
 import shutil
 import signal
 import sys
@@ -19,7 +20,7 @@ RECONNECTED_S = 1.3
 
 def main():
     peer, folder, count = sys.argv[1], Path(sys.argv[2]), int(sys.argv[3])
-    common, of_broker, users = [], {}, {}
+    common, of_broker, users = os.environ.get("OUTSIDE_SETTINGS", "").split(), {}, {}
     for setting in sys.argv[4:]:
         number, colon, own = setting.partition(":")
         if colon and number.isdigit():

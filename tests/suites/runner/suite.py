@@ -13,6 +13,7 @@ from tests.rig import ROOT, run
 
 PASSED, FAILED, SKIPPED = "passed", "failed", "skipped"
 SECOND_TRY = "at the second try, alone"
+NEEDS = "only with"
 # Settings for tests that make ACLs: what has none stays open to the other tests.
 AUTHORIZER = ("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true")
 

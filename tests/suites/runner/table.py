@@ -5,7 +5,7 @@ import re
 
 from tests.rig import ROOT
 
-from .suite import FAILED, PASSED, SECOND_TRY, SKIPPED
+from .suite import FAILED, NEEDS, PASSED, SECOND_TRY, SKIPPED
 
 FOLDER = ROOT / "tests/suites"
 BEGIN, END = "<!-- made by scripts/suites: begin -->", "<!-- made by scripts/suites: end -->"
@@ -73,7 +73,7 @@ def write(suites):
             for test, said in semel["tests"].items():
                 other = kafka["tests"].get(test)
                 is_alike = other and outcome_of(other) == outcome_of(said)
-                if outcome_of(said) == FAILED or other and (not is_alike or SECOND_TRY in said + other):
+                if outcome_of(said) == FAILED or f": {NEEDS} " in said or other and (not is_alike or SECOND_TRY in said + other):
                     why = next((text for pattern, text in suite.reasons.items() if re.search(pattern, test)), "")
                     name = suite.name + (f" ({nodes} nodes)" if nodes > 1 else "")
                     (both if is_alike and outcome_of(said) == FAILED else differ).append(row(name, f"`{test}`", said, other or "not run", why))

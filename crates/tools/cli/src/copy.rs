@@ -57,7 +57,11 @@ pub(crate) async fn run(args: CopyArgs, global: &Global, io: &mut Io) -> Result<
         None => default_group(&cluster, &args, sizes.1, io).await?,
     };
     let mut config = ProcessConfig { dead_letters, ..ProcessConfig::new(&group, [&args.from], &args.id) };
-    config.transaction.producer.codec = args.codec;
+    if args.codec != Codec::None {
+        // The limit counts before compression, and the target decides what it takes.
+        let producer = &mut config.transaction.producer;
+        (producer.codec, producer.request_bytes_max) = (args.codec, producer.buffer_bytes);
+    }
     let mut process = cluster.process(config).await.map_err(|error| Failure::chain(&error))?;
     let stop = stop_signal(Cleanup::Remote)?;
     let mut copied = 0;

@@ -41,7 +41,7 @@ use crate::health::{
     disk::{self, Inspector},
     listeners::AdvertisedListener,
     metadata_lag::MetadataLag,
-    queues::{BY_PROBE, FORWARDED, QueueOutages, overdue_in},
+    queues::{BY_PROBE, FORWARDED, QueueOutages, overdue_in, trouble_of},
     replicas::{Fault, FaultKind, of_kind},
     sample::{LISTED_MAX, sample},
 };
@@ -154,7 +154,7 @@ impl Prober {
             let own_process =
                 image.broker(membership.id).map(|me| (me.grpc_address.to_string(), own_process));
             let failing =
-                queues.iter().filter(|one| one.broker_id == membership.id.get() && one.error.is_some());
+                queues.iter().filter(|one| one.broker_id == membership.id.get() && trouble_of(one).is_some());
             health.queue_outages.observe(failing.map(|one| &*one.name), Instant::now());
             let (brokers, overdue): (Vec<_>, Vec<_>) = brokers.into_iter().unzip();
             let overdue = overdue.into_iter().chain([health.queue_outages.overdue(Instant::now())]);

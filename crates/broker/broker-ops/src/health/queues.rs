@@ -8,6 +8,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use semel_proto::jobs_v1::Queue;
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 
@@ -44,6 +45,12 @@ impl QueueOutages {
             headers.append(HEADER, value);
         }
     }
+}
+
+/// Why workers do not get all of a queue's jobs.
+pub(crate) fn trouble_of(queue: &Queue) -> Option<&str> {
+    let unreadable = || queue.status.as_ref()?.unreadable.first();
+    queue.error.as_ref().map(|error| &error.message).or_else(unreadable).map(String::as_str)
 }
 
 /// The overdue queues of the broker that sent these headers.

@@ -57,7 +57,9 @@ pub enum Full {
     Jobs(i64),
     #[error("its unfinished jobs have {0} bytes, which is its max_unfinished_bytes")]
     Bytes(i64),
-    #[error("its creator's queues have used up their share of the broker's memory (queue_memory_bytes)")]
+    #[error(
+        "its creator's queues have used up their share of the broker's memory (queue_memory_bytes), so make room in the one with the most jobs"
+    )]
     Memory,
 }
 

@@ -3,7 +3,7 @@
 use super::{Diagnosis, span};
 use crate::health::{
     kind::{self, Kind},
-    queues::OVERDUE,
+    queues::{OVERDUE, trouble_of},
     sample::LISTED_MAX,
 };
 
@@ -16,10 +16,12 @@ impl Diagnosis<'_> {
         let statuses = || facts.queues.iter().filter_map(|one| Some((&one.name, one.status.as_ref()?)));
         let overdue = facts.queues.iter().filter(|one| facts.overdue_queues.contains(&one.name));
         let unserved = overdue.filter_map(|one| {
-            let (broker, seconds, why) = (one.broker_id, OVERDUE.as_secs(), &one.error.as_ref()?.message);
-            let message = format!(
-                "broker {broker} has not served it for over {seconds} s, so workers get no jobs: {why}"
-            );
+            let (broker, seconds, why) = (one.broker_id, OVERDUE.as_secs(), trouble_of(one)?);
+            let message = if one.error.is_some() {
+                format!("broker {broker} has not served it for over {seconds} s, so workers get no jobs: {why}")
+            } else {
+                format!("broker {broker} has not read all its partitions for over {seconds} s, so their records wait: {why}")
+            };
             Some((&one.name, message))
         });
         self.add_for_queues(kind::QUEUE_NOT_SERVED, unserved);

@@ -302,6 +302,12 @@ fn a_queue_is_healthy_unless_it_is_full_has_lost_records_or_is_long_unserved() {
         (None, false, ""),
         (None, true, "queue_not_served"),
         (Some(QueueStatus::default()), true, ""),
+        (Some(QueueStatus { unreadable: vec!["t-0: why".into()], ..Default::default() }), false, ""),
+        (
+            Some(QueueStatus { unreadable: vec!["t-0: why".into()], ..Default::default() }),
+            true,
+            "queue_not_served",
+        ),
     ] {
         let change = |facts: &mut Facts| {
             let error = status.is_none().then(|| v1::Error::new(ErrorCode::CoordinatorLoadInProgress, "why"));
