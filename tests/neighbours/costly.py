@@ -8,6 +8,7 @@ import http.client
 import json
 import os
 import queue
+import re
 import statistics
 import struct
 import subprocess
@@ -121,7 +122,7 @@ class Readers:
 
     def events(self) -> None:
         with self.open(f"/v1/topics/{self.topic}/records?offset=earliest", Accept="text/event-stream") as stream:
-            assert next(line for line in stream if line.startswith(b"data: {") and b'"offset"' in line)
+            until("an event", lambda: b'"offset"' in stream.readline(), 0, TIMEOUT_S)
 
     def jobs(self) -> None:
         self.open(f"/v1/queues/{self.name}", {"policy": {"topics": [self.topic]}}, "PUT").close()
@@ -133,8 +134,16 @@ class Readers:
 
     def consume(self, *words: str) -> None:
         with self.command("consume", self.topic, f"--count={len(self.partitions)}", "--format=%o\n", *words) as child:
-            said = child.stdout.read()
-            peak = os.wait4(child.pid, 0)[2].ru_maxrss * 1024
+            peaks = [0]
+
+            def has_ended() -> bool:
+                peaks.extend(1024 * int(kib) for kib in re.findall(r"VmHWM:\s+(\d+)", Path(f"/proc/{child.pid}/status").read_text()))
+                return child.poll() is not None
+            try:
+                until("semel consume", has_ended, 0.05, TIMEOUT_S)
+            finally:
+                child.kill()
+            said, peak = child.stdout.read(), max(peaks)
         assert len(said.split()) == len(self.partitions), said
         assert peak < COMMAND_BYTES_MAX, f"it took {peak // MIB} MiB"
 
