@@ -35,7 +35,7 @@ from .clients import decode
 
 MIB, TIMEOUT_S = 1 << 20, 400
 COMMAND_BYTES_MAX = 512 * MIB
-FETCH, SUBSCRIBE = Api("LogService/Fetch"), Api("MessagingService/Subscribe")
+FETCH, FETCH_MANY, SUBSCRIBE = Api("LogService/Fetch"), Api("LogService/FetchMany"), Api("MessagingService/Subscribe")
 HEADERS = ((b"", None),) * 65_536
 LARGEST = 16 * MIB - 64
 # By topic: one batch, and whether it is compressed. That of `count` has about as many records as fit into max.message.bytes.
@@ -213,6 +213,22 @@ def check_unread_stream(readers: Readers) -> None:
         assert connection.getresponse().status == 200
 
 
+def check_unread_fetches(readers: Readers) -> None:
+    """A client that asks for decoded records and reads none keeps no batch decompressed."""
+    requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
+    for number in range(1, 65):
+        requests.put(FETCH_MANY.encode({"number": number, "request": {"topic": readers.topic}}))
+    call = readers.channel.stream_stream(FETCH_MANY.path)(iter(requests.get, None), TIMEOUT_S)
+    try:
+        next(call)
+        for _ in range(10):
+            assert raw.offset(readers.cluster, readers.topic, timestamp=1) == 0
+        assert call.is_active(), "the searches had to wait until the client was disconnected"
+    finally:
+        requests.put(None)
+        call.cancel()
+
+
 def run(folder: Path, programs: Path, partitions: int, cap: int) -> None:
     settings = {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1, "group.initial.rebalance.delay.ms": 0}
     cluster = Cluster(folder, Separate(brokers=[1], listeners=["rest"]), settings, programs)
@@ -223,6 +239,8 @@ def run(folder: Path, programs: Path, partitions: int, cap: int) -> None:
         cluster.add("console", programs / "semel", f"--server={broker.grpc}", "console", f"--listen={console}")
         cluster.semel("topic", "create", "quiet")
         cluster.semel("topic", "create", *ACCEPTED, f"--partitions={partitions}")
+        cluster.semel("topic", "create", "large-batches")
+        assert produce(cluster, "large-batches", 0, encode([Record(None, b"x" * 100_000, 0)] * 600, is_compressed=True)) == 0
         for records in REFUSED:
             assert produce(cluster, "quiet", 0, encode(records, is_compressed=True)) == code("INVALID_RECORD")
 
@@ -236,6 +254,7 @@ def run(folder: Path, programs: Path, partitions: int, cap: int) -> None:
 
         Bystander(cluster, cap).during("written", [fill(topic) for topic in ACCEPTED])
         check_unread_stream(Readers(cluster, console, "expansion", partitions, 0))
+        check_unread_fetches(Readers(cluster, console, "large-batches", partitions, 0))
         for number, what in enumerate(["read", "read after a restart"]):
             if number:
                 broker.restart()

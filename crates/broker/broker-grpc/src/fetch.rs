@@ -169,7 +169,7 @@ impl Reading {
             };
             let Ok(room) = room else { return Ok(()) };
             let next = match decoding.take() {
-                Some(decoding) => self.piece(decoding).await?,
+                Some(decoding) => self.piece(decoding, Rest::Kept).await?,
                 None => {
                     tokio::select! {
                         biased;
@@ -180,7 +180,7 @@ impl Reading {
                     match self.read().await? {
                         Found::Batches(message) => Next::Piece(Piece::undecoded(message), None),
                         Found::Large(bytes) => Next::Large(bytes),
-                        Found::Records(decoding) => self.piece(decoding).await?,
+                        Found::Records(decoding) => self.piece(decoding, Rest::Kept).await?,
                         Found::End(_) if self.stop_at_end => return Ok(()),
                         Found::End(_) | Found::Loading(_) => {
                             drop((room, reserved.take()));
@@ -256,7 +256,7 @@ impl Reading {
             let undecoded = |message| Next::Piece(Piece::undecoded(message), None);
             let next = match self.read().await? {
                 Found::Batches(message) => Some(undecoded(message)),
-                Found::Records(decoding) => Some(self.piece(decoding).await?),
+                Found::Records(decoding) => Some(self.piece(decoding, Rest::Dropped).await?),
                 Found::Large(bytes) => Some(Next::Large(bytes)),
                 Found::End(message) if self.stop_at_end => Some(undecoded(message)),
                 Found::End(message) | Found::Loading(message) => is_over.then(|| undecoded(message)),
@@ -326,13 +326,18 @@ impl Reading {
     }
 
     /// The next message of what is being decoded.
-    async fn piece(&self, mut decoding: Box<Decoding>) -> Result<Next, Failure> {
+    async fn piece(&self, mut decoding: Box<Decoding>, rest: Rest) -> Result<Next, Failure> {
         let room = self.room();
         loop {
             // Decompression is bounded in memory, not in time: off the network's threads.
             let filled = CLIENT_THREADS.offload((&self.context).into(), move || {
                 let piece = decoding.piece(room);
-                leave_thread();
+                if rest == Rest::Kept && matches!(piece, Ok(Ok(Piece { last: false, .. }))) {
+                    leave_thread();
+                } else {
+                    // Not when the result is taken: its task may be waiting for a partition whose search waits for this memory.
+                    decoding.records.close();
+                }
                 (decoding, piece)
             });
             let (back, piece) = filled.await?;
@@ -353,6 +358,13 @@ impl Reading {
             }
         }
     }
+}
+
+/// What becomes of a decompressed batch after a message. Only a task that does nothing else may keep it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Rest {
+    Kept,
+    Dropped,
 }
 
 /// What a reader gets next.

@@ -4,7 +4,7 @@
 //! window that all streams of its connection share. Here it asks for no more than it has room for, and always reads.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, VecDeque},
     sync::{Arc, LazyLock},
     time::Duration,
 };
@@ -79,40 +79,39 @@ impl Fetches {
         ReceiverStream::new(receiver)
     }
 
-    /// Until the client closes the stream or the broker stops. While the client does not read, nothing is read for it.
+    /// Until the client closes the stream or the broker stops. While the client does not read, only [`HELD_MAX`] answers are read for it.
     async fn run(mut self, mut requests: Requests, to: mpsc::Sender<Queued<v1::FetchManyResponse>>) {
+        let mut unsent = VecDeque::<Answer>::new();
         loop {
-            let answer = tokio::select! {
-                request = requests.try_next() => match request {
-                    Ok(Some(request)) => match self.take(request) {
-                        Ok(()) => continue,
-                        Err((number, failure)) => (number, Err(failure)),
-                    },
+            tokio::select! {
+                // A request may take back an answer, so none is taken while one waits.
+                request = requests.try_next(), if unsent.is_empty() => match request {
+                    Ok(Some(request)) => {
+                        unsent.extend(self.take(request).err().map(|(number, failure)| (number, Err(failure))));
+                    }
                     Ok(None) => return,
-                    Err(status) => return drop(to.send((Err(status), None)).await),
+                    Err(status) => {
+                        self.reads.clear();
+                        return drop(to.send((Err(status), None)).await);
+                    }
                 },
-                Some(read) = self.reads.next() => match read {
-                    Ok(answer) => answer,
-                    // Taken back.
-                    Err(_) => continue,
-                },
+                // Also while the client does not read: a read that has begun holds turns that others wait for.
+                Some(read) = self.reads.next() => unsent.extend(read.ok()),
+                place = to.reserve(), if !unsent.is_empty() => {
+                    let (Ok(place), Some((number, outcome))) = (place, unsent.pop_front()) else { return };
+                    self.waiting.remove(&number);
+                    let (outcome, memory) = match outcome {
+                        Ok((memory, response, _room)) => (Outcome::Response(response), memory),
+                        Err(failure) => (Outcome::Error(failure.to_grpc()), None),
+                    };
+                    place.send((Ok(v1::FetchManyResponse { number, outcome: Some(outcome) }), memory));
+                }
                 () = self.closed.cancelled() => {
-
+                    self.reads.clear();
                     // A reader that has left doesn't want to know.
-                    let _ = to.send((Err(stopping().into()), None)).await;
-                    return;
+                    return drop(to.send((Err(stopping().into()), None)).await);
                 }
                 () = to.closed() => return,
-            };
-            let (number, outcome) = answer;
-            self.waiting.remove(&number);
-            let (outcome, memory, _room) = match outcome {
-                Ok((memory, response, room)) => (Outcome::Response(response), memory, Some(room)),
-                Err(failure) => (Outcome::Error(failure.to_grpc()), None, None),
-            };
-            if to.send((Ok(v1::FetchManyResponse { number, outcome: Some(outcome) }), memory)).await.is_err()
-            {
-                return;
             }
         }
     }
