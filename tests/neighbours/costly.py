@@ -15,8 +15,10 @@ import subprocess
 import tempfile
 import threading
 import time
+from collections import deque
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -34,6 +36,7 @@ from .apis import Api
 from .clients import decode
 
 MIB, TIMEOUT_S = 1 << 20, 400
+OPTIONS = [("grpc.max_receive_message_length", -1), ("grpc.enable_http_proxy", 0)]
 COMMAND_BYTES_MAX = 512 * MIB
 FETCH, FETCH_MANY, SUBSCRIBE = Api("LogService/Fetch"), Api("LogService/FetchMany"), Api("MessagingService/Subscribe")
 HEADERS = ((b"", None),) * 65_536
@@ -68,7 +71,7 @@ class Readers:
     def __init__(self, cluster: Cluster, console: str, topic: str, partitions: int, run: int) -> None:
         self.cluster, self.console, self.topic, self.partitions = cluster, console, topic, range(partitions)
         self.name, self.broker = f"{topic}-{run}", cluster.brokers[0]
-        self.channel = grpc.insecure_channel(self.broker.grpc, [("grpc.max_receive_message_length", -1), ("grpc.enable_http_proxy", 0)])
+        self.channel = grpc.insecure_channel(self.broker.grpc, OPTIONS)
 
     def all(self) -> list[Callable[[], None]]:
         return [self.kafka, self.grpc_fetch, self.subscribe, self.pages, self.events, self.jobs,
@@ -204,13 +207,24 @@ class Bystander:
               f"the bystander's median {statistics.median(latencies) * 1000:.0f} ms, longest {max(latencies) * 1000:.0f} ms", flush=True)
 
 
-def check_unread_stream(readers: Readers) -> None:
-    """A large event that nobody reads holds up no small page."""
-    with readers.open(f"/v1/topics/{readers.topic}/records?partition=0&offset=0", Accept="text/event-stream") as stream:
+def check_unread_records(readers: Readers) -> None:
+    """Large records that nobody reads hold up no small ones."""
+    path, request = f"/v1/topics/{readers.topic}/records?partition=0&offset=0", FETCH.encode({"topic": readers.topic})
+    with readers.open(path, Accept="text/event-stream") as stream:
         until("the event's beginning", lambda: b"xxx" in stream.read(4096), 0)
-        connection = http.client.HTTPConnection(readers.broker.listeners["rest"], timeout=TIMEOUT_S)
-        connection.request("GET", "/v1/topics/quiet/records?offset=0")
-        assert connection.getresponse().status == 200
+        with closing(grpc.insecure_channel(readers.broker.grpc, [*OPTIONS, ("grpc.use_local_subchannel_pool", 1)])) as stalled:
+            calls = [stalled.unary_stream(FETCH.path)(request, TIMEOUT_S) for _ in range(12)]
+            waiting: deque[float] = deque([0], 10)
+
+            def has_stalled() -> bool:
+                waiting.append(readers.broker.metric('semel_budget_waiting{budget="grpc_(?:large_)?response_bytes"}'))
+                return min(waiting) == max(waiting) > 0
+            until("the fetches to stall", has_stalled)
+            connection = http.client.HTTPConnection(readers.broker.listeners["rest"], timeout=TIMEOUT_S)
+            connection.request("GET", "/v1/topics/quiet/records?offset=0")
+            assert connection.getresponse().status == 200
+            assert next(readers.channel.unary_stream(FETCH.path)(FETCH.encode({"topic": "quiet"}), TIMEOUT_S))
+            assert all(call.is_active() for call in calls), "the small fetch had to wait until the other client was disconnected"
 
 
 def check_unread_fetches(readers: Readers) -> None:
@@ -253,7 +267,7 @@ def run(folder: Path, programs: Path, partitions: int, cap: int) -> None:
             return send
 
         Bystander(cluster, cap).during("written", [fill(topic) for topic in ACCEPTED])
-        check_unread_stream(Readers(cluster, console, "expansion", partitions, 0))
+        check_unread_records(Readers(cluster, console, "expansion", partitions, 0))
         check_unread_fetches(Readers(cluster, console, "large-batches", partitions, 0))
         for number, what in enumerate(["read", "read after a restart"]):
             if number:

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use semel_broker_ops::{
     CLIENT_THREADS, Failure, Fetch, FetchOptions, FetchPosition, Fetched, Isolation, Operations, Origin,
     QuotaKind, Quotas, RequestContext, ServedBy, TopicRef, storage_failure,
@@ -19,7 +20,7 @@ use semel_model::{Offset, OffsetRange, TopicId};
 use semel_node::transport::grpc::ResponseShare;
 use semel_proto::v1;
 use semel_record::{
-    BatchError, DecodeLimits, Upcoming, Visible, VisibleRecords,
+    Batch, BatchError, Batches, DecodeLimits, Upcoming, Visible, VisibleRecords,
     memory::{UNRESERVED_BYTES, leave_thread},
 };
 use semel_runtime::budget::{Budget, Permit, decoding};
@@ -218,8 +219,14 @@ impl Reading {
         self.fetch.check_log(log_id).await
     }
 
-    async fn reserve(&self) -> Option<Permit> {
-        Some(self.memory.as_ref()?.0.acquire(self.read_bytes + self.large_bytes).await)
+    async fn reserve(&self) -> Option<(Option<Permit>, Permit)> {
+        let memory = self.memory.as_ref()?;
+        Some(match memory.apart(self.large_bytes) {
+            Some(large) => {
+                (Some(large.acquire(self.large_bytes).await), memory.0.acquire(self.read_bytes).await)
+            }
+            None => (None, memory.0.acquire(self.read_bytes + self.large_bytes).await),
+        })
     }
 
     /// The largest batch or record that is reserved for.
@@ -228,7 +235,8 @@ impl Reading {
     }
 
     fn charge(&self, piece: &Piece) -> Option<Permit> {
-        Some(self.memory.as_ref()?.0.charge(piece.bytes))
+        let memory = self.memory.as_ref()?;
+        Some(memory.apart(piece.bytes).as_ref().unwrap_or(&memory.0).charge(piece.bytes))
     }
 
     /// One message: as soon as there is something to read, or without records once `wait` is over or the end is where
@@ -310,8 +318,8 @@ impl Reading {
             let range = OffsetRange { start: self.offset, end: self.end };
             let limits = DecodeLimits { decompressed_bytes_max: UNRESERVED_BYTES };
             let aborted = read.aborted.iter().map(|one| (one.first_offset, one.producer_id));
-            let records = VisibleRecords::new(bytes, aborted, range, limits);
-            let decoding = Decoding { records, template, failed: None, large: None };
+            let records = VisibleRecords::new(bytes.clone(), aborted, range, limits);
+            let decoding = Decoding { batches: bytes, records, template, failed: None, large: None };
             return Ok(Found::Records(Box::new(decoding)));
         }
         let aborted = read
@@ -353,7 +361,15 @@ impl Reading {
                 }
                 Err(error) => {
                     let why = format!("cannot read offset {}: {error}", decoding.records.position());
-                    return Err(Failure::new(Failure::from(error).code, why));
+                    let is_intact = |one: Result<Batch, _>| one.is_ok_and(|one| one.verify_crc().is_ok());
+                    let code = match Failure::from(error).code {
+                        // Damage can be repaired, but not what a producer has sent like this.
+                        ErrorCode::CorruptMessage if Batches::new(decoding.batches).all(is_intact) => {
+                            ErrorCode::InvalidRecord
+                        }
+                        code => code,
+                    };
+                    return Err(Failure::new(code, why));
                 }
             }
         }
@@ -377,6 +393,7 @@ enum Next {
 
 /// Batches on their way to a reader as records.
 struct Decoding {
+    batches: Bytes,
     records: VisibleRecords,
     /// The message without records; its next offset is where these batches end.
     template: v1::FetchResponse,
@@ -466,7 +483,6 @@ pub(crate) fn isolation(asked: v1::Isolation) -> Isolation {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use semel_model::{LeaderEpoch, Timestamp};
     use semel_record::{BatchBuilder, Codec, Compression};
 
@@ -475,6 +491,7 @@ mod tests {
     fn decoding(bytes: Bytes, next: i64, start: i64) -> Decoding {
         let range = OffsetRange { start: Offset(start), end: Offset(i64::MAX) };
         Decoding {
+            batches: bytes.clone(),
             records: VisibleRecords::new(bytes, [], range, DecodeLimits::default()),
             template: v1::FetchResponse { next_offset: next, high_watermark: next, ..Default::default() },
             failed: None,

@@ -72,10 +72,9 @@ impl ApiRequest {
             .map_err(|_| Problem::out_of_memory())
     }
 
-    /// A page that would take most of the user's share is counted apart, so that a client that does not read it stops only such pages.
+    /// A page with a large record is counted apart, so that a client that reads it slowly delays only such pages.
     pub(crate) fn page_memory(&self, bytes: usize) -> &Share {
-        let is_large = bytes > super::cursor::PAGE_BYTES.max(self.response_memory.limit() / 2);
-        if is_large { &self.large_page_memory } else { &self.response_memory }
+        if bytes > super::cursor::PAGE_BYTES { &self.large_page_memory } else { &self.response_memory }
     }
 
     /// [`charged`](Self::charged), for records whose memory a cursor has waited for.

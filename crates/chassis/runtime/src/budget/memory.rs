@@ -55,7 +55,7 @@ macro_rules! allotments {
 
 allotments! {
     QUEUE_MEMORY: "queue_memory_bytes" = 18;
-    GRPC_STREAMS: "grpc_stream_bytes" = 12;
+    GRPC_STREAMS: "grpc_stream_bytes" = 10;
     DECOMPRESSED: "decompressed_bytes" = 10;
     IDEMPOTENCY_KEYS: "idempotency_key_bytes" = 10;
     KAFKA_REQUESTS: "kafka_request_bytes" = 10;
@@ -65,6 +65,7 @@ allotments! {
     REST_RESPONSES: "rest_response_bytes" = 4;
     LARGE_RECORDS: "large_record_bytes" = 4;
     QUEUE_OUTPUTS: "queue_bytes" = 4;
+    GRPC_LARGE_RESPONSES: "grpc_large_response_bytes" = 3;
     REST_READS: "rest_read_bytes" = 3;
     REST_REQUESTS: "rest_request_bytes" = 3;
     READ_AHEAD: "read_ahead_bytes" = 3;

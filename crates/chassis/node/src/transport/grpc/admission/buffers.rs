@@ -22,6 +22,8 @@ use crate::transport::grpc::CONNECTION_WINDOW_BYTES;
 static UNREAD: LazyLock<Budget> = LazyLock::new(|| Budget::of_memory(memory::GRPC_UNREAD, 256 << 20));
 pub(super) static RESPONSES: LazyLock<Budget> =
     LazyLock::new(|| Budget::of_memory(memory::GRPC_RESPONSES, 256 << 20));
+pub(super) static LARGE_RESPONSES: LazyLock<Budget> =
+    LazyLock::new(|| Budget::of_memory(memory::GRPC_LARGE_RESPONSES, 512 << 20));
 
 /// What a connection may have in each direction, whatever its principal's others have.
 const FREE_BYTES: usize = 64 << 10;
@@ -85,7 +87,10 @@ impl Buffers {
         let is_stalled = |unsent: &Unsent| unsent.bytes > FREE_BYTES && unsent.moved_at.elapsed() > STALL_MAX;
         if is_stalled(&self.unsent.lock()) {
             let principal = self.unread.lock().permit.share().principal().clone();
-            if RESPONSES.of(principal.clone()).is_exhausted() {
+            // One large message may fill its budget by itself.
+            if RESPONSES.of(principal.clone()).is_exhausted()
+                || LARGE_RESPONSES.of(principal.clone()).has_waiters()
+            {
                 self.cut(&principal);
             }
         }
@@ -140,6 +145,8 @@ impl Buffers {
 
     /// The same bytes, which count until they are written. A response exists already, so only closing the connection sheds it.
     pub(super) fn response(self: &Arc<Self>, bytes: Bytes, share: &Share, may_close: bool) -> Bytes {
+        let apart = super::apart(share, bytes.len());
+        let share = apart.as_ref().unwrap_or(share);
         let mut unsent = self.unsent.lock();
         if unsent.bytes <= FREE_BYTES {
             unsent.moved_at = Instant::now();

@@ -67,6 +67,21 @@ const FETCH: &str = "/semel.v1.LogService/Fetch";
 #[derive(Clone, Debug)]
 pub struct ResponseShare(pub Share);
 
+/// A message above this has one large record or batch: no fetch asks for as much.
+const LARGE_RESPONSE_BYTES: usize = 9 << 20;
+
+impl ResponseShare {
+    /// What counts a message of this size instead, so that small ones do not wait behind a few large ones that are read slowly.
+    #[must_use]
+    pub fn apart(&self, bytes: usize) -> Option<Share> {
+        apart(&self.0, bytes)
+    }
+}
+
+fn apart(share: &Share, bytes: usize) -> Option<Share> {
+    (bytes > LARGE_RESPONSE_BYTES).then(|| buffers::LARGE_RESPONSES.of(share.principal().clone()))
+}
+
 /// The buffers of a stream's responses, which count until its call is over. Nodes' calls have no such extension.
 #[derive(Clone, Debug)]
 pub struct StreamBuffers {
