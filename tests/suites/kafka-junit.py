@@ -125,6 +125,10 @@ SUITE = Junit(
     own_brokers=True,
     reasons={
         "ApiVersions": "it expects exactly the APIs and features of Kafka 4.3",
+        "testAclCliWith(ClientId|AdminAPI)": "it denies a host by its name, which matches no client, and Semel refuses such a DENY",
+        "testControlRecordsSkipped": "it needs Kafka's default share.isolation.level=read_uncommitted, which only a group can set",
+        "testSharePartitionLagAfterAlter": "it needs Kafka's default share.auto.offset.reset=latest, which only a group can set",
+        "testAlterReadCommittedToReadUncommitted": "it expects to be handed a lone marker; Semel settles that itself, or librdkafka would stall",
         "StreamsGroupHeartbeat.*FencedMember": "it expects a field to be 0 that Kafka fills since 4.4",
     },
 )
