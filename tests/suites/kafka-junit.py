@@ -50,7 +50,6 @@ NEEDS_SHARE_STATE_TOPIC = r"testSharePartitionLagOn(Group|Share)CoordinatorMovem
 @dataclasses.dataclass
 class Junit(Suite):
     class_limit_s: int = 3600
-    outside_settings = ""
 
     def prepare(self, home):
         home.mkdir(parents=True, exist_ok=True)
@@ -61,12 +60,12 @@ class Junit(Suite):
             run.must(["javac", "-nowarn", "-d", home / "classes", "-cp", f"{ROOT}/.tools/kafka-tests/libs/*", *sources], self.log(home))
             made.touch()
 
-    def tests(self, home, bootstrap, only):
+    def tests(self, home, bootstrap, only, settings=""):
         """`bootstrap` names the peer: each test starts its own cluster. `only` may name whole classes."""
         names = [name for name in CLASSES if not only or any(name.endswith("." + test.split(".")[0]) for test in only)]
         # Most of them wait most of the time; but Kafka's clusters take all of a small machine to start.
         with concurrent.futures.ThreadPoolExecutor(3 if bootstrap == "semel" else 1) as pool:
-            for outcomes in pool.map(lambda name: self.of_class(home, bootstrap, name, only), names):
+            for outcomes in pool.map(lambda name: self.of_class(home, bootstrap, name, only, settings), names):
                 yield from outcomes
 
     def outcomes(self, home, bootstrap, only):
@@ -74,13 +73,12 @@ class Junit(Suite):
         found = {name: (outcome, why) for name, outcome, why in self.tests(home, bootstrap, only)}
         tries = [("", SECOND_TRY), (CREATES_TOPICS, f"{NEEDS} {CREATES_TOPICS}")]
         for settings, note in tries[:1 + (bootstrap == "semel")]:
-            self.outside_settings = settings
             if failed := [name for name, (outcome, _) in found.items() if outcome == FAILED]:
-                again = self.tests(home, bootstrap, failed)
+                again = self.tests(home, bootstrap, failed, settings)
                 found |= {name: (PASSED, note) for name, outcome, _ in again if outcome == PASSED and name in failed}
         yield from ((name, *said) for name, said in found.items())
 
-    def of_class(self, home, bootstrap, name, only):
+    def of_class(self, home, bootstrap, name, only, settings):
         short = name.rsplit(".", 1)[1]
         reports = home / bootstrap / short
         shutil.rmtree(reports, ignore_errors=True)
@@ -97,7 +95,7 @@ class Junit(Suite):
         command.append(f"--select-class={name}")
         if short not in only:
             command += [f"--include-methodname=.*#{re.split(r'[.(]', test)[1]}" for test in only if test.startswith(f"{short}.")]
-        environment = {"PYTHONPATH": str(ROOT), "OUTSIDE_SETTINGS": self.outside_settings}
+        environment = {"PYTHONPATH": str(ROOT), "OUTSIDE_SETTINGS": settings}
         said = list(run.lines(command, reports / "log", self.class_limit_s, environment=environment))
         report = reports / "TEST-junit-jupiter.xml"
         if not report.exists():
