@@ -12,7 +12,7 @@ use semel_log::RetentionError;
 use semel_metadata::config::broker::*;
 use semel_model::{Millis, Timestamp, TopicPartition, causes::one_line};
 use semel_partition::RoleKind;
-use semel_runtime::critical;
+use semel_runtime::{budget::memory, critical};
 
 use crate::{
     ReaderHolds, TierMode,
@@ -239,7 +239,7 @@ fn free_index_memory(partitions: &Partitions, directory: &Arc<Directory>, now: T
     let settings = &partitions.settings.now().all;
     let mut budget = settings.size(SEMEL_INDEX_MEMORY_BYTES);
     if !settings.is_given(SEMEL_INDEX_MEMORY_BYTES) {
-        budget = budget.min(semel_runtime::budget::memory::buffer_bytes());
+        budget = memory::INDEXES.bytes(budget);
     }
     let share = budget / partitions.directories().len();
     let online = partitions.all_in(directory).into_iter().filter(|partition| !partition.is_offline());

@@ -62,6 +62,7 @@ pub use partition::{
 };
 pub use partitions::{DirectoryInfo, Partitions, Parts, ReplicaFetchers, ReplicaInfo, UnusableDir};
 pub use patience::lock_patiently;
+pub use producer_budget::producers_max;
 pub use refused_producers::RefusedProducers;
 pub use relocations::Relocations;
 pub use scrubber::Scrubber;

@@ -8,9 +8,11 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use semel_kafka_wire::ErrorCode;
+use semel_metadata::config::{Effective, broker::SEMEL_PRODUCER_STATE_MAX_ENTRIES};
 use semel_model::TopicId;
+use semel_partition::PRODUCER_BYTES;
 use semel_runtime::{
-    budget::Principal,
+    budget::{Principal, memory},
     metrics::{IntCounter, IntGauge, Registry},
 };
 
@@ -21,6 +23,16 @@ use crate::{
 
 /// The reserve takes no partition beyond the largest value of the setting.
 const PER_PARTITION_MAX: usize = 40_000_000;
+
+/// `semel.producer.state.max.entries`, whose default follows the memory.
+#[must_use]
+pub fn producers_max(settings: &Effective) -> i64 {
+    let mut entries = settings.size(SEMEL_PRODUCER_STATE_MAX_ENTRIES);
+    if !settings.is_given(SEMEL_PRODUCER_STATE_MAX_ENTRIES) {
+        entries = memory::PRODUCER_STATE.entries(PRODUCER_BYTES, entries);
+    }
+    i64::try_from(entries).unwrap_or(i64::MAX)
+}
 
 /// Counts entries: one for each producer in each partition.
 pub(crate) struct ProducerBudget {

@@ -7,11 +7,11 @@ use semel_broker_ops::schemas::{SchemaSource, Validator, ValidatorMetrics};
 use semel_broker_replicas::{
     Cleaner, Housekeeping, PartitionMetrics, Partitions, Parts, Relocations, Scrubber,
     membership::{Identity, Membership},
-    register_gauges,
+    producers_max, register_gauges,
     replication::{Fetchers, Leader, report_offline_replicas},
 };
 use semel_env::{Clock, RealClock, RealEntropy};
-use semel_metadata::{ClusterImage, config::broker::SEMEL_PRODUCER_STATE_MAX_ENTRIES, probes::Peer};
+use semel_metadata::{ClusterImage, probes::Peer};
 use semel_model::BrokerEpoch;
 use semel_node::controller_client::probe_peers;
 use semel_runtime::{metrics::Registry, shutdown::ShutdownTracker};
@@ -63,7 +63,7 @@ impl Layers {
             (ShutdownTracker::new(), CancellationToken::new(), dirs.clean_marks());
         let storage = ObjectStorage::new(membership.clone(), bucket, registry);
         let fetchers = Arc::new(Fetchers::new(&membership, clock.clone(), stop.clone()));
-        let producers_max = membership.settings.value(SEMEL_PRODUCER_STATE_MAX_ENTRIES).into();
+        let producers_max = producers_max(&membership.settings.now().all);
         let validator_metrics = ValidatorMetrics::new(registry);
         let validator = schemas.map(|source| Validator::new(source, validator_metrics));
         let metrics = PartitionMetrics::new(registry, producers_max)

@@ -8,6 +8,7 @@ use semel_metadata::{
     listeners::Override,
 };
 use semel_node::config::redacted_url;
+use semel_runtime::budget::memory;
 
 use crate::{
     config::{Config, are_named},
@@ -88,9 +89,7 @@ pub(crate) fn gateway_config(effective: &Effective, open_files: u64) -> GatewayC
         idle_max: idle.map_or(NEVER, Duration::from_millis).min(NEVER),
         request_bytes_max: match effective.size(QUEUED_MAX_REQUEST_BYTES) {
             // Kafka's "no limit" (-1, and 0): there is always one here, which any allowed request fits.
-            0 => semel_runtime::budget::memory::KAFKA_REQUESTS
-                .bytes(defaults.request_bytes_max)
-                .max(frame_bytes_max),
+            0 => memory::KAFKA_REQUESTS.bytes(defaults.request_bytes_max).max(frame_bytes_max),
             asked => asked,
         },
         ..defaults
@@ -99,9 +98,12 @@ pub(crate) fn gateway_config(effective: &Effective, open_files: u64) -> GatewayC
 
 /// `max.connections`, but at most half of the files that the process may have open: the other half is for logs.
 pub(crate) fn connections_max(effective: &Effective, open_files: u64) -> usize {
-    // Without a limit of its own, as many as this build was measured with.
+    /// An idle one, and the read buffer that no budget counts.
+    const CONNECTION_BYTES: usize = 16 << 10;
     let asked = match effective.size(MAX_CONNECTIONS) {
-        NO_LIMIT => GatewayConfig::default().connections_max,
+        NO_LIMIT => {
+            memory::KAFKA_CONNECTIONS.entries(CONNECTION_BYTES, GatewayConfig::default().connections_max)
+        }
         asked => asked,
     };
     let room = usize::try_from(open_files / 2).unwrap_or(usize::MAX).max(1);
@@ -118,9 +120,12 @@ pub(crate) fn connections_max(effective: &Effective, open_files: u64) -> usize {
 
 /// The bounds of the incremental fetch sessions.
 pub(crate) fn session_config(effective: &Effective) -> SessionConfig {
+    const PARTITION_BYTES: usize = 256;
+    let defaults = SessionConfig::default();
     SessionConfig {
         slots: effective.size(MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS),
-        ..SessionConfig::default()
+        partitions_max: memory::FETCH_SESSION_PARTITIONS.entries(PARTITION_BYTES, defaults.partitions_max),
+        ..defaults
     }
 }
 
@@ -143,8 +148,11 @@ mod tests {
     #[test]
     fn settings_of_the_file_are_in_force() {
         let defaults = gateway_config(&effective(&[]), 1 << 20);
-        assert_eq!(defaults, GatewayConfig { connections_per_ip_max: NO_LIMIT, ..GatewayConfig::default() });
-        assert_eq!(session_config(&effective(&[])), SessionConfig::default());
+        // These follow the machine's memory.
+        let GatewayConfig { connections_max, request_bytes_max, .. } = defaults;
+        let expected = GatewayConfig { connections_max, request_bytes_max, ..GatewayConfig::default() };
+        assert_eq!(defaults, GatewayConfig { connections_per_ip_max: NO_LIMIT, ..expected });
+        assert_eq!(session_config(&effective(&[])).slots, SessionConfig::default().slots);
 
         let settings = effective(&[
             ("max.connections", "50000"),

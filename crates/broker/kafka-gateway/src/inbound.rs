@@ -16,7 +16,6 @@ const LENGTH: usize = 4;
 const FRAME_BYTES_MIN: usize = 8;
 /// Read buffers, in bytes: as small as this for a connection that says little, and as large for a busy one.
 const READ_MIN: usize = 4 << 10;
-const READ_START: usize = 16 << 10;
 const READ_MAX: usize = 256 << 10;
 /// A frame up to this size, in bytes, gets its buffer on its word alone; larger ones earn it.
 pub(crate) const UNEARNED: usize = 64 << 10;
@@ -54,7 +53,7 @@ impl Inbound {
             lease: None,
             frame_bytes_min: FRAME_BYTES_MIN,
             frame_bytes_max,
-            read_bytes: READ_START,
+            read_bytes: READ_MIN,
             trusted: 0,
         }
     }
@@ -166,7 +165,7 @@ impl Inbound {
         }
     }
 
-    /// The buffer's size in bytes, as far as it counts against the bounds on requests: an ordinary read buffer
+    /// The buffer's size in bytes, as far as it counts against the bounds on requests: the smallest read buffer
     /// doesn't.
     pub(crate) fn charge(&self) -> usize {
         charge(self.buffer.capacity())
@@ -185,7 +184,7 @@ impl Inbound {
 
 /// What a buffer of `capacity` bytes counts.
 pub(crate) fn charge(capacity: usize) -> usize {
-    if capacity > READ_MAX { capacity } else { 0 }
+    if capacity > READ_MIN { capacity } else { 0 }
 }
 
 #[cfg(test)]

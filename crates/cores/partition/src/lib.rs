@@ -76,7 +76,7 @@ pub use failed::{FailedLogs, OfflineReport, steps_aside};
 pub use flow::FlowStart;
 pub use leader::{FollowerPosition, FollowerState, IsrChange, LeaderState};
 pub use lease::{Lease, LeaseVerdict, is_retry};
-pub use producers::{BATCHES_REMEMBERED, resends::Unanswered};
+pub use producers::{BATCHES_REMEMBERED, PRODUCER_BYTES, resends::Unanswered};
 pub use replica::{Isolation, RecoveredLog, Replica, RoleKind, ServedBy};
 pub use reports::{DueReports, LogReporter};
 pub use truncation::{Truncation, TruncationRules};

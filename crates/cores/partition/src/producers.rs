@@ -25,6 +25,9 @@ use crate::{AppendContext, Error, TransactionVerification, TransactionVersion};
 /// How many batches of a producer are known again: its client has at most so many in flight.
 pub const BATCHES_REMEMBERED: usize = 5;
 
+/// The memory of one producer in one partition, with its share of the table.
+pub const PRODUCER_BYTES: usize = size_of::<Producer>().next_multiple_of(64) + 32;
+
 /// A log reads no larger snapshot. Beyond it, each producer gets only its last row.
 const SNAPSHOT_ROWS_MAX: usize = 40_000_000;
 
@@ -236,7 +239,8 @@ impl Producer {
 /// All producers that are remembered.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ProducerTable {
-    producers: BTreeMap<ProducerId, Producer>,
+    /// Boxed, because ids only grow, which leaves the map's nodes half empty.
+    producers: BTreeMap<ProducerId, Box<Producer>>,
     uses: u64,
     /// The lease that was used last, of an internal partition.
     kept: Option<ProducerId>,
@@ -441,8 +445,10 @@ impl ProducerTable {
 
     fn used(&mut self, header: &BatchHeader, now: Timestamp) -> &mut Producer {
         self.uses += 1;
-        let producer =
-            self.producers.entry(header.producer_id).or_insert_with(|| Producer::new(header.producer_epoch));
+        let producer = self
+            .producers
+            .entry(header.producer_id)
+            .or_insert_with(|| Producer::new(header.producer_epoch).into());
         producer.last_used = now;
         producer.used_at = self.uses;
         producer
@@ -510,7 +516,7 @@ impl ProducerTable {
             for row in earlier.iter().rev() {
                 producer.window.extend_back(KnownBatch::of_row(row));
             }
-            self.producers.insert(entry.producer_id, producer);
+            self.producers.insert(entry.producer_id, producer.into());
         }
     }
 

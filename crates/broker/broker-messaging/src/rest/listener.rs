@@ -11,6 +11,7 @@ use semel_node::{
         net,
     },
 };
+use semel_runtime::budget::memory;
 use semel_tls::Speaks;
 use serde::Deserialize;
 use tokio_util::sync::CancellationToken;
@@ -22,6 +23,8 @@ use crate::{
 
 /// The port of an address that has none.
 pub const DEFAULT_PORT: u16 = 9490;
+/// The memory of an idle connection.
+const CONNECTION_BYTES: usize = 16 << 10;
 /// Many proxies reuse a connection that was idle for 60 s.
 const LIMITS: Limits =
     Limits { head_timeout: Some(Duration::from_secs(75)), ..Limits::new("rest_connections") };
@@ -73,7 +76,15 @@ impl RestListener {
             ..OriginPolicy::default()
         };
         Ok(Self {
-            listener: Listener::new(net::bind(address).await?, tls, LIMITS)?,
+            listener: Listener::new(
+                net::bind(address).await?,
+                tls,
+                Limits {
+                    connections_max: memory::REST_CONNECTIONS
+                        .entries(CONNECTION_BYTES, LIMITS.connections_max),
+                    ..LIMITS
+                },
+            )?,
             origins,
             allowed_origins: allowed_origins.to_vec(),
         })

@@ -36,10 +36,21 @@ const READS_MAX: usize = 4;
 /// Queues of a user's groups: so many for each of `group.share.max.share.sessions`, and no fewer than with its default.
 const QUEUES_PER_SESSION: usize = 50;
 const QUEUES_MIN: usize = 100_000;
-/// A queue counts once more for so many bytes of its group's id.
+/// The memory of a queue. It counts once more for so many bytes of its group's id.
 const QUEUE_BYTES: usize = 1024;
 /// The loads and writes of progress that are under way for a user's queues.
 const CALLS_MAX: usize = 4096;
+
+/// The most queues of one user. They follow the memory, unless the number of sessions is set.
+fn queues_max(settings: &semel_metadata::config::Effective) -> usize {
+    let queues =
+        QUEUES_MIN.max(settings.size(GROUP_SHARE_MAX_SHARE_SESSIONS).saturating_mul(QUEUES_PER_SESSION));
+    if settings.is_given(GROUP_SHARE_MAX_SHARE_SESSIONS) {
+        queues
+    } else {
+        semel_runtime::budget::memory::SHARE_PARTITIONS.entries(QUEUE_BYTES, queues)
+    }
+}
 
 /// A group's id and a partition.
 type Key = (Arc<str>, TopicPartition);
@@ -105,9 +116,8 @@ impl Shares {
         dead_letters: DeadLetters,
         activity: Arc<crate::activity::Activity>,
     ) -> Self {
-        let sessions = Mutex::new(OwnedSessions::new(
-            membership.settings.now().all.size(GROUP_SHARE_MAX_SHARE_SESSIONS),
-        ));
+        let queues = queues_max(&membership.settings.now().all);
+        let sessions = Mutex::new(OwnedSessions::new(&membership.settings.now().all));
         Self {
             membership,
             partitions,
@@ -120,7 +130,7 @@ impl Shares {
             sessions,
             room: Notify::new(),
             queues: Mutex::default(),
-            queue_slots: Budget::new("share_partitions", QUEUES_MIN),
+            queue_slots: Budget::new("share_partitions", queues),
             calls: Budget::new("share_state_calls", CALLS_MAX),
         }
     }
@@ -144,8 +154,7 @@ impl Shares {
             }
             return Ok(known.clone());
         }
-        let sessions = self.membership.settings.now().all.size(GROUP_SHARE_MAX_SHARE_SESSIONS);
-        self.queue_slots.set_limit(QUEUES_MIN.max(sessions.saturating_mul(QUEUES_PER_SESSION)));
+        self.queue_slots.set_limit(queues_max(&self.membership.settings.now().all));
         let Some(slot) = self.queue_slots.of(principal.clone()).try_acquire(1 + group.len() / QUEUE_BYTES)
         else {
             return Err(Failure::new(

@@ -2,9 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use semel_metadata::config::{Effective, broker::GROUP_SHARE_MAX_SHARE_SESSIONS};
 use semel_model::TopicPartition;
 use semel_partition::share::{Member, SessionError, Sessions, Ticket};
-use semel_runtime::budget::{Budget, Permit, Principal};
+use semel_runtime::budget::{Budget, Permit, Principal, memory};
+
+/// The memory of a partition in a session.
+const PARTITION_BYTES: usize = 80;
 
 pub(super) struct OwnedSessions {
     /// Without limits of its own.
@@ -20,12 +24,17 @@ struct SessionPermits {
 }
 
 impl OwnedSessions {
-    /// For up to `most` sessions of one user.
-    pub(super) fn new(most: usize) -> Self {
+    /// Whoever sets the number of sessions also gets room for their partitions, whatever the memory.
+    pub(super) fn new(settings: &Effective) -> Self {
+        let most = settings.size(GROUP_SHARE_MAX_SHARE_SESSIONS);
+        let mut partitions = Sessions::partitions_max(most);
+        if !settings.is_given(GROUP_SHARE_MAX_SHARE_SESSIONS) {
+            partitions = memory::SHARE_SESSION_PARTITIONS.entries(PARTITION_BYTES, partitions);
+        }
         Self {
             sessions: Sessions::new(usize::MAX),
             slots: Budget::new("share_sessions", most),
-            partitions: Budget::new("share_session_partitions", Sessions::partitions_max(most)),
+            partitions: Budget::new("share_session_partitions", partitions),
             permits: BTreeMap::new(),
         }
     }

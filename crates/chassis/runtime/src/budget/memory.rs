@@ -27,7 +27,7 @@ pub static BYTES: LazyLock<usize> = LazyLock::new(|| {
 /// The memory is divided into so many parts.
 const PARTS: usize = 200;
 
-/// The parts of a broker's memory that one user may hold in one budget.
+/// The parts of a broker's memory that one budget or table may take.
 #[derive(Clone, Copy, Debug)]
 pub struct Allotment {
     pub(super) name: &'static str,
@@ -40,53 +40,72 @@ impl Allotment {
     pub fn bytes(self, bytes_max: usize) -> usize {
         (*BYTES / PARTS * self.parts).min(bytes_max)
     }
+
+    /// How many entries of `entry_bytes` fit, and at most `entries_max`.
+    #[must_use]
+    pub fn entries(self, entry_bytes: usize, entries_max: usize) -> usize {
+        (self.bytes(usize::MAX) / entry_bytes).min(entries_max)
+    }
 }
 
 macro_rules! allotments {
-    ($($constant:ident: $name:literal = $parts:literal;)*) => {
+    ($sum:ident { $($constant:ident: $name:literal = $parts:literal;)* }) => {
         $(
             #[doc = concat!("Of `", $name, "`.")]
             pub const $constant: Allotment = Allotment { name: $name, parts: $parts };
         )*
-        // All users together have half as much again as one.
-        const _: () = assert!((0 $(+ $parts)*) * 3 / 2 < PARTS, "the budgets must fit into the memory");
+        const $sum: usize = 0 $(+ $parts)*;
     };
 }
 
-allotments! {
-    QUEUE_MEMORY: "queue_memory_bytes" = 18;
-    GRPC_STREAMS: "grpc_stream_bytes" = 10;
-    DECOMPRESSED: "decompressed_bytes" = 10;
-    IDEMPOTENCY_KEYS: "idempotency_key_bytes" = 10;
-    KAFKA_REQUESTS: "kafka_request_bytes" = 10;
-    REST_STREAMS: "rest_stream_bytes" = 8;
+// All users together have half as much again as one.
+const _: () = assert!(PER_USER * 3 / 2 + PER_NODE <= PARTS, "the budgets must fit into the memory");
+
+allotments!(PER_USER {
+    PRODUCER_STATE: "producer_state_entries" = 15;
+    QUEUE_MEMORY: "queue_memory_bytes" = 15;
+    GRPC_STREAMS: "grpc_stream_bytes" = 8;
+    KAFKA_REQUESTS: "kafka_request_bytes" = 6;
     GRPC_RESPONSES: "grpc_response_bytes" = 6;
-    FETCH_PARTITIONS: "grpc_fetch_partitions" = 6;
-    REST_RESPONSES: "rest_response_bytes" = 4;
-    LARGE_RECORDS: "large_record_bytes" = 4;
-    QUEUE_OUTPUTS: "queue_bytes" = 4;
-    GRPC_LARGE_RESPONSES: "grpc_large_response_bytes" = 3;
-    REST_READS: "rest_read_bytes" = 3;
-    REST_REQUESTS: "rest_request_bytes" = 3;
-    READ_AHEAD: "read_ahead_bytes" = 3;
-    UNVERIFIED_BATCHES: "unverified_batch_bytes" = 3;
+    REST_STREAMS: "rest_stream_bytes" = 4;
+    FETCH_PARTITIONS: "grpc_fetch_partitions" = 3;
+    REST_RESPONSES: "rest_response_bytes" = 3;
+    LARGE_RECORDS: "large_record_bytes" = 2;
+    QUEUE_OUTPUTS: "queue_bytes" = 2;
+    GRPC_LARGE_RESPONSES: "grpc_large_response_bytes" = 2;
+    REST_READS: "rest_read_bytes" = 2;
+    READ_AHEAD: "read_ahead_bytes" = 2;
     KAFKA_RESPONSES: "kafka_response_bytes" = 2;
-    KAFKA_BUFFERS: "kafka_buffer_bytes" = 2;
     GRPC_REQUESTS: "grpc_request_bytes" = 2;
-    GRPC_COMPRESSED: "grpc_compressed_bytes" = 2;
     GRPC_PRODUCE: "grpc_produce_bytes" = 2;
-    GRPC_UNREAD: "grpc_unread_bytes" = 2;
     PUBLISH: "publish_bytes" = 2;
-    PUBLISH_DECODED: "publish_decoded_bytes" = 2;
-    QUEUE_FETCHES: "queue_fetch_bytes" = 2;
-    SCHEMA_CACHE: "schema_cache_bytes" = 2;
-    TIERED_DOWNLOADS: "tiered_download_bytes" = 2;
-    GRPC_LOGINS: "grpc_login_bytes" = 2;
+    FETCH_SESSION_PARTITIONS: "fetch_session_partitions" = 2;
+    SHARE_PARTITIONS: "share_partitions" = 2;
+    SHARE_SESSION_PARTITIONS: "share_session_partitions" = 1;
+    REST_REQUESTS: "rest_request_bytes" = 1;
+    UNVERIFIED_BATCHES: "unverified_batch_bytes" = 1;
+    GRPC_COMPRESSED: "grpc_compressed_bytes" = 1;
+    GRPC_UNREAD: "grpc_unread_bytes" = 1;
+    PUBLISH_DECODED: "publish_decoded_bytes" = 1;
+    SCHEMA_CACHE: "schema_cache_bytes" = 1;
+    TIERED_DOWNLOADS: "tiered_download_bytes" = 1;
     ACKNOWLEDGEMENTS: "acknowledgement_bytes" = 1;
     BACKUP_UPLOADS: "backup_upload_bytes" = 1;
     TIERED_UPLOADS: "tiered_upload_bytes" = 1;
     FETCH_LOADED: "fetch_loaded_bytes" = 1;
-}
+});
+
+allotments!(PER_NODE {
+    KAFKA_CONNECTIONS: "kafka_connections" = 16;
+    DECOMPRESSED: "decompressed_bytes" = 10;
+    IDEMPOTENCY_KEYS: "idempotency_key_bytes" = 8;
+    GRPC_CONNECTIONS: "grpc_connections" = 5;
+    INDEXES: "index_bytes" = 5;
+    REST_CONNECTIONS: "rest_connections" = 2;
+    KAFKA_BUFFERS: "kafka_buffer_bytes" = 2;
+    QUEUE_FETCHES: "queue_fetch_bytes" = 2;
+    GRPC_LOGINS: "grpc_login_bytes" = 2;
+});
 
 /// The limit of a budget for buffers in a process that has few: 256 MiB, and at most a sixteenth of the memory.
 #[must_use]

@@ -404,12 +404,12 @@ settings! {
     SEMEL_IDEMPOTENCY_KEYS: bool = plain("semel.idempotency.keys", "false").live().decided_by(Controller);
     /// The maximum memory for idempotency keys on a broker. A quarter holds the newest keys, and the rest holds filters, which use 2
     /// bytes for each key on disk. Above this limit, filters are read from disk and appends are slower. Unless it is set, it is at most
-    /// 5% of the broker's memory.
+    /// 4% of the broker's memory.
     SEMEL_IDEMPOTENCY_MEMORY_BYTES: i64 = bytes("semel.idempotency.memory.bytes", "150994944").at_least(65536).live();
     /// The default for the minimum time for which a topic remembers an idempotency key.
     SEMEL_IDEMPOTENCY_WINDOW_MS: i64 = millis("semel.idempotency.window.ms", "86400000").at_least(1).live().decided_by(Controller);
     /// The maximum memory for the indexes of active segments on a broker. Above this limit, the segments with the largest indexes are
-    /// rolled early.
+    /// rolled early. Unless it is set, it is at most 2.5% of the broker's memory.
     SEMEL_INDEX_MEMORY_BYTES: i64 = bytes("semel.index.memory.bytes", "268435456").at_least(1024).live();
     /// The maximum size of each log directory's journal, capped at a sixteenth of its file system. 0 disables the journal, so each
     /// partition is synced individually.
@@ -460,7 +460,7 @@ settings! {
     /// ports, the HTTP API and the schema registry. A change takes effect when a node starts, and at once in the health check.
     SEMEL_OPEN_LISTENERS: Vec<String> = plain("semel.open.listeners", UNSET).live();
     /// The maximum number of producer state entries on a broker, one for each producer and partition. At the limit, new producers are
-    /// rejected until others expire.
+    /// rejected until others expire. Unless it is set, the entries take at most 7.5% of the broker's memory, at 352 bytes each.
     SEMEL_PRODUCER_STATE_MAX_ENTRIES: i32 = plain("semel.producer.state.max.entries", "1000000").within(1, 40_000_000).of_node();
     /// Whether new topics get remote.storage.enable=true, unless they set it themselves or cannot be tiered.
     SEMEL_REMOTE_STORAGE_DEFAULT: bool = plain("semel.remote.storage.default", "false").live().decided_by(Controller);

@@ -30,7 +30,7 @@ impl ProducerTable {
                 has_changed |= self.learn_fence(row, now);
                 continue;
             }
-            let new = || Producer { last_used: now, ..Producer::new(row.producer_epoch) };
+            let new = || Box::new(Producer { last_used: now, ..Producer::new(row.producer_epoch) });
             let (producer, batch) =
                 (self.producers.entry(row.producer_id).or_insert_with(new), KnownBatch::of_row(row));
             if producer.epoch < row.producer_epoch {
@@ -54,7 +54,7 @@ impl ProducerTable {
         // The marker of a transaction that is open here is still to come.
         let is_older =
             |known: &Producer| known.epoch < row.producer_epoch && known.current_txn_first_offset.is_none();
-        let is_new = self.producers.get(&row.producer_id).is_none_or(is_older);
+        let is_new = self.producers.get(&row.producer_id).is_none_or(|known| is_older(known));
         if is_new {
             let &ProducerSnapshotEntry { timestamp, coordinator_epoch, .. } = row;
             let fenced = Producer {
@@ -63,7 +63,7 @@ impl ProducerTable {
                 last_used: now,
                 ..Producer::new(row.producer_epoch)
             };
-            self.producers.insert(row.producer_id, fenced);
+            self.producers.insert(row.producer_id, fenced.into());
         }
         is_new
     }

@@ -28,6 +28,8 @@ use tonic::{
 use tonic_health::{ServingStatus, server::HealthReporter};
 use tower::{Layer as _, util::MapResponse};
 
+use semel_runtime::budget::memory;
+
 use super::{
     admission::Admit,
     authenticate::{Authenticate, LoginVerifier},
@@ -38,10 +40,14 @@ use crate::transport::net::Acceptor;
 /// Of a request to health or reflection, which need no login.
 pub(super) const PUBLIC_MESSAGE_BYTES_MAX: usize = 8 << 10;
 
+/// The memory of an idle connection.
+const CONNECTION_BYTES: usize = 20 << 10;
+
 /// How a gRPC server behaves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerConfig {
-    /// The most connections at a time; further ones wait to be accepted. Default: a tenth of the limit of open files, and at least 4096.
+    /// The most connections at a time; further ones wait to be accepted. Default: a tenth of the limit of open files, and at least
+    /// 4096, as far as the memory allows.
     pub connections_max: usize,
     /// The most streams a client may have open on one connection. Default 65,536: a reader may have one for each partition.
     pub streams_per_connection_max: u32,
@@ -58,10 +64,10 @@ pub struct ServerConfig {
 
 impl Default for ServerConfig {
     fn default() -> Self {
+        let by_files = usize::try_from(semel_runtime::raise_open_files() / 10).unwrap_or(usize::MAX);
         Self {
-            connections_max: usize::try_from(semel_runtime::raise_open_files() / 10)
-                .unwrap_or(usize::MAX)
-                .clamp(4096, 1 << 20),
+            connections_max: memory::GRPC_CONNECTIONS
+                .entries(CONNECTION_BYTES, by_files.clamp(4096, 1 << 20)),
             streams_per_connection_max: 65_536,
             in_flight_max: 262_144,
             keepalive_interval: Duration::from_secs(10),
