@@ -289,12 +289,13 @@ fn offsets(batches: &[Bytes]) -> Vec<i64> {
 /// Every look-up there is; they may fail, but not panic.
 fn look_up(log: &Log) {
     let (start, end) = (log.log_start_offset(), log.log_end_offset());
+    let search = |sought| semel_log::search(|from| log.candidate(sought, from), |error| error);
     for timestamp in [i64::MIN, -1, 0, NOW.get(), i64::MAX] {
-        if let Ok(Some(found)) = log.offset_for_timestamp(Timestamp(timestamp)) {
+        if let Ok(Some(found)) = search(semel_log::Sought::From(Timestamp(timestamp))) {
             assert!(found.offset >= start && found.timestamp >= Timestamp(timestamp));
         }
     }
-    let _ = log.max_timestamp();
+    let _ = search(semel_log::Sought::Largest);
     for max in [0, 1000] {
         if let Ok(aborted) = log.aborted_transactions(start, end, max) {
             assert!(aborted.len() <= max);

@@ -4,12 +4,13 @@
 //! decompressed. A batch of tiny records that was a kilobyte on the wire can be a hundred megabytes: it leaves in
 //! pieces, and a reader that stops reading costs nothing but the pieces that are on their way.
 
+mod decoding;
+
 use std::{
     sync::{Arc, LazyLock},
     time::Duration,
 };
 
-use bytes::Bytes;
 use semel_broker_ops::{
     CLIENT_THREADS, Failure, Fetch, FetchOptions, FetchPosition, Fetched, Isolation, Operations, Origin,
     QuotaKind, Quotas, RequestContext, ServedBy, TopicRef, storage_failure,
@@ -20,14 +21,15 @@ use semel_model::{Offset, OffsetRange, TopicId};
 use semel_node::transport::grpc::ResponseShare;
 use semel_proto::v1;
 use semel_record::{
-    Batch, BatchError, Batches, DecodeLimits, Upcoming, Visible, VisibleRecords,
+    BatchError, DecodeLimits, Upcoming, VisibleRecords,
     memory::{UNRESERVED_BYTES, leave_thread},
 };
-use semel_runtime::budget::{Budget, Permit, decoding};
+use semel_runtime::budget::{Budget, Permit, decoding::is_contended};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
+use self::decoding::{Decoding, Piece};
 use crate::gate::{Gate, stopping};
 
 /// Bytes of log in one message where the caller gave no limit, and the most it may ask for.
@@ -204,7 +206,7 @@ impl Reading {
             self.fetch.seek(self.offset);
             // Others must not wait for as long as this reader takes.
             let is_wanted = |rest: &Decoding| {
-                rest.large.as_ref().is_some_and(|turn| turn.share().has_waiters() || decoding::is_contended())
+                rest.large.as_ref().is_some_and(|turn| turn.share().has_waiters() || is_contended())
             };
             let was_large = std::mem::take(&mut self.large_bytes) > 0;
             decoding = rest.filter(|rest| !was_large && !is_wanted(rest));
@@ -319,8 +321,7 @@ impl Reading {
             let limits = DecodeLimits { decompressed_bytes_max: UNRESERVED_BYTES };
             let aborted = read.aborted.iter().map(|one| (one.first_offset, one.producer_id));
             let records = VisibleRecords::new(bytes.clone(), aborted, range, limits);
-            let decoding = Decoding { batches: bytes, records, template, failed: None, large: None };
-            return Ok(Found::Records(Box::new(decoding)));
+            return Ok(Found::Records(Box::new(Decoding::new(bytes, records, template))));
         }
         let aborted = read
             .aborted
@@ -343,7 +344,7 @@ impl Reading {
                 if rest == Rest::Kept && matches!(piece, Ok(Ok(Piece { last: false, .. }))) {
                     leave_thread();
                 } else {
-                    // Not when the result is taken: its task may be waiting for a partition whose search waits for this memory.
+                    // Not when the result is taken: its task may be waiting for a partition whose append waits for this memory.
                     decoding.records.close();
                 }
                 (decoding, piece)
@@ -360,16 +361,9 @@ impl Reading {
                     decoding.records.raise(DecodeLimits::default());
                 }
                 Err(error) => {
-                    let why = format!("cannot read offset {}: {error}", decoding.records.position());
-                    let is_intact = |one: Result<Batch, _>| one.is_ok_and(|one| one.verify_crc().is_ok());
-                    let code = match Failure::from(error).code {
-                        // Damage can be repaired, but not what a producer has sent like this.
-                        ErrorCode::CorruptMessage if Batches::new(decoding.batches).all(is_intact) => {
-                            ErrorCode::InvalidRecord
-                        }
-                        code => code,
-                    };
-                    return Err(Failure::new(code, why));
+                    return Err(CLIENT_THREADS
+                        .offload((&self.context).into(), move || decoding.failure(error))
+                        .await?);
                 }
             }
         }
@@ -391,178 +385,9 @@ enum Next {
     Large(usize),
 }
 
-/// Batches on their way to a reader as records.
-struct Decoding {
-    batches: Bytes,
-    records: VisibleRecords,
-    /// The message without records; its next offset is where these batches end.
-    template: v1::FetchResponse,
-    /// What ended the records, to be told after those before it were sent.
-    failed: Option<BatchError>,
-    large: Option<Permit>,
-}
-
-/// A message, and whether it is the last of its batches.
-struct Piece {
-    message: v1::FetchResponse,
-    /// In memory.
-    bytes: usize,
-    last: bool,
-}
-
-impl Piece {
-    const fn undecoded(message: v1::FetchResponse) -> Self {
-        Self { bytes: message.batches.len(), message, last: true }
-    }
-}
-
-impl Decoding {
-    /// The next message, of bounded size; or the next record, if that alone takes more than `room`. The last message moves the reader on
-    /// even if it sees nothing.
-    fn piece(&mut self, room: usize) -> Result<Result<Piece, Upcoming>, BatchError> {
-        if let Some(error) = self.failed.take() {
-            return Err(error);
-        }
-        let (mut records, mut size) = (Vec::<v1::Record>::new(), 0);
-        let next_offset = loop {
-            match self.records.peek() {
-                Ok(Some(next)) if records.is_empty() && next.bytes > room => return Ok(Err(next)),
-                Ok(Some(next)) if !records.is_empty() && size + next.bytes > RECORDS_BYTES => {
-                    break Some(next.offset);
-                }
-                Ok(Some(next)) => {
-                    size += next.bytes;
-                    records.extend(self.records.take_peeked().map(record));
-                }
-                Ok(None) => break None,
-                Err(error) if records.is_empty() => return Err(error),
-                Err(error) => {
-                    self.failed = Some(error);
-                    break records.last().map(|last| Offset(last.offset + 1));
-                }
-            }
-            // Without a look at the next record, whose batch would be decompressed in vain.
-            if size > RECORDS_BYTES {
-                break Some(self.records.position());
-            }
-        };
-        let message = v1::FetchResponse {
-            records: Some(v1::Records { records }),
-            next_offset: next_offset.map_or(self.template.next_offset, Offset::get),
-            ..self.template.clone()
-        };
-        Ok(Ok(Piece { message, bytes: size, last: next_offset.is_none() }))
-    }
-}
-
-fn record(visible: Visible) -> v1::Record {
-    let Visible { offset, record } = visible;
-    let headers = record
-        .headers
-        .into_iter()
-        .map(|header| v1::Header {
-            key: String::from_utf8_lossy(&header.key).into_owned(),
-            value: header.value,
-        })
-        .collect();
-    v1::Record {
-        key: record.key,
-        value: record.value,
-        headers,
-        timestamp_ms: Some(record.timestamp.get()),
-        offset: offset.get(),
-    }
-}
-
 pub(crate) fn isolation(asked: v1::Isolation) -> Isolation {
     match asked {
         v1::Isolation::ReadUncommitted => Isolation::ReadUncommitted,
         v1::Isolation::Unspecified | v1::Isolation::ReadCommitted => Isolation::ReadCommitted,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use semel_model::{LeaderEpoch, Timestamp};
-    use semel_record::{BatchBuilder, Codec, Compression};
-
-    use super::*;
-
-    fn decoding(bytes: Bytes, next: i64, start: i64) -> Decoding {
-        let range = OffsetRange { start: Offset(start), end: Offset(i64::MAX) };
-        Decoding {
-            batches: bytes.clone(),
-            records: VisibleRecords::new(bytes, [], range, DecodeLimits::default()),
-            template: v1::FetchResponse { next_offset: next, high_watermark: next, ..Default::default() },
-            failed: None,
-            large: None,
-        }
-    }
-
-    fn tiny_records(count: i64) -> Bytes {
-        let mut builder =
-            BatchBuilder::new().compression(Compression::of(Codec::Zstd)).stamp(Offset(0), LeaderEpoch(0));
-        for _ in 0..count {
-            builder.push(Timestamp(1), None, None, &[]);
-        }
-        builder.build().unwrap().bytes
-    }
-
-    #[test]
-    fn a_bomb_of_tiny_records_leaves_in_pieces_that_join() {
-        let count = 100_000;
-        let batch = tiny_records(count);
-        let mut decoding = decoding(batch.clone(), count, 0);
-        let (mut next, mut pieces) = (0, 0);
-        loop {
-            let Piece { message, last, .. } = decoding.piece(usize::MAX).unwrap().unwrap();
-            let records = message.records.unwrap().records;
-            assert!(records.len() * size_of::<v1::Record>() <= RECORDS_BYTES);
-            for record in records {
-                assert_eq!(record.offset, next);
-                next += 1;
-            }
-            assert_eq!(message.next_offset, next);
-            pieces += 1;
-            if last {
-                break;
-            }
-        }
-        assert_eq!(next, count);
-        assert!(pieces > 3, "{pieces}");
-        // Whoever was let go in the middle goes on from the same offset.
-        let again = super::tests::decoding(batch, count, 70_000)
-            .piece(usize::MAX)
-            .unwrap()
-            .unwrap()
-            .message
-            .records
-            .unwrap();
-        assert_eq!(again.records[0].offset, 70_000);
-    }
-
-    #[test]
-    fn records_before_a_bad_batch_are_sent_and_then_the_error() {
-        let mut bytes = tiny_records(3).to_vec();
-        let mut bad = {
-            let mut builder = BatchBuilder::new().stamp(Offset(3), LeaderEpoch(0));
-            builder.push(Timestamp(1), None, Some(b"value"), &[]);
-            builder.build().unwrap().bytes.to_vec()
-        };
-        let end = bad.len();
-        bad[end - 8..].fill(0xff);
-        bytes.extend(bad);
-        let mut decoding = decoding(bytes.into(), 4, 0);
-        let Piece { message, last, .. } = decoding.piece(usize::MAX).unwrap().unwrap();
-        assert_eq!((message.next_offset, last), (3, false));
-        assert_eq!(message.records.unwrap().records.len(), 3);
-        assert!(decoding.piece(usize::MAX).is_err());
-    }
-
-    #[test]
-    fn a_reader_that_sees_nothing_moves_on() {
-        let Piece { message, last, .. } = decoding(tiny_records(5), 5, 5).piece(usize::MAX).unwrap().unwrap();
-        assert!(last && message.records.unwrap().records.is_empty());
-        assert_eq!(message.next_offset, 5);
     }
 }

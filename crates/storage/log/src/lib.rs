@@ -117,7 +117,7 @@ pub use log_dir::{
     DirectoryId, Identity, LogDir, LogDirError, METADATA_CHECKPOINT, MetaProperties, NotedEnd, Opened,
     PartitionDir, pick,
 };
-pub use lookup::TimestampOffset;
+pub use lookup::{Candidate, Sought, TimestampOffset, search};
 pub use manifest::{ListedLog, ListedLogs};
 pub use names::PartitionName;
 pub use partition::{PartitionLog, ProducersNow};

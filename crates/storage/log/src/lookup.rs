@@ -6,12 +6,11 @@ use semel_model::{EpochEnd, LeaderEpoch, Offset, Timestamp};
 use semel_record::{Batch, BatchHeader, DecodeLimits};
 
 use crate::{
-    config::Config,
     epochs::EpochEntry,
     error::{ReadError, StorageError},
     partition::PartitionLog,
     reader::SegmentReader,
-    scan::{Headers, Stop},
+    scan::{Headers, MaxTimestamp, Stop},
     txn_index::AbortedTransaction,
 };
 
@@ -26,66 +25,103 @@ pub struct TimestampOffset {
     pub leader_epoch: LeaderEpoch,
 }
 
+/// The record that a search by time is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sought {
+    /// The first with this timestamp or a later one, at or after the log's start. (ListOffsets by time.)
+    From(Timestamp),
+    /// The first with the largest timestamp of all. (ListOffsets -3, KIP-734.)
+    Largest,
+    /// The first that is stored, if no record has a timestamp.
+    FirstUntimed,
+}
+
+/// A batch that may have the sought record. Taken under the log's lock, and decoded without it: that may wait for memory.
+#[derive(Debug)]
+pub struct Candidate {
+    batch: Batch,
+    limits: DecodeLimits,
+    /// The least that the record may have.
+    timestamp: Timestamp,
+    offset: Offset,
+}
+
+/// Finds a record among the batches that `next` gives, as [`PartitionLog::candidate`] does.
+pub fn search<E>(
+    mut next: impl FnMut(Offset) -> Result<Option<Candidate>, E>,
+    failed: impl Fn(ReadError) -> E,
+) -> Result<Option<TimestampOffset>, E> {
+    let mut from = Offset::ZERO;
+    while let Some(Candidate { batch, limits, timestamp, offset: least }) = next(from)? {
+        let BatchHeader { base_offset, leader_epoch, .. } = batch.header;
+        let failed = |cause| failed(ReadError::Batch { offset: base_offset, cause });
+        for view in batch.payload(&limits).map_err(failed)?.views() {
+            let view = view.map_err(failed)?;
+            let offset = base_offset.plus(i64::from(view.offset_delta));
+            if view.timestamp >= timestamp && offset >= least {
+                return Ok(Some(TimestampOffset { offset, timestamp: view.timestamp, leader_epoch }));
+            }
+        }
+        from = batch.header.next_offset();
+    }
+    Ok(None)
+}
+
 impl<D: Disk> PartitionLog<D> {
-    /// The first record with a timestamp of `timestamp` or later, at or after the log's start; `None` if there is
-    /// none. (ListOffsets by time.)
+    /// The next batch of a [`search`] that ends after `from`.
     ///
     /// Errors: [`ReadError::Corrupt`] if it can't be told for damage.
-    pub fn offset_for_timestamp(&self, timestamp: Timestamp) -> Result<Option<TimestampOffset>, ReadError> {
-        let bases: Vec<Offset> = self.segments.bases().collect();
-        for base in bases {
-            if self.segments.segment_end(base) <= self.log_start_offset {
-                continue;
+    pub fn candidate(&self, sought: Sought, from: Offset) -> Result<Option<Candidate>, ReadError> {
+        let limits = DecodeLimits { decompressed_bytes_max: self.config.decompressed_bytes_max };
+        let (base, start, timestamp) = match (sought, self.largest_timestamp(sought)?) {
+            (Sought::From(timestamp), _) => {
+                let offset = from.max(self.log_start_offset);
+                let batch = self.first_batch_from(timestamp, offset)?;
+                return Ok(batch.map(|batch| Candidate { batch, limits, timestamp, offset }));
             }
-            if self.segments.segment_max(base)?.timestamp < timestamp {
+            (Sought::Largest, Some((base, max))) => (base, max.offset, max.timestamp),
+            (Sought::FirstUntimed, None) => {
+                let Some(base) = self.segments.bases().next() else { return Ok(None) };
+                (base, base, Timestamp(i64::MIN))
+            }
+            (Sought::Largest, None) | (Sought::FirstUntimed, Some(_)) => return Ok(None),
+        };
+        let batch = self.segments.reader_at(base)?.first_batch(start.max(from), timestamp)?;
+        Ok(batch.map(|batch| Candidate { batch, limits, timestamp, offset: Offset::ZERO }))
+    }
+
+    /// The first segment with the largest timestamp, if any record has one and the search needs it.
+    fn largest_timestamp(&self, sought: Sought) -> Result<Option<(Offset, MaxTimestamp)>, ReadError> {
+        let mut largest: Option<(Offset, MaxTimestamp)> = None;
+        for base in self.segments.bases() {
+            if matches!((sought, largest), (Sought::From(_), _) | (Sought::FirstUntimed, Some(_))) {
+                break;
+            }
+            let max = self.segments.segment_max(base)?;
+            if max.timestamp >= Timestamp(0)
+                && largest.is_none_or(|(_, known)| known.timestamp < max.timestamp)
+            {
+                largest = Some((base, max));
+            }
+        }
+        Ok(largest)
+    }
+
+    fn first_batch_from(&self, timestamp: Timestamp, from: Offset) -> Result<Option<Batch>, ReadError> {
+        for base in self.segments.bases() {
+            if self.segments.segment_end(base) <= from
+                || self.segments.segment_max(base)?.timestamp < timestamp
+            {
                 continue;
             }
             let reader = self.segments.reader_at(base)?;
-            let from = reader.search_start(timestamp)?.max(self.log_start_offset);
-            let found = reader.first_in(
-                &self.config,
-                from,
-                |header| header.max_timestamp >= timestamp,
-                |at, offset| at >= timestamp && offset >= self.log_start_offset,
-            )?;
-            if found.is_some() {
+            if let found @ Some(_) =
+                reader.first_batch(reader.search_start(timestamp)?.max(from), timestamp)?
+            {
                 return Ok(found);
             }
         }
         Ok(None)
-    }
-
-    /// The first record that has the largest timestamp of all; `None` if there is no record with a timestamp.
-    /// (ListOffsets -3, KIP-734.)
-    pub fn max_timestamp(&self) -> Result<Option<TimestampOffset>, ReadError> {
-        let mut largest: Option<(Timestamp, Offset)> = None;
-        for base in self.segments.bases() {
-            let max = self.segments.segment_max(base)?;
-            if max.timestamp >= Timestamp(0) && largest.is_none_or(|(timestamp, _)| timestamp < max.timestamp)
-            {
-                largest = Some((max.timestamp, base));
-            }
-        }
-        let Some((timestamp, base)) = largest else { return Ok(None) };
-        let reader = self.segments.reader_at(base)?;
-        let last = self.segments.segment_max(base)?.offset;
-        reader.first_in(
-            &self.config,
-            last,
-            |header| header.max_timestamp >= timestamp,
-            |at, _| at >= timestamp,
-        )
-    }
-
-    /// The first stored record, if no record has a timestamp.
-    pub fn first_if_no_timestamps(&self) -> Result<Option<TimestampOffset>, ReadError> {
-        for base in self.segments.bases() {
-            if self.segments.segment_max(base)?.timestamp >= Timestamp(0) {
-                return Ok(None);
-            }
-        }
-        let Some(base) = self.segments.bases().next() else { return Ok(None) };
-        self.segments.reader_at(base)?.first_in(&self.config, base, |_| true, |_, _| true)
     }
 
     /// Where `leader_epoch` ends in this log; `None` if that can't be known here (newer than all, or no history).
@@ -165,19 +201,11 @@ impl<D: Disk> SegmentReader<'_, D> {
         Ok(if is_confirmed { offset } else { base })
     }
 
-    /// The first record from the batch of `from` on for which `takes` says yes, looking into batches for which
-    /// `may_have` does.
-    fn first_in(
-        &self,
-        config: &Config,
-        from: Offset,
-        may_have: impl Fn(&BatchHeader) -> bool,
-        takes: impl Fn(Timestamp, Offset) -> bool,
-    ) -> Result<Option<TimestampOffset>, ReadError> {
+    /// The first batch from that of `from` on that has records, and is as late as `timestamp`.
+    fn first_batch(&self, from: Offset, timestamp: Timestamp) -> Result<Option<Batch>, ReadError> {
         let Some((start, _)) = self.locate(from)? else { return Ok(None) };
         let mut headers = Headers::new(&**self.file(), start, self.size());
         let mut expected = from;
-        let limits = DecodeLimits { decompressed_bytes_max: config.decompressed_bytes_max };
         loop {
             let (position, header) = match headers.next() {
                 Ok(Some(found)) => found,
@@ -185,22 +213,8 @@ impl<D: Disk> SegmentReader<'_, D> {
                 Err(stop) => return Err(self.stopped(headers.position(), expected, stop)),
             };
             expected = header.next_offset();
-            if header.record_count == 0 || !may_have(&header) {
-                continue;
-            }
-            let batch = self.read_batch(position, &header)?;
-            let failed = |cause| ReadError::Batch { offset: header.base_offset, cause };
-            let payload = batch.payload(&limits).map_err(failed)?;
-            for view in payload.views() {
-                let view = view.map_err(failed)?;
-                let offset = header.base_offset.plus(i64::from(view.offset_delta));
-                if takes(view.timestamp, offset) {
-                    return Ok(Some(TimestampOffset {
-                        offset,
-                        timestamp: view.timestamp,
-                        leader_epoch: header.leader_epoch,
-                    }));
-                }
+            if header.record_count > 0 && header.max_timestamp >= timestamp {
+                return self.read_batch(position, &header).map(Some);
             }
         }
     }

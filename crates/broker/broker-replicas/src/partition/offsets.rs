@@ -1,7 +1,7 @@
 //! Looking offsets up.
 
 use semel_env::RealDisk;
-use semel_log::PartitionLog;
+use semel_log::{PartitionLog, Sought};
 use semel_model::{LeaderEpoch, Offset, Timestamp};
 use semel_partition::Replica;
 
@@ -76,11 +76,22 @@ impl Partition {
         isolation: Isolation,
         leader_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<Found>, Failure> {
-        self.as_leader(leader_epoch, |replica, log| {
-            let found =
-                log.first_if_no_timestamps().map_err(|error| ReplicaFaults(self).read_failed(&error))?;
-            Ok(found.filter(|found| found.offset < replica.fetch_bound(isolation)).map(record))
-        })
+        let found = self.search_log(Sought::FirstUntimed, leader_epoch)?;
+        let bound = self.as_leader(leader_epoch, |replica, _| Ok(replica.fetch_bound(isolation)))?;
+        Ok(found.filter(|found| found.offset < bound).map(record))
+    }
+
+    /// Searches the local log. Errors: those of a leader's epoch check, also if the leadership changes meanwhile.
+    pub(super) fn search_log(
+        &self,
+        sought: Sought,
+        leader_epoch: Option<LeaderEpoch>,
+    ) -> Result<Option<semel_log::TimestampOffset>, Failure> {
+        let leadership = Some(self.as_leader(leader_epoch, |replica, _| Ok(replica.leader_epoch()))?);
+        let failed = |error| ReplicaFaults(self).read_failed(&error);
+        let next = |from| self.as_leader(leadership, |_, log| log.candidate(sought, from).map_err(failed));
+        let found = semel_log::search(next, failed)?;
+        self.as_leader(leadership, |_, _| Ok(found))
     }
 }
 

@@ -233,14 +233,13 @@ impl TieredLog<'_> {
         isolation: Isolation,
         leader_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<TimestampOffset>, Failure> {
-        let (mut found, bound, source) = self.0.as_leader(leader_epoch, |replica, log| {
-            let found = time.map_or_else(|| log.max_timestamp(), |time| log.offset_for_timestamp(time));
+        // First: what leaves the log during its search is then found in the object store.
+        let mut found = self
+            .0
+            .search_log(time.map_or(semel_log::Sought::Largest, semel_log::Sought::From), leader_epoch)?;
+        let (bound, source) = self.0.as_leader(leader_epoch, |replica, log| {
             let source = (replica.earliest_offset() < log.log_start_offset()).then(|| self.source(replica));
-            Ok((
-                found.map_err(|error| ReplicaFaults(self.0).read_failed(&error))?,
-                replica.fetch_bound(isolation),
-                source.transpose()?,
-            ))
+            Ok((replica.fetch_bound(isolation), source.transpose()?))
         })?;
         if let Some((reads, of)) = source {
             let (limits, greatest) =

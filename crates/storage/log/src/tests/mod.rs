@@ -23,10 +23,22 @@ use semel_env::{Disk, Open, sim::SimDisk};
 use semel_model::{LeaderEpoch, Millis, Offset, Timestamp};
 use semel_record::{Batch, BatchBuilder, Batches, ProducerSnapshotEntry};
 
-use crate::{AppendError, Appended, Config, Known, PartitionLog, Recovery};
+use crate::{
+    AppendError, Appended, Config, Known, PartitionLog, ReadError, Recovery, Sought, TimestampOffset, search,
+};
 
 pub(crate) const DIR: &str = "/data/t-0";
 pub(crate) const NOW: Timestamp = Timestamp(1_000_000);
+
+impl<D: Disk> PartitionLog<D> {
+    fn offset_for_timestamp(&self, timestamp: Timestamp) -> Result<Option<TimestampOffset>, ReadError> {
+        search(|from| self.candidate(Sought::From(timestamp), from), |error| error)
+    }
+
+    fn max_timestamp(&self) -> Result<Option<TimestampOffset>, ReadError> {
+        search(|from| self.candidate(Sought::Largest, from), |error| error)
+    }
+}
 
 /// Small segments and a dense index, so that few batches reach every path.
 pub(crate) fn small() -> Config {
