@@ -90,6 +90,7 @@ fn parse() -> Result<(Cli, semel_cli::Invocation), clap::Error> {
 }
 
 fn main() -> ExitCode {
+    allocator::fit_address_limits();
     let (Cli { global, command }, invocation) = parse().unwrap_or_else(|error| error.exit());
     run(command, global, invocation).unwrap_or_else(|error| {
         let _ = writeln!(std::io::stderr(), "semel: {error:#}");

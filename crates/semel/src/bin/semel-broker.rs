@@ -13,5 +13,6 @@ const LARGE_BYTES: usize = 64 << 10;
 static ALLOCATOR: allocator::ByLayout<LARGE_BYTES> = allocator::ByLayout;
 
 fn main() -> ExitCode {
+    allocator::fit_address_limits();
     semel_broker::process::main()
 }

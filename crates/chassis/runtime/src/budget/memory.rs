@@ -19,10 +19,15 @@ pub static BYTES: LazyLock<usize> = LazyLock::new(|| {
     let groups = files
         .chain([root.join("memory/memory.limit_in_bytes")])
         .map(|file| number(read_to_string(file).ok()?));
-    let own = [Resource::Data, Resource::As].map(|resource| getrlimit(resource).current);
-    let least = groups.chain(own).chain([machine]).flatten().min();
+    let least = groups.chain([address_limit(), machine]).flatten().min();
     least.map_or(ASSUMED_BYTES, |bytes| bytes.try_into().unwrap_or(usize::MAX))
 });
+
+/// The lower of `ulimit -d` and `ulimit -v`, in bytes. Allocates nothing.
+#[must_use]
+pub fn address_limit() -> Option<u64> {
+    [Resource::Data, Resource::As].into_iter().filter_map(|resource| getrlimit(resource).current).min()
+}
 
 /// The memory is divided into so many parts.
 const PARTS: usize = 200;
