@@ -35,6 +35,11 @@ const RESPONSE_BYTES_MAX: usize = 128 << 20;
 static LARGE_RECORDS: LazyLock<Budget> =
     LazyLock::new(|| Budget::of_memory(memory::LARGE_RECORDS, 512 << 20));
 
+/// Whether a read of the caller's user waits for the memory of a large record.
+pub(super) fn are_large_records_awaited(call: &Call) -> bool {
+    LARGE_RECORDS.of(principal(&call.context)).has_waiters()
+}
+
 pub(crate) struct Fetcher {
     call: Call,
     /// By the leader's address.

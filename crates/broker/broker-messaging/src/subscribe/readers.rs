@@ -15,6 +15,7 @@ use semel_model::TopicPartition;
 use semel_proto::v1::Error;
 
 use super::{
+    fetcher::are_large_records_awaited,
     member::Member,
     reader::{Page, Reader, Source},
 };
@@ -22,13 +23,15 @@ use super::{
 /// How long a page may wait for its caller while the broker is short of memory.
 const PAGE_AGE_MAX: Duration = Duration::from_secs(1);
 
-/// Each partition that is read fetches, or has a page.
+/// Each partition that is read fetches, has a page, or has given its page up.
 pub(crate) struct Readers {
     member: Arc<Member>,
     source: Arc<Source>,
     fetches: FuturesUnordered<Abortable<BoxFuture<'static, Result<Page, Error>>>>,
     aborts: BTreeMap<TopicPartition, AbortHandle>,
     pages: VecDeque<Page>,
+    /// They fetch again only when the caller takes records.
+    shed: Vec<Reader>,
 }
 
 impl Readers {
@@ -39,6 +42,7 @@ impl Readers {
             fetches: FuturesUnordered::new(),
             aborts: BTreeMap::new(),
             pages: VecDeque::new(),
+            shed: Vec::new(),
         }
     }
 
@@ -51,6 +55,7 @@ impl Readers {
             fetch.abort();
         }
         self.pages.retain(|page| page.reader.partition != partition);
+        self.shed.retain(|reader| reader.partition != partition);
     }
 
     fn resume(&mut self, reader: Reader) {
@@ -75,11 +80,12 @@ impl Readers {
     }
 
     pub(super) fn has_records(&self) -> bool {
-        !self.pages.is_empty()
+        !self.pages.is_empty() || !self.shed.is_empty()
     }
 
     /// Offers each page once, until `take` returns false. The next call goes on from there.
     pub(super) fn take_turns(&mut self, mut take: impl FnMut(&mut Page) -> bool) {
+        std::mem::take(&mut self.shed).into_iter().for_each(|reader| self.resume(reader));
         for _ in 0..self.pages.len() {
             let Some(mut page) = self.pages.pop_front() else { break };
             let wants_more = take(&mut page);
@@ -92,14 +98,15 @@ impl Readers {
 
     /// Gives old pages up if the user is short of memory, so that its slow callers do not starve its others.
     pub(super) fn shed(&mut self) {
-        if !self.member.call.read_ahead().is_exhausted() {
+        let call = &self.member.call;
+        if self.pages.is_empty() || !(call.read_ahead().is_exhausted() || are_large_records_awaited(call)) {
             return;
         }
         for page in std::mem::take(&mut self.pages) {
             if page.fetched_at.elapsed() < PAGE_AGE_MAX {
                 self.pages.push_back(page);
             } else {
-                self.resume(page.into_reader());
+                self.shed.push(page.into_reader());
             }
         }
     }
