@@ -19,6 +19,7 @@ const FETCH_BYTES_PER_RECORD: usize = 4 << 10;
 const FETCH_BYTES_MAX: usize = 1 << 20;
 /// What a stream of a whole topic may keep for each partition while it serves another.
 const WATCHED_BYTES_MAX: usize = 16 << 10;
+const WATCHED_RECORDS: usize = WATCHED_BYTES_MAX / FETCH_BYTES_PER_RECORD;
 const MEMORY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a read goes on through aborted records and markers, if it has not asked to wait longer.
 const SKIP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -74,7 +75,7 @@ impl Cursor {
 
     /// Waits for records, as one of many cursors. `None`: there are some, but they cannot be kept until it is this cursor's turn.
     pub(crate) async fn watch(&self, memory: &Share, until: Instant) -> Result<Option<Fetched>, Problem> {
-        let response = self.fetch(WATCHED_BYTES_MAX / FETCH_BYTES_PER_RECORD, until).await?;
+        let response = self.fetch(WATCHED_RECORDS, until).await?;
         let bytes = response.records.iter().flat_map(|list| &list.records).map(estimated_bytes).sum();
         Ok(match bytes {
             0 => Some(Fetched { response, memory: None }),
@@ -102,16 +103,14 @@ impl Cursor {
         let mut bytes = PAGE_BYTES;
         loop {
             let memory = request.page_memory(bytes);
-            let reserved =
-                timeout(MEMORY_TIMEOUT, memory.acquire(bytes)).await.map_err(|_| Problem::out_of_memory())?;
-            let response = self.fetch(limit, Instant::now()).await?;
+            let (response, reserved) = self.read_page(memory, bytes, limit).await?;
             if json_bytes_max(&response) > bytes {
                 // It is read again, so that nothing is held while it waits.
                 bytes = json_bytes_max(&response);
                 continue;
             }
             if has_records(&response) {
-                return Ok(Fetched { response, memory: Some(reserved) });
+                return Ok(Fetched { response, memory: reserved });
             }
             drop(reserved);
             let is_skipping =
@@ -138,6 +137,27 @@ impl Cursor {
         }
     }
 
+    /// What is at the offset now. While slow clients hold the user's memory, small records come in short pages, which need none.
+    async fn read_page(
+        &self,
+        memory: &Share,
+        bytes: usize,
+        limit: usize,
+    ) -> Result<(v1::FetchResponse, Option<Permit>), Problem> {
+        let mut reserved = memory.try_acquire(bytes);
+        if reserved.is_none() {
+            if bytes == PAGE_BYTES
+                && let Some(short) = shortened(self.fetch(limit.min(WATCHED_RECORDS), Instant::now()).await?)
+            {
+                return Ok((short, None));
+            }
+            reserved = Some(
+                timeout(MEMORY_TIMEOUT, memory.acquire(bytes)).await.map_err(|_| Problem::out_of_memory())?,
+            );
+        }
+        Ok((self.fetch(limit, Instant::now()).await?, reserved))
+    }
+
     async fn fetch(&self, limit: usize, until: Instant) -> Result<v1::FetchResponse, Problem> {
         let max_bytes = limit.saturating_mul(FETCH_BYTES_PER_RECORD).min(FETCH_BYTES_MAX) as i32;
         match self.reader.fetch(self.offset, max_bytes, until).await.map_err(Problem::from) {
@@ -156,6 +176,21 @@ impl Cursor {
             response.high_watermark
         }
     }
+}
+
+/// The response with its first records up to [`WATCHED_BYTES_MAX`]; `None` if the first is larger.
+fn shortened(mut response: v1::FetchResponse) -> Option<v1::FetchResponse> {
+    let Some(v1::Records { records }) = &mut response.records else { return Some(response) };
+    let mut bytes = 0;
+    let first_left = records.iter().position(|record| {
+        bytes += estimated_bytes(record);
+        bytes > WATCHED_BYTES_MAX
+    });
+    if let Some(at) = first_left {
+        response.next_offset = records[at].offset;
+        records.truncate(at);
+    }
+    (first_left != Some(0)).then_some(response)
 }
 
 /// What to reserve for a response. A byte can take six in JSON.
