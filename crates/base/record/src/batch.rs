@@ -252,9 +252,9 @@ impl Records {
         { self.cursor }.next(&self.payload.plain)
     }
 
-    /// Passes over the next record.
-    pub fn skip_one(&mut self) {
-        self.cursor.next(&self.payload.plain);
+    /// Passes over the records below an offset delta, without a look at their keys, values and headers.
+    pub fn skip_below(&mut self, offset_delta: i64) {
+        self.cursor.skip_below(&self.payload.plain, offset_delta);
     }
 
     /// What they are read from.

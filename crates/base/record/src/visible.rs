@@ -125,14 +125,14 @@ impl VisibleRecords {
                 Some(records) => records,
                 none => none.insert(batch.records(&self.limits)?),
             };
-            while let Some(view) = records.peek_view().transpose()? {
+            records.skip_below(self.range.start.get().saturating_sub(batch.header.base_offset.get()));
+            if let Some(view) = records.peek_view().transpose()? {
                 let offset = batch.header.base_offset.plus(view.offset_delta.into());
                 if self.range.contains(offset) {
                     self.range.start = offset;
                     records.check_cost(&view)?;
                     return Ok(Some(Upcoming { offset, bytes: owned_bytes(&view) }));
                 }
-                records.skip_one();
             }
             self.within = None;
         }

@@ -108,6 +108,14 @@ pub(crate) struct Cursor {
     done: bool,
 }
 
+/// A record, read up to its key.
+struct RecordStart<'a> {
+    raw: &'a [u8],
+    timestamp_delta: i64,
+    offset_delta: i32,
+    tail: &'a [u8],
+}
+
 impl Cursor {
     pub(crate) fn new(header: &BatchHeader) -> Self {
         Self {
@@ -160,8 +168,22 @@ impl Cursor {
         }
     }
 
+    /// Passes over the records below an offset delta, by their lengths alone. It stops at one whose start is malformed.
+    pub(crate) fn skip_below(&mut self, plain: &[u8], offset_delta: i64) {
+        while !self.done
+            && self.index < self.count
+            && i64::from(self.offset_delta_min) < offset_delta
+            && let Ok(start) = self.take_start(&plain[self.at..])
+            && i64::from(start.offset_delta) < offset_delta
+        {
+            self.at += start.raw.len();
+            self.index += 1;
+            self.offset_delta_min = start.offset_delta.saturating_add(1);
+        }
+    }
+
     #[inline(always)]
-    fn take<'a>(&self, rest: &'a [u8]) -> Result<RecordView<'a>, &'static str> {
+    fn take_start<'a>(&self, rest: &'a [u8]) -> Result<RecordStart<'a>, &'static str> {
         let mut behind = rest;
         let length = varint::take_i32(&mut behind).ok_or("its length is truncated")?;
         let length = usize::try_from(length).map_err(|_| "its length is negative")?;
@@ -174,7 +196,13 @@ impl Cursor {
         if offset_delta < self.offset_delta_min || offset_delta > self.last_offset_delta {
             return Err("its offset delta is out of order");
         }
-        let tail = body;
+        Ok(RecordStart { raw, timestamp_delta, offset_delta, tail: body })
+    }
+
+    #[inline(always)]
+    fn take<'a>(&self, rest: &'a [u8]) -> Result<RecordView<'a>, &'static str> {
+        let RecordStart { raw, timestamp_delta, offset_delta, tail } = self.take_start(rest)?;
+        let mut body = tail;
         let key = take_nullable(&mut body).ok_or("its key is truncated")?;
         let value = take_nullable(&mut body).ok_or("its value is truncated")?;
         let headers = take_headers(body)?;

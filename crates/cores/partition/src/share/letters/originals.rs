@@ -54,14 +54,10 @@ impl Originals {
 
 /// Owns no other record, and none that is too large: an owned header takes 32 times the bytes of an empty one.
 fn take(records: &mut Records, offset_delta: i64, bytes_max: usize) -> Option<Record> {
-    loop {
-        let view = records.peek_view()?.ok()?;
-        match i64::from(view.offset_delta).cmp(&offset_delta) {
-            Ordering::Less => records.skip_one(),
-            Ordering::Equal if view.raw.len() <= bytes_max => return records.next()?.ok(),
-            Ordering::Equal | Ordering::Greater => return None,
-        }
-    }
+    records.skip_below(offset_delta);
+    let view = records.peek_view()?.ok()?;
+    let is_wanted = i64::from(view.offset_delta) == offset_delta && view.raw.len() <= bytes_max;
+    is_wanted.then(|| records.next()?.ok())?
 }
 
 /// `None` for a damaged batch. That may be why its records were given up, so it must not hold up their letters.
