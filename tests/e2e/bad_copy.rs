@@ -239,7 +239,7 @@ fn committed_records_outrank_what_a_lone_leader_took_with_acks_1() -> Result<()>
 
 #[test]
 fn the_only_replica_reports_a_last_write_that_is_gone_also_after_a_time_in_the_trash() -> Result<()> {
-    let (mut cluster, first) = only_replica(&[NO_CHECKPOINTS])?;
+    let (mut cluster, first) = only_replica(&[NO_CHECKPOINTS, ("semel.journal.bytes", "0")])?;
     produce(&cluster, 0, "b")?;
     cluster.kill_broker(0)?;
     File::options().write(true).open(segment(&cluster))?.set_len(first)?;

@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use semel_tests::disk::SmallDisk;
+use semel_tests::disk::{FileSystem, SmallDisk};
 use semel_tests::http::metric;
 use semel_tests::load::spread::Spread;
 use semel_tests::node::Dev;
@@ -71,6 +71,42 @@ fn a_backlog_loses_nothing_with_the_power() -> Result<()> {
 }
 
 #[test]
+fn what_was_only_in_memory_and_in_the_journal_outlasts_a_kill_and_the_power() -> Result<()> {
+    for kind in [FileSystem::Ext4, FileSystem::Xfs] {
+        let mut node = Dev::planned(Programs::default(), &[])?;
+        let Some(disk) = SmallDisk::mount_as(&node.data(), kind)? else { return Ok(()) };
+        node.launch()?;
+        let mut load = Spread::create(node.kafka(), "t", 4, &[])?;
+        load.append_to_all(node.kafka(), 200_000)?;
+        let segment = node.partition_dir("t", 0)?.join("00000000000000000000.log");
+        for (last_acks, cuts_power) in [(-1, false), (1, false), (-1, true)] {
+            wait::until("an append that its segment lacks", Duration::from_secs(60), || {
+                let before = fs::metadata(&segment)?.len();
+                for acks in [1, -1] {
+                    load.acks = acks;
+                    load.append_to_all(node.kafka(), 1000)?;
+                }
+                Ok((fs::metadata(&segment)?.len() < before + 2000).then_some(()))
+            })?;
+            load.acks = last_acks;
+            load.append_to_all(node.kafka(), 1000)?;
+            node.process()?.pause()?;
+            if cuts_power {
+                disk.cut_power()?;
+            }
+            node.kill()?;
+            if cuts_power {
+                disk.restore_power()?;
+            }
+            node.launch()?;
+            load.check(node.kafka()).with_context(|| format!("{kind:?}, acks={last_acks}"))?;
+        }
+        node.stop()?;
+    }
+    Ok(())
+}
+
+#[test]
 fn the_journal_stays_within_its_size() -> Result<()> {
     for (setting, sizes) in
         [("semel.journal.bytes=0", 0..=0), ("semel.journal.bytes=1MiB", 1 << 20..=2 << 20)]
@@ -94,9 +130,9 @@ fn counted(pid: u32, name: &str) -> Result<f64> {
 }
 
 #[test]
-fn a_recent_byte_is_read_once_for_the_journal_and_once_for_a_consumer() -> Result<()> {
+fn recent_batches_reach_the_journal_and_a_consumer_without_a_read() -> Result<()> {
     const PARTITIONS: i32 = 40;
-    const BATCHES: i64 = 30;
+    const BATCHES: i64 = 3;
     let mut node = Dev::start()?;
     let pid = node.process()?.pid();
     for size in [1_000, 4_000, 16_000] {
@@ -117,8 +153,7 @@ fn a_recent_byte_is_read_once_for_the_journal_and_once_for_a_consumer() -> Resul
             );
             start += BATCHES;
             ratio = (counted(pid, "rchar:")? - before) / f64::from(u32::try_from(sent)?);
-            // Large batches are also read for the check of their checksums, while its budget lasts.
-            Ok((ratio <= if size < 9_000 { 2.2 } else { 3.2 }).then_some(()))
+            Ok((ratio < 0.1).then_some(()))
         });
         done.with_context(|| format!("{ratio:.2} bytes read for each, in batches of {size}"))?;
     }

@@ -156,7 +156,7 @@ impl SmallDisk {
     /// # Errors
     /// It lies in memory.
     pub fn cut_power(&self) -> Result<()> {
-        // EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH, which Rust reaches only by unsafe code.
+        // EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH, which XFS numbers alike, and Rust reaches only by unsafe code.
         let script = "import fcntl, os, struct, sys; fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587d, struct.pack('I', 2))";
         ensure!(self.image.is_some(), "a disk in memory has no power to cut");
         run("python3", &["-S", "-c", script], &self.path)
@@ -173,7 +173,12 @@ impl SmallDisk {
         let copy = format!("{image}.copy");
         run("cp", &["--sparse=always", image], Path::new(&copy))?;
         fs::rename(copy, image)?;
-        run("mount", &["-o", "loop", image], &self.path)
+        let options = if Path::new(image).extension().is_some_and(|kind| kind == "xfs") {
+            "loop,nouuid"
+        } else {
+            "loop"
+        };
+        run("mount", &["-o", options, image], &self.path)
     }
 
     /// Whether it lies in a file, so that it can be [slow](Self::slow_down) and [lose power](Self::cut_power).

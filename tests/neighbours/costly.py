@@ -18,7 +18,7 @@ import time
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
@@ -26,6 +26,7 @@ import grpc
 
 from tests.rig.cluster import Cluster
 from tests.rig.net import free_address
+from tests.rig.nodes import Node
 from tests.rig.shapes import Separate
 from tests.rig.wait import until
 from tests.rig.wire import batches, raw
@@ -243,6 +244,60 @@ def check_unread_fetches(readers: Readers) -> None:
         call.cancel()
 
 
+def check_busy_subscribers(readers: Readers) -> None:
+    """Subscribers that take no further record keep no prefetched large one from other readers."""
+    requests: list[queue.SimpleQueue[bytes | None]] = [queue.SimpleQueue() for _ in range(3)]
+    calls = []
+    try:
+        for number, one in enumerate(requests):
+            one.put(SUBSCRIBE.encode({"subscription": {"group_id": f"busy-{number}", "topics": [readers.topic], "max_in_flight": 1,
+                                                       "ack_timeout_ms": 2000 * TIMEOUT_S}}))
+            calls.append(readers.channel.stream_stream(SUBSCRIBE.path)(iter(one.get, None), TIMEOUT_S))
+            assert next(filter(None, (decode(SUBSCRIBE, response).records for response in calls[-1])))
+            until("a prefetched record", lambda: readers.broker.metric('semel_budget_used{budget="large_record_bytes".*}'))
+    finally:
+        for one, call in zip(requests, calls, strict=False):
+            one.put(None)
+            call.cancel()
+
+
+def check_slow_streams(readers: Readers) -> None:
+    """Event streams that have used up the memory for pages hold up no read of small records."""
+    path = f"/v1/topics/{readers.topic}/records?partition=0&offset=0"
+    with ExitStack() as streams:
+        for _ in range(16):
+            stream = streams.enter_context(closing(http.client.HTTPConnection(readers.broker.listeners["rest"], timeout=TIMEOUT_S)))
+            stream.request("GET", path, headers={"Accept": "text/event-stream"})
+        waiting: deque[float] = deque([0], 10)
+
+        def has_stalled() -> bool:
+            waiting.append(readers.broker.metric('semel_budget_waiting{budget="rest_response_bytes"}'))
+            return min(waiting) == max(waiting) > 0
+        if readers.broker.metric('semel_budget_limit{budget="rest_response_bytes"}') < 16 * MIB:
+            until("the streams to stall", has_stalled)
+        with closing(http.client.HTTPConnection(readers.broker.listeners["rest"], timeout=TIMEOUT_S)) as connection:
+            connection.request("GET", "/v1/topics/quiet/records?offset=0")
+            assert json.load(connection.getresponse())["records"]
+
+
+def check_limits(broker: Node, cap: int) -> None:
+    """Tables and connections that are counted by their entries fit into the memory too."""
+    assert 0 < broker.metric("semel_producer_state_max_entries") * 352 < cap / 10
+    for budget, entry_bytes in ("kafka_connections", 16 << 10), ("grpc_connections", 20 << 10), ("fetch_session_partitions", 256):
+        assert 0 < broker.metric(f'semel_budget_limit{{budget="{budget}"}}') * entry_bytes < cap / 10, budget
+
+
+def check_address_limit(folder: Path, programs: Path) -> None:
+    """Under `ulimit -d`, the allocator's reserve leaves room for a large batch."""
+    cluster = Cluster(folder, Separate(brokers=[1], coordinators=()), {}, programs)
+    cluster.brokers[0].launcher = ["prlimit", f"--data={1152 * MIB}", *cluster.brokers[0].launcher]
+    with cluster:
+        cluster.semel("topic", "create", "large")
+        assert produce(cluster, "large", 0, encode([Record(None, b"x" * MIB, 0)] * 60, is_compressed=True)) == 0
+        Readers(cluster, "", "large", 1, 0).grpc_fetch()
+        assert cluster.brokers[0].memory("VmData") < 1024 * MIB
+
+
 def run(folder: Path, programs: Path, partitions: int, cap: int) -> None:
     settings = {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1, "group.initial.rebalance.delay.ms": 0}
     cluster = Cluster(folder, Separate(brokers=[1], listeners=["rest"]), settings, programs)
@@ -269,6 +324,9 @@ def run(folder: Path, programs: Path, partitions: int, cap: int) -> None:
         Bystander(cluster, cap).during("written", [fill(topic) for topic in ACCEPTED])
         check_unread_records(Readers(cluster, console, "expansion", partitions, 0))
         check_unread_fetches(Readers(cluster, console, "large-batches", partitions, 0))
+        check_busy_subscribers(Readers(cluster, console, "expansion", partitions, 0))
+        check_slow_streams(Readers(cluster, console, "large-batches", partitions, 0))
+        check_limits(broker, cap)
         for number, what in enumerate(["read", "read after a restart"]):
             if number:
                 broker.restart()
@@ -285,4 +343,5 @@ if __name__ == "__main__":
     parser.add_argument("programs", type=Path)
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="semel-costly-") as scratch:
-        run(Path(scratch), options.programs.absolute(), options.partitions, options.memory * MIB)
+        check_address_limit(Path(scratch, "limited"), options.programs.absolute())
+        run(Path(scratch, "costly"), options.programs.absolute(), options.partitions, options.memory * MIB)

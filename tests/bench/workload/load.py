@@ -51,7 +51,9 @@ def one_round(side: Side, measure: Measure, seconds: int) -> Figures:
     if measure.fleet.sync_ms and side.syncs(measure) and got["ack_min_ms"] < measure.fleet.sync_ms:
         raise RuntimeError(f"a record was acknowledged in {got['ack_min_ms']:.2f} ms, less than a sync takes: "
                            "the broker does not sync, or not through the C library, where the delay is added")
-    return {**got, "mb_per_s": got["bytes"] / got["seconds"] / 1e6, "cpu_s_per_gb": got["cpu_s"] / (got["bytes"] / 1e9)}
+    # At the limit, the clock stops when the consumer has everything: producers are faster while it falls behind.
+    seconds_taken = got["seconds"] + (got["consumer_lag_ms"] / 1000 if measure.is_limit else 0)
+    return {**got, "mb_per_s": got["bytes"] / seconds_taken / 1e6, "cpu_s_per_gb": got["cpu_s"] / (got["bytes"] / 1e9)}
 
 
 def franz_round(side: Side, measure: Measure, seconds: int) -> Figures:

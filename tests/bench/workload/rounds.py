@@ -45,6 +45,7 @@ def run_fleet(fleet: Fleet, measures: Iterable[Measure], run: Any, results: dict
                 elif measure.is_limit:
                     resolved = dataclasses.replace(measure, seconds=QUICK_LIMIT_SECONDS if run.options.quick else LIMIT_SECONDS,
                                                    bytes_max=shutil.disk_usage(run.work).free // (2 * fleet.brokers))
+                    disk = sustained.disk_mb_per_s(run.work)
             except (RuntimeError, OSError) as error:
                 failed = dict.fromkeys(names, str(error))
             got = run_measure(resolved, [started[name] for name in names if name not in failed], run, failed)

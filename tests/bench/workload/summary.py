@@ -20,7 +20,9 @@ AIMS = {"ack_p50_ms": (1.0, True), "ack_p99_ms": (1 / 4, True), "cpu_s_per_gb": 
 FLAT_OUT_AIMS = {"cpu_s_per_gb": (0.6, True), "mb_per_s": (1.0, False)}
 COMMIT_AIMS = {"commits_per_s": (2.0, False), "visible_p50_ms": (0.5, True)}
 # The rate and the CPU time at the limit, by the records in a prebuilt batch.
-LIMIT_AIMS = {1: (2.0, 0.33), 4: (1.5, 0.5), 16: (1.0, 0.7), 0: (1.1, 0.5)}
+LIMIT_AIMS = {1: (2.5, 0.25), 4: (1.15, 0.33), 16: (1.05, 0.5), 0: (1.1, 0.5)}
+# The same for one broker without TLS.
+LIMIT_MUSTS = {1: (1.8, 0.45), 4: (1.0, 0.6), 16: (0.9, 0.7)}
 IO_PER_BYTE_MAX = 2.5
 
 
@@ -86,6 +88,10 @@ def targets(name: str, result: Result) -> Iterator[dict[str, Any]]:
         for field in ("read_per_byte", "written_per_byte"):
             if ours := summary[field]["sides"].get("semel"):
                 yield verdict(f"{kind}: {name} {field}", ours["median"], IO_PER_BYTE_MAX, True)
+        if kind == "must" and not measure["fleet"].get("tls") and (musts := LIMIT_MUSTS.get(measure["batch_records"])):
+            for field, bound, upper in (("mb_per_s", musts[0], False), ("cpu_s_per_gb", musts[1], True)):
+                if (ratio := summary[field]["ratios"].get("semel / kafka")) is not None:
+                    yield verdict(f"must: {name} {field}, Semel / Kafka{caveat}", ratio, bound, upper)
     for field, (bound, upper) in aims.items():
         ratio = summary.get(field, {}).get("ratios", {}).get("semel / kafka")
         if ratio is not None:

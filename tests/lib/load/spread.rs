@@ -18,6 +18,8 @@ pub struct Spread {
     rounds: Vec<usize>,
     /// The timestamp of the first round, and the time from one round to the next.
     pub times: (i64, i64),
+    /// Of the next requests: -1 at first, or 1.
+    pub acks: i16,
 }
 
 impl Spread {
@@ -32,10 +34,16 @@ impl Spread {
         let mut conn = Conn::open(broker)?;
         conn.create_topic(topic, partitions, configs)?;
         conn.await_topic(topic, partitions)?;
-        Ok(Self { topic: topic.to_owned(), partitions, rounds: Vec::new(), times: (clock::unix_ms(), 0) })
+        Ok(Self {
+            topic: topic.to_owned(),
+            partitions,
+            rounds: Vec::new(),
+            times: (clock::unix_ms(), 0),
+            acks: -1,
+        })
     }
 
-    /// One request with acks=all. Each record has a key of its own, and a value of `size` bytes.
+    /// One request. Each record has a key of its own, and a value of `size` bytes.
     ///
     /// # Errors
     /// A partition has refused.
@@ -48,7 +56,7 @@ impl Spread {
         };
         let encoded: Vec<_> = (0..self.partitions).map(batch).collect();
         let parts: Vec<_> = (0..).zip(encoded.iter().map(Vec::as_slice)).collect();
-        let answer = Conn::open(broker)?.call(0, 3, &produce_body(&self.topic, -1, &parts))?;
+        let answer = Conn::open(broker)?.call(0, 3, &produce_body(&self.topic, self.acks, &parts))?;
         let mut answer = Reader(&answer);
         let (_topics, _name, count) = (answer.i32()?, answer.str()?, answer.i32()?);
         ensure!(count == self.partitions);

@@ -1,10 +1,9 @@
-//! Batches that leave by `sendfile`.
+//! Batches that stay in their log until they are sent.
 
 use std::{fs::File, sync::Arc};
 use std::{io, os::fd::BorrowedFd};
 
 use semel_broker_ops::{Slice, Splice};
-use semel_env::DiskFile as _;
 use semel_kafka_gateway::FileRange;
 use semel_kafka_wire::{External, Records};
 
@@ -43,13 +42,13 @@ impl FileRange for Range {
     }
 
     fn descriptor(&self) -> Option<Arc<File>> {
-        self.0.file.descriptor().filter(|_| self.1.is_none())
+        self.1.is_none().then(|| self.0.descriptor())?
     }
 
-    fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+    fn read_onto(&self, out: &mut Vec<u8>, position: u64, len: usize) -> io::Result<()> {
         match &self.1 {
-            Some(splice) => splice.read_at(&self.0, buffer, position),
-            None => self.0.file.read_at(buffer, position),
+            Some(splice) => splice.read_onto(&self.0, out, position, len),
+            None => self.0.file.read_onto(out, position, len),
         }
     }
 }

@@ -194,6 +194,8 @@ pub(crate) enum Call {
     Checkpoint,
     /// A write found no space.
     CheckSpace,
+    /// The journal fills faster than it is looked at.
+    TendJournal,
     /// A hold was given up.
     Retention,
     /// For the cleaner: a replica is to move.
@@ -209,6 +211,7 @@ pub(crate) struct Calls {
     pub(crate) check_space: bool,
     pub(crate) retention: bool,
     relocate: bool,
+    tend_journal: bool,
     pub(crate) stop: bool,
 }
 
@@ -228,6 +231,7 @@ impl Attention {
             Call::CheckSpace => calls.check_space = true,
             Call::Retention => calls.retention = true,
             Call::Relocate => calls.relocate = true,
+            Call::TendJournal => calls.tend_journal = true,
             Call::Stop => calls.stop = true,
         }
         drop(calls);

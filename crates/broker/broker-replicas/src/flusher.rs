@@ -11,7 +11,6 @@ use std::{
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use semel_env::RealDisk;
 use semel_log::{Journal, JournalTicket, StorageError};
-use semel_model::TopicPartition;
 use semel_runtime::critical;
 use semel_store::{
     Commit,
@@ -26,14 +25,18 @@ use crate::{
 };
 
 const LIMITS: Limits = Limits {
-    workers: 4,
+    workers: 16,
     logs_per_worker: 16,
-    backlog_bytes: 8 << 20,
-    direct_bytes: 64 << 10,
+    backlog_bytes: 4 << 20,
+    direct_bytes: 32 << 10,
     direct_bytes_per_ms: 64 << 10,
     write_back_bytes: 512 << 10,
     step_bytes: 256 << 10,
 };
+/// Fewer than for syncs, so that commits get their part of the disk.
+const CHECKPOINT_WORKERS: usize = 4;
+/// The logs that are due for a checkpoint are looked for so often while a file of the journal fills, at the least.
+const LOOKS_PER_FILE: u64 = 16;
 /// A thread only syncs: it needs little stack.
 const STACK_BYTES: usize = 128 << 10;
 /// Before a sync is tried again that found no descriptor.
@@ -58,6 +61,9 @@ pub(crate) trait Flush: Send + Sync + 'static {
 
     /// Its directory's disk has refused.
     fn trouble(&self, error: &StorageError);
+
+    /// Its directory's journal fills, so that checkpoints may be due.
+    fn journal_has_grown(&self);
 }
 
 /// A queued partition. It is compared by address, because a reopened partition has the id of the one that it replaces.
@@ -139,16 +145,17 @@ impl Flusher {
         ];
         for thread in 0..LIMITS.workers {
             threads.push(spawn(format!("flush-{number}-{thread}"), Lane::Sync)?);
+        }
+        for thread in 0..CHECKPOINT_WORKERS {
             threads.push(spawn(format!("release-{number}-{thread}"), Lane::Checkpoint)?);
         }
         Ok(Self { shared, threads: Mutex::new(threads) })
     }
 
     /// Has what was appended to a partition made durable, in whichever way is the cheapest.
-    pub(crate) fn make_durable(&self, id: TopicPartition, partition: &Arc<impl Flush>) {
-        let mut state = self.shared.state.lock();
-        let lane = state.scheduler.route(id, self.shared.journal.is_enabled());
-        self.shared.request(state, lane, partition);
+    pub(crate) fn make_durable(&self, partition: &Arc<impl Flush>) {
+        let lane = if self.shared.journal.is_enabled() { Lane::Commit } else { Lane::Sync };
+        self.shared.request(self.shared.state.lock(), lane, partition);
     }
 
     /// Has a partition's segments synced, after what is queued before it.
@@ -231,7 +238,9 @@ impl Shared {
                 if lane != Lane::WriteBack {
                     self.sync(lane, &log);
                 }
-                self.state.lock().scheduler.done(lane, &log);
+                let mut state = self.state.lock();
+                state.scheduler.done(lane, &log);
+                self.wake(&state, Lane::Commit);
             }
         }
     }
@@ -257,34 +266,40 @@ impl Shared {
     }
 
     fn run_commits(&self) {
-        let mut batch = CommitBatch::default();
+        let (mut batch, mut durable, mut unseen_bytes) = (CommitBatch::default(), Vec::new(), 0);
         while let Some(mut state) = self.wait(Lane::Commit) {
-            while let Some(log) = state.scheduler.next_for(&batch, self.journal.commit_bytes()) {
-                let ticket =
-                    || log.0.upgrade().map_or(Commit::Nothing, |partition| partition.commit(&self.journal));
-                let commit = MutexGuard::unlocked(&mut state, ticket);
-                state.scheduler.add(&mut batch, log, commit);
-                self.wake(&state, Lane::Sync);
-            }
+            state.scheduler.begin_commit(&mut batch);
+            MutexGuard::unlocked(&mut state, || {
+                let commit =
+                    |log: &Log| log.0.upgrade().map_or(Commit::Nothing, |one| one.commit(&self.journal));
+                batch.commits.extend(batch.logs.iter().map(commit));
+            });
+            state.scheduler.route(&mut batch, &self.journal);
+            self.wake(&state, Lane::Sync);
             drop(state);
-            let is_committed = !batch.logs.is_empty()
-                && self.commit(&batch).unwrap_or_else(|error| {
-                    if let Some(partition) = batch.logs.iter().find_map(|log| log.0.upgrade()) {
-                        partition.trouble(&error);
-                    }
-                    false
-                });
-            let wakeups = DeferredWakeups::begin();
-            for (log, ticket) in batch.drain() {
-                let is_durable =
-                    is_committed && log.0.upgrade().is_some_and(|partition| partition.journaled(&ticket));
-                let mut state = self.state.lock();
-                state.scheduler.committed(&log, is_durable);
-                self.wake(&state, Lane::Sync);
+            if batch.logs.is_empty() {
+                continue;
             }
+            let any = || batch.logs.iter().find_map(|log| log.0.upgrade());
+            let committed =
+                self.commit(&batch).inspect_err(|error| any().iter().for_each(|one| one.trouble(error)));
+            let (is_committed, wakeups) = (committed.unwrap_or(false), DeferredWakeups::begin());
+            durable.extend(batch.logs.iter().zip(batch.tickets.drain(..)).map(|(log, ticket)| {
+                is_committed && log.0.upgrade().is_some_and(|partition| partition.journaled(&ticket))
+            }));
             drop(wakeups);
+            unseen_bytes += batch.bytes;
+            if unseen_bytes >= self.journal.file_bytes() / LOOKS_PER_FILE {
+                unseen_bytes = 0;
+                any().iter().for_each(|one| one.journal_has_grown());
+            }
+            let mut state = self.state.lock();
+            for (log, is_durable) in batch.logs.iter().zip(durable.drain(..)) {
+                state.scheduler.committed(log, is_durable);
+            }
+            self.wake(&state, Lane::Sync);
             // Only now, so that the commit did not wait for these writes.
-            self.wake(&self.state.lock(), Lane::WriteBack);
+            self.wake(&state, Lane::WriteBack);
         }
     }
 

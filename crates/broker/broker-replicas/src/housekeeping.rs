@@ -38,6 +38,8 @@ const ROLLED: Duration = Duration::from_secs(5);
 /// How often the files of deleted segments and topics are looked for.
 const REMOVAL: Duration = Duration::from_secs(1);
 
+/// How long an acknowledged append may be missing from its segment.
+const WRITE_OUT: Duration = Duration::from_secs(1);
 /// How often a directory's reserve is refilled, and a full disk is tested.
 const SPACE: Duration = Duration::from_secs(1);
 /// How often retention runs where a follower's disk may be full: it deletes only what its leader has.
@@ -153,8 +155,15 @@ fn run(partitions: &Partitions) {
 
 fn run_directory(partitions: &Partitions, directory: &Arc<Directory>) {
     let Partitions { settings, metrics, .. } = partitions;
-    let [mut checkpoints, mut rolled, mut retention, mut for_followers, mut removal, mut space_check] =
-        std::array::from_fn(|_| Periodic { last: partitions.clock.monotonic() });
+    let [
+        mut checkpoints,
+        mut rolled,
+        mut retention,
+        mut for_followers,
+        mut removal,
+        mut space_check,
+        mut write_out,
+    ] = std::array::from_fn(|_| Periodic { last: partitions.clock.monotonic() });
     let mut unsynced = Vec::new();
     loop {
         let calls = directory.upkeep.wait(TICK);
@@ -172,6 +181,12 @@ fn run_directory(partitions: &Partitions, directory: &Arc<Directory>) {
         directory
             .flusher
             .checkpoint(directory.dir.journal().due().into_iter().flat_map(|id| partitions.by_id(id)));
+        if write_out.due(WRITE_OUT, now)
+            && let Err(error) = directory.dir.journal().write_out()
+            && !error.lacks_descriptors()
+        {
+            directory.fail(&error);
+        }
         if rolled.due(spaced(ROLLED, partitions), now) {
             free_index_memory(partitions, directory, wall);
             // Whatever the durability: a closed segment is synced some time, so that a crash never costs the reading

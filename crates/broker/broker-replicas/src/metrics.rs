@@ -28,7 +28,7 @@ pub struct PartitionMetrics {
     pub records_in: IntCounter,
     /// Bytes of batches read for consumers.
     pub bytes_out: IntCounter,
-    /// The time from a produce request to the outcome of each of its batches.
+    /// The time from a produce request to the outcome of its last batch.
     pub produce_seconds: Histogram,
     batches_in: IntCounter,
     pub(crate) fsync_seconds: Histogram,
@@ -73,7 +73,7 @@ impl PartitionMetrics {
     #[must_use]
     pub fn new(registry: &Registry, producers_max: i64) -> Self {
         Self {
-tiered: std::sync::OnceLock::new(),
+            tiered: std::sync::OnceLock::new(),
             producers: ProducerBudget::new(registry, producers_max),
             key_reserve: Reserve::new("idempotency_reserve_bytes", 0),
             unverified_bytes: Budget::of_memory(memory::UNVERIFIED_BATCHES, UNVERIFIED_BYTES_MAX),
@@ -108,7 +108,7 @@ tiered: std::sync::OnceLock::new(),
             bytes_out: registry.counter("log_read_bytes_total", "Bytes of batches read for consumers"),
             produce_seconds: registry.histogram(
                 "produce_seconds",
-                "Time from a Kafka or gRPC produce request to the result of each of its batches",
+                "Time from a Kafka or gRPC produce request to the result of its last batch",
                 LATENCY_BUCKETS,
             ),
             batches_in: registry.counter("log_append_batches_total", "Batches appended"),

@@ -1,6 +1,6 @@
 //! One partition on this broker: a [`Replica`] that decides and a [`PartitionLog`] that stores, behind one lock.
 //!
-//! The lock is held for a header's check and one write to the page cache, never across an await. Where it is held while the disk works (a
+//! The lock is held for a header's check and a copy to memory or to the page cache, never across an await. Where it is held while the disk works (a
 //! roll, a cut, a cold index), holder and waiters make `blocking` calls. Checks that need no state (structure, CRC, compression) happen before it is taken.
 //!
 //! [`Partition`] has what every partition does: roles and reads here, and [`offsets`], [`replicated`], [`coordinated`] and [`durable`].
@@ -54,10 +54,7 @@ use semel_record::ProducerSnapshotEntry;
 pub use semel_store::read::ReadSpec;
 use semel_store::{Store, produced::Work, read::FetchError};
 
-use self::{
-    append::Waiter,
-    verified::{is_worth_loading, run_check},
-};
+use self::{append::Waiter, verified::run_check};
 pub use self::{
     append::{
         Append, AppendOptions, Appended, Appender, Asked, Claim, Demands, Duplicate, Protocol, Stored,
@@ -121,7 +118,6 @@ pub struct Partition {
     /// Held from a flush ticket to the note of its end. The system reports a lost page to one sync only: a second
     /// sync beside it would come back with success.
     flushing: Mutex<()>,
-    pub(crate) feed_cache: replicated::FeedCache,
     faults: failures::FaultState,
     holds: holds::HoldState,
     unchecked_keys: unchecked_keys::UncheckedKeys,
@@ -190,7 +186,6 @@ impl Partition {
             waiters: Arc::default(),
             subscribers: Subscribers::default(),
             flushing: Mutex::new(()),
-            feed_cache: replicated::FeedCache::default(),
             faults: failures::FaultState::default(),
             holds: holds::HoldState::default(),
             unchecked_keys: unchecked_keys::UncheckedKeys::default(),
@@ -231,6 +226,12 @@ impl Partition {
         lock_patiently(&self.state)
     }
 
+    /// Has the processor fetch its state all at once, ahead of an append. See [`PartitionLog::prefetch`].
+    pub fn prefetch(&self) {
+        semel_env::prefetch(self);
+        semel_env::prefetch(&*self.waiters);
+    }
+
     /// As messages name it: `topic-partition`.
     pub fn name(&self) -> String {
         format!("{}-{}", self.topic, self.id.partition)
@@ -267,58 +268,45 @@ impl Partition {
         replica.in_sync_followers().filter(|(_, end)| *end >= offset).collect()
     }
 
-    /// Finds what a reader may see at an offset, and verifies it. The records stay in the page cache.
+    /// Finds what a reader may see at an offset, and verifies it. The records stay in the log's memory or in the page cache.
     pub fn read(&self, spec: &ReadSpec) -> Result<Read, Failure> {
-        self.read_and_load(spec, None).map(|(read, _)| read)
+        self.read_for(spec, false)
     }
 
-    /// As [`read`](Self::read), with the slice's verified bytes if it is recent, worth a copy, and has at most `load_bytes`.
-    ///
-    /// Only a Kafka consumer's fetch has `load_bytes`, and may be left to verify checksums. Other readers may get decoded records.
-    fn read_and_load(
-        &self,
-        spec: &ReadSpec,
-        load_bytes: Option<u32>,
-    ) -> Result<(Read, Option<bytes::Bytes>), Failure> {
-        let (mut tries_tail, mut must_check) = (true, load_bytes.is_none());
+    /// As [`read`](Self::read). Only a Kafka consumer may be left to verify checksums: other readers may get decoded records.
+    fn read_for(&self, spec: &ReadSpec, is_kafka_consumer: bool) -> Result<Read, Failure> {
+        let mut tries_tail = true;
         // Each round but the first and the last notes damage, before which the next one ends.
         loop {
             let mut state = self.lock_untimed();
             state.source_start.check_read(&state.store.replica, spec.offset)?;
-            let (read, batches) = match state.store.find(spec, std::mem::take(&mut tries_tail)) {
+            let (read, is_in_tail) = match state.store.find(spec, std::mem::take(&mut tries_tail)) {
                 Err(FetchError::Tiered(_)) => {
                     let read = TieredLog(self).read(&state.store.replica, *spec);
                     drop(state);
-                    return Ok((read()?, None));
+                    return read();
                 }
                 read => read.map_err(|error| ReplicaFaults(self).fetch_failed(&state.store, &error))?,
             };
-            let Some(slice) = &read.slice else { return Ok((read, None)) };
+            let Some(slice) = read.slice.as_ref().filter(|slice| !slice.is_in_memory()) else {
+                return Ok(read);
+            };
             let digests = state.store.log.digest_check(slice);
-            if Some(slice.len) <= load_bytes
-                && batches.is_some_and(|count| is_worth_loading(slice.len, count))
-            {
-                drop(state);
-                if let Some(bytes) = digests.and_then(|digests| digests.load()) {
-                    return Ok((read, Some(bytes)));
-                }
-                must_check = true;
-                continue;
-            }
-            let check = if must_check {
-                Some(state.store.log.scrub_slice(slice))
+            let check = if is_kafka_consumer {
+                Integrity(self).check_due(&mut state, slice, is_in_tail)
             } else {
-                Integrity(self).check_due(&mut state, slice, batches.is_some())
+                Some(state.store.log.scrub_slice(slice))
             };
             drop(state);
             page_in(slice);
             let is_intact = check.map_or(Ok(true), |check| Integrity(self).is_intact(&check, slice.len))?
-                && match batches {
-                    Some(_) => digests.is_some_and(|digests| run_check(slice.len, || digests.passes())),
-                    None => Integrity(self).matches_digests(digests, slice.len)?,
+                && if is_in_tail {
+                    digests.is_some_and(|digests| run_check(slice.len, || digests.passes()))
+                } else {
+                    Integrity(self).matches_digests(digests, slice.len)?
                 };
             if is_intact {
-                return Ok((read, None));
+                return Ok(read);
             }
         }
     }
@@ -497,6 +485,10 @@ impl Partition {
         let mut state = self.lock_untimed();
         state.store.log.set_config(settings.log_of(self.id));
         state.store.replica.tier.mode = settings.tier.mode;
+        // With a weaker durability, appends are acknowledged before the journal has them.
+        if let Err(error) = state.store.log.write_out() {
+            self.directory().trouble(&error);
+        }
         let moved = state.store.replica.reconfigure(config);
         drop(state);
         self.settings.store(settings);

@@ -7,7 +7,10 @@ use semel_model::Offset;
 use semel_partition::acks::{AckKey, PendingAcks, WaitError};
 use semel_runtime::changes::ChangeSet;
 use tokio::{
-    sync::{Notify, oneshot},
+    sync::{
+        Notify,
+        oneshot::{self, error::TryRecvError},
+    },
     time::Instant,
 };
 
@@ -148,7 +151,14 @@ impl AckWait {
     ///
     /// Errors: NOT_LEADER_OR_FOLLOWER, KAFKA_STORAGE_ERROR, NOT_ENOUGH_REPLICAS_AFTER_APPEND.
     pub async fn acknowledged_by(mut self, deadline: Instant) -> Result<bool, Failure> {
-        match tokio::time::timeout_at(deadline, self.done()).await {
+        // Most batches of a request are acknowledged with its first, and need no timer.
+        let outcome = match self.receiver.try_recv() {
+            Ok(outcome) => Ok(outcome),
+            Err(TryRecvError::Closed) => Ok(Err(WaitError::NoLongerLeader)),
+            Err(TryRecvError::Empty) => tokio::time::timeout_at(deadline, self.done()).await,
+        };
+        self.ended = outcome.is_ok();
+        match outcome {
             Ok(Ok(())) => Ok(true),
             Ok(Err(error)) => Err(Failure::new(error.code(), error.to_string())),
             Err(_) => Ok(false),
@@ -157,9 +167,7 @@ impl AckWait {
 
     /// Ends when the high watermark has passed, or can't any more.
     async fn done(&mut self) -> Outcome {
-        let outcome = (&mut self.receiver).await.unwrap_or(Err(WaitError::NoLongerLeader));
-        self.ended = true;
-        outcome
+        (&mut self.receiver).await.unwrap_or(Err(WaitError::NoLongerLeader))
     }
 }
 

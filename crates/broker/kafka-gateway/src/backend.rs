@@ -177,7 +177,7 @@ pub trait FileRange: Send + 'static {
         self.len() == 0
     }
 
-    /// The open file for `sendfile`; `None` if it has no descriptor, and then `read_at` is used.
+    /// The open file for `sendfile`; `None` if it has no descriptor, and then it is read.
     fn as_fd(&self) -> Option<BorrowedFd<'_>>;
 
     /// As [`as_fd`](Self::as_fd) and preferred to it, for a file that has a descriptor only while somebody holds one.
@@ -185,8 +185,8 @@ pub trait FileRange: Send + 'static {
         None
     }
 
-    /// Reads at `position` of the file (not of the range); 0 only at the file's end. Errors: the file's.
-    fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize>;
+    /// Adds the `len` bytes at `position` of the file (not of the range) to `out`. Errors: the file's, also if it ends before.
+    fn read_onto(&self, out: &mut Vec<u8>, position: u64, len: usize) -> io::Result<()>;
 }
 
 /// The versions of one API that a backend answers.

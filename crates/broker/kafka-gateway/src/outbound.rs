@@ -1,4 +1,4 @@
-//! From answers to the socket: bytes by `writev`, file ranges by `sendfile`.
+//! From answers to the socket: bytes by `writev`, file ranges by `sendfile` or gathered into one buffer.
 
 use std::{
     collections::VecDeque,
@@ -28,7 +28,7 @@ const JOINED_BYTES_MAX: u64 = 256 << 10;
 const HAS_SENDFILE: bool = cfg!(target_os = "linux");
 /// The most bytes in one `sendfile`: measured best, and it leaves the thread to others in between.
 const SENDFILE_BYTES: u64 = 1 << 20;
-/// The size of a read where there is no `sendfile`, in bytes.
+/// The most bytes that are gathered at a time, and so the most records that a connection holds.
 const READ_BYTES: u64 = 256 << 10;
 
 /// An answer whose file ranges aren't those of its response: a fault of the backend.
@@ -145,7 +145,7 @@ impl<R: FileRange> Outbound<R> {
                     self.frames -= 1;
                 }
                 Some(Piece::Bytes(_)) => {
-                    self.read_small_ranges(HAS_SENDFILE && stream.plain().is_some())?;
+                    self.gather(HAS_SENDFILE && stream.plain().is_some())?;
                     let count = ready!(self.poll_bytes(stream, cx))?;
                     sent.bytes += count;
                 }
@@ -167,7 +167,7 @@ impl<R: FileRange> Outbound<R> {
                         sent.bytes += count;
                         sent.sendfile += count;
                     } else {
-                        self.read_piece()?;
+                        self.gather(false)?;
                     }
                 }
             }
@@ -175,22 +175,54 @@ impl<R: FileRange> Outbound<R> {
         Poll::Ready(Ok(()))
     }
 
-    /// Moves the small file ranges into memory that the next write can take along.
-    fn read_small_ranges(&mut self, has_sendfile: bool) -> io::Result<()> {
-        for piece in self.pieces.iter_mut().take(SLICES_MAX) {
-            let Piece::File { range, position, remaining } = piece else { continue };
-            if *remaining > COPIED_BYTES_MAX && (has_sendfile || self.memory as u64 + *remaining > READ_BYTES)
-            {
-                break;
+    /// Copies the pieces at the front into one buffer, up to a range that is better sent from its file. Does nothing if none is a range.
+    fn gather(&mut self, has_sendfile: bool) -> io::Result<()> {
+        let (mut size, mut gathered) = (0, 0);
+        for piece in &self.pieces {
+            match piece {
+                _ if size >= READ_BYTES => break,
+                Piece::Bytes(bytes) if bytes.len() as u64 <= COPIED_BYTES_MAX => size += bytes.len() as u64,
+                Piece::File { range, remaining, .. }
+                    if !has_sendfile
+                        || *remaining <= COPIED_BYTES_MAX
+                        || range.descriptor().is_none() && range.as_fd().is_none() =>
+                {
+                    size += (*remaining).min(READ_BYTES - size);
+                    gathered = size as usize;
+                }
+                Piece::Bytes(_) | Piece::File { .. } | Piece::End => break,
             }
-            let buffer = read(range, *position, *remaining)?;
-            // A short read is finished as a large range would be.
-            if (buffer.len() as u64) < *remaining || buffer.is_empty() {
-                break;
-            }
-            self.memory += buffer.len();
-            *piece = Piece::Bytes(buffer);
         }
+        if gathered == 0 {
+            return Ok(());
+        }
+        // Large blocks begin at a page, and TLS copies them to 5 bytes after the start of another. AMD's processors copy several times
+        // slower between addresses that are so close within their pages.
+        let skew = if gathered as u64 > COPIED_BYTES_MAX { 2048 } else { 0 };
+        let mut buffer = Vec::with_capacity(skew + gathered);
+        buffer.resize(skew, 0);
+        while let room @ 1.. = skew + gathered - buffer.len() {
+            match self.pieces.pop_front() {
+                Some(Piece::Bytes(bytes)) => {
+                    buffer.extend_from_slice(&bytes);
+                    self.memory -= bytes.len();
+                }
+                Some(Piece::File { range, position, remaining }) => {
+                    let count = remaining.min(room as u64);
+                    range.read_onto(&mut buffer, position, count as usize)?;
+                    if count < remaining {
+                        self.pieces.push_front(Piece::File {
+                            range,
+                            position: position + count,
+                            remaining: remaining - count,
+                        });
+                    }
+                }
+                Some(Piece::End) | None => unreachable!("only pieces that were counted are gathered"),
+            }
+        }
+        self.memory += gathered;
+        self.pieces.push_front(Piece::Bytes(Bytes::from(buffer).slice(skew..)));
         Ok(())
     }
 
@@ -239,34 +271,6 @@ impl<R: FileRange> Outbound<R> {
         }
         Poll::Ready(Ok(count))
     }
-
-    /// Moves the start of the file range at the front into memory.
-    fn read_piece(&mut self) -> io::Result<()> {
-        let Some(Piece::File { range, position, remaining }) = self.pieces.front_mut() else { return Ok(()) };
-        let buffer = read(range, *position, (*remaining).min(READ_BYTES))?;
-        let count = buffer.len();
-        if count == 0 {
-            return Err(short_file());
-        }
-        *position += count as u64;
-        *remaining -= count as u64;
-        self.memory += count;
-        self.pieces.push_front(Piece::Bytes(buffer));
-        Ok(())
-    }
-}
-
-/// Reads up to `len` bytes of a range.
-fn read(range: &impl FileRange, position: u64, len: u64) -> io::Result<Bytes> {
-    // Large blocks begin at a page, and TLS copies them to 5 bytes after the start of another. AMD's processors copy several times
-    // slower between addresses that are so close within their pages.
-    let skew = if len > COPIED_BYTES_MAX { 2048 } else { 0 };
-    let mut buffer = vec![0; skew + len as usize];
-    let count = range.read_at(&mut buffer[skew..], position)?;
-    buffer.truncate(skew + count);
-    let mut bytes = Bytes::from(buffer);
-    bytes.advance(skew);
-    Ok(bytes)
 }
 
 /// Makes a system call that writes to the socket, once it has room.

@@ -1,6 +1,6 @@
 //! Appends that wait for the high watermark: produce requests with acks=all, markers, and coordinators' appends.
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 
 use semel_kafka_wire::ErrorCode;
 use semel_model::Offset;
@@ -35,7 +35,8 @@ impl WaitError {
 #[derive(Debug)]
 pub struct PendingAcks<W> {
     inserted: u64,
-    by_offset: BTreeMap<AckKey, W>,
+    /// Sorted. Nearly all come at the back and leave at the front.
+    by_offset: VecDeque<(AckKey, W)>,
 }
 
 /// The key of a waiter in [`PendingAcks`].
@@ -44,7 +45,7 @@ pub struct AckKey(Offset, u64);
 
 impl<W> Default for PendingAcks<W> {
     fn default() -> Self {
-        Self { inserted: 0, by_offset: BTreeMap::new() }
+        Self { inserted: 0, by_offset: VecDeque::new() }
     }
 }
 
@@ -53,26 +54,34 @@ impl<W> PendingAcks<W> {
     pub fn insert(&mut self, end_offset: Offset, waiter: W) -> AckKey {
         self.inserted += 1;
         let key = AckKey(end_offset, self.inserted);
-        self.by_offset.insert(key, waiter);
+        if self.by_offset.back().is_none_or(|(last, _)| *last < key) {
+            self.by_offset.push_back((key, waiter));
+        } else {
+            self.by_offset.insert(self.by_offset.partition_point(|(other, _)| *other < key), (key, waiter));
+        }
         key
     }
 
     /// Removes a waiter that has gone.
     pub fn remove(&mut self, key: AckKey) {
-        self.by_offset.remove(&key);
+        if let Ok(at) = self.by_offset.binary_search_by_key(&key, |(key, _)| *key) {
+            self.by_offset.remove(at);
+        }
     }
 
     /// Removes the next waiter whose records lie below `high_watermark`, in the order of their offsets.
     pub fn pop_acknowledged(&mut self, high_watermark: Offset) -> Option<W> {
-        self.by_offset
-            .first_entry()
-            .filter(|first| first.key().0 <= high_watermark)
-            .map(|first| first.remove())
+        /// The room that stays after a burst.
+        const KEPT: usize = 64;
+        if self.by_offset.is_empty() {
+            self.by_offset.shrink_to(KEPT);
+        }
+        self.by_offset.pop_front_if(|(key, _)| key.0 <= high_watermark).map(|(_, waiter)| waiter)
     }
 
     /// Removes all waiters, to tell them a [`WaitError`].
     pub fn take_all(&mut self) -> impl Iterator<Item = W> + use<W> {
-        std::mem::take(&mut self.by_offset).into_values()
+        std::mem::take(&mut self.by_offset).into_iter().map(|(_, waiter)| waiter)
     }
 
     /// The number of waiters.

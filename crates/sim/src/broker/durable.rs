@@ -18,6 +18,8 @@ use crate::{
 
 /// `semel.disk.stall.timeout.ms`.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long an append may be only in memory and in the journal.
+const WRITE_OUT: Duration = Duration::from_secs(1);
 /// Scaled to the simulator's small batches, so that runs take every path.
 const LIMITS: Limits = Limits {
     workers: 4,
@@ -38,6 +40,7 @@ pub(super) struct Commits {
     /// The busy workers.
     workers: Vec<Worker>,
     workers_max: usize,
+    write_out_at: Duration,
 }
 
 struct Worker {
@@ -59,7 +62,14 @@ impl Commits {
         // Without a journal, every partition has a sync in progress, and few workers would only slow the run down.
         let workers_max = if world.settings.journal_bytes == 0 { usize::MAX } else { LIMITS.workers };
         let scheduler = Scheduler::new(Limits { workers: workers_max, ..LIMITS });
-        Self { scheduler, batch: CommitBatch::default(), since: None, workers: Vec::new(), workers_max }
+        Self {
+            scheduler,
+            batch: CommitBatch::default(),
+            since: None,
+            workers: Vec::new(),
+            workers_max,
+            write_out_at: world.now,
+        }
     }
 
     fn start_timer(&mut self, me: NodeId, timer: Timer, world: &mut World) {
@@ -88,8 +98,7 @@ impl Running {
         if log.has_failed() || log.durable_end() >= log.log_end_offset() {
             return;
         }
-        let lane = self.commits.scheduler.route(id, true);
-        self.commits.scheduler.request(lane, &id);
+        self.commits.scheduler.request(Lane::Commit, &id);
         self.begin_disk_work(world);
     }
 
@@ -100,29 +109,42 @@ impl Running {
         self.begin_disk_work(world);
     }
 
-    /// Syncs the logs that keep the journal from being written over.
+    /// Writes deferred appends out, and syncs the logs that keep the journal from being written over.
     pub(super) fn tend_journal(&mut self, world: &mut World) {
+        if world.now >= self.commits.write_out_at {
+            self.commits.write_out_at = world.now + WRITE_OUT;
+            if let Err(error) = self.dir.journal().write_out() {
+                self.trouble(&error);
+            }
+        }
         self.commits.scheduler.checkpoint(&self.dir.journal().due());
         self.begin_disk_work(world);
     }
 
     fn begin_disk_work(&mut self, world: &mut World) {
-        let (commits, journal) = (&mut self.commits, self.dir.journal());
-        if commits.since.is_none() {
-            while let Some(id) = commits.scheduler.next_for(&commits.batch, journal.commit_bytes()) {
-                let commit =
-                    self.partitions.get(&id).map_or(Commit::Nothing, |hosted| hosted.store.commit(journal));
-                commits.scheduler.add(&mut commits.batch, id, commit);
-            }
-            if !commits.batch.logs.is_empty() {
-                commits.since = Some(world.now);
-                commits.start_timer(self.me, Timer::Committed, world);
-            }
-        }
-        while self.begin_sync(world)
+        while self.begin_commit(world)
+            || self.begin_sync(world)
             || [Lane::Sync, Lane::Checkpoint, Lane::WriteBack].into_iter().any(|lane| self.wake_worker(lane))
         {
         }
+    }
+
+    /// Returns whether there were logs to route.
+    fn begin_commit(&mut self, world: &mut World) -> bool {
+        let (Commits { scheduler, batch, since, .. }, journal) = (&mut self.commits, self.dir.journal());
+        if since.is_some() || !scheduler.has_work(Lane::Commit) {
+            return false;
+        }
+        scheduler.begin_commit(batch);
+        let commit =
+            |id| self.partitions.get(id).map_or(Commit::Nothing, |hosted| hosted.store.commit(journal));
+        batch.commits.extend(batch.logs.iter().map(commit));
+        scheduler.route(batch, journal);
+        if !batch.logs.is_empty() {
+            *since = Some(world.now);
+            self.commits.start_timer(self.me, Timer::Committed, world);
+        }
+        true
     }
 
     /// Returns whether an idle worker found work.
@@ -187,11 +209,11 @@ impl Running {
 
     /// The commit reaches the disk only now, so that whatever happened to its logs meanwhile comes before it.
     pub(super) fn committed(&mut self, world: &mut World) {
-        let mut batch = std::mem::take(&mut self.commits.batch);
+        let batch = std::mem::take(&mut self.commits.batch);
         let committed =
             if world.has(Flaw::SyncSkipped) { Ok(true) } else { self.dir.journal().commit(&batch.tickets) };
         let is_committed = committed.inspect_err(|error| self.trouble(error)).unwrap_or(false);
-        for (id, ticket) in batch.drain() {
+        for (id, ticket) in batch.logs.into_iter().zip(batch.tickets) {
             let hosted = self.partitions.get_mut(&id).filter(|_| is_committed);
             let is_durable = hosted.is_some_and(|hosted| hosted.store.journaled(&ticket).is_ok());
             self.commits.scheduler.committed(&id, is_durable);

@@ -144,6 +144,8 @@ impl Broker {
             );
         }
         dir.journal().enable(world.settings.journal_bytes, world.now.as_nanos() as u64);
+        // Scaled to small batches and segments, so that appends are deferred and the pool runs out.
+        dir.journal().enable_buffers(&semel_log::BufferPool::new(4096, 1024));
         if world.settings.has_manifest {
             dir.enable_manifest();
         }

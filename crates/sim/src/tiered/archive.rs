@@ -30,6 +30,7 @@ impl Simulation {
                     let Some((batch, marker)) = next_batch(&store.replica, world) else { return Ok(None) };
                     let (end, epoch) = (store.replica.log_end_offset(), store.replica.leader_epoch());
                     match store.write(semel_store::ToWrite {
+                        awaits_commit: true,
                         batch: &batch,
                         marker: marker.as_ref(),
                         base_offset: end,

@@ -64,10 +64,16 @@ pub trait DiskFile: fmt::Debug + Send + Sync + 'static {
     /// there need not look for any: a sync of a file that grows by megabytes is several times faster then. Cutting the
     /// file ([`set_len`](Self::set_len), also to the length it has) gives back what was not used.
     ///
-    /// A hint: a file system that can't does nothing.
-    fn reserve(&self, offset: u64, len: u64) -> io::Result<()> {
+    /// Returns whether writes there are certain to find space. That is not so where the file system copies on write, or does nothing.
+    fn reserve(&self, offset: u64, len: u64) -> io::Result<bool> {
         let _ = (offset, len);
-        Ok(())
+        Ok(false)
+    }
+
+    /// Has writes bypass the page cache, or use it again. A direct write whose memory, offset or length is not aligned as the device
+    /// demands fails with [`io::ErrorKind::InvalidInput`]. It still needs a sync.
+    fn set_direct(&self, is_direct: bool) -> io::Result<()> {
+        if is_direct { Err(io::ErrorKind::Unsupported.into()) } else { Ok(()) }
     }
 
     /// Brings `len` bytes from `offset` on into memory, so that sending them waits for no disk. A hint: errors are the later read's.

@@ -18,7 +18,7 @@ pub fn keep_freed_memory(bytes: i32) {
     let _ = bytes;
 }
 
-/// Asks the processor to bring `value` into its cache, and does not wait for it.
+/// Asks the processor to bring all of `value` into its cache, and does not wait for it.
 #[inline]
 pub fn prefetch<T>(value: &T) {
     // SAFETY: every x86-64 has SSE, and a prefetch changes nothing that a program can see.
@@ -26,7 +26,11 @@ pub fn prefetch<T>(value: &T) {
     #[expect(unsafe_code, reason = "the instruction has no safe form")]
     unsafe {
         use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-        _mm_prefetch::<_MM_HINT_T0>(std::ptr::from_ref(value).cast());
+        const LINE: usize = 64;
+        let (start, size) = (std::ptr::from_ref(value).cast::<i8>(), size_of::<T>());
+        for at in (0..size).step_by(LINE).chain(size.checked_sub(1).filter(|_| size > align_of::<T>())) {
+            _mm_prefetch::<_MM_HINT_T0>(start.wrapping_add(at));
+        }
     }
     #[cfg(not(target_arch = "x86_64"))]
     let _ = value;

@@ -158,8 +158,20 @@ impl DiskFile for RealFile {
 
     // Elsewhere `fallocate` also changes the length, so the hint is not taken.
     #[cfg(target_os = "linux")]
-    fn reserve(&self, offset: u64, len: u64) -> io::Result<()> {
-        Ok(rustix::fs::fallocate(self.file()?, rustix::fs::FallocateFlags::KEEP_SIZE, offset, len)?)
+    fn reserve(&self, offset: u64, len: u64) -> io::Result<bool> {
+        /// ext4, XFS and tmpfs, as `statfs(2)` numbers them.
+        const WRITE_IN_PLACE: [rustix::fs::FsWord; 3] = [0xef53, 0x5846_5342, 0x0102_1994];
+        let file = self.file()?;
+        rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::KEEP_SIZE, offset, len)?;
+        Ok(WRITE_IN_PLACE.contains(&rustix::fs::fstatfs(&file)?.f_type))
+    }
+
+    #[cfg(target_os = "linux")]
+    fn set_direct(&self, is_direct: bool) -> io::Result<()> {
+        let file = self.file()?;
+        let mut flags = rustix::fs::fcntl_getfl(&file)?;
+        flags.set(rustix::fs::OFlags::DIRECT, is_direct);
+        Ok(rustix::fs::fcntl_setfl(&file, flags)?)
     }
 
     fn len(&self) -> io::Result<u64> {

@@ -17,6 +17,7 @@ use crate::{
     producers::corrected_marker,
     scan::{Damage, Headers, Stop},
     seal::Seal,
+    segment_file::SegmentFile,
     segments::LogSegments,
     txn_index::{AbortedTransaction, OpenTransactions, TxnIndex},
 };
@@ -86,7 +87,7 @@ impl<D: Disk> PartitionLog<D> {
 /// A pass over one segment for the transactions that were aborted in it.
 pub(crate) struct AbortScan<'a, D: Disk> {
     segments: &'a LogSegments<D>,
-    file: &'a D::File,
+    file: &'a SegmentFile<D>,
     base_offset: Offset,
     size: u32,
 }
@@ -94,7 +95,7 @@ pub(crate) struct AbortScan<'a, D: Disk> {
 impl<'a, D: Disk> AbortScan<'a, D> {
     pub(crate) fn new(
         segments: &'a LogSegments<D>,
-        file: &'a D::File,
+        file: &'a SegmentFile<D>,
         base_offset: Offset,
         size: u32,
     ) -> Self {

@@ -1,10 +1,6 @@
 //! The active segment: the one that is appended to.
 
-use std::{
-    io::{self, IoSlice},
-    path::PathBuf,
-    sync::Arc,
-};
+use std::{io, path::PathBuf, sync::Arc};
 
 use semel_env::{Disk, DiskFile as _, Open};
 use semel_model::{Offset, Timestamp};
@@ -12,14 +8,17 @@ use semel_record::BatchHeader;
 
 use crate::{
     append::Appended,
+    buffers::BufferPool,
     config::Config,
     digests::{self, PrefixDigest},
     error::{AppendError, Doing as _, StorageError},
     files::LogFiles,
+    flush::Durability,
     index::{self, Entry, Growing, OffsetEntry, TimeEntry},
     journal::DurableEnd,
     names::{INDEX, LOG, TEMPORARY, TIME_INDEX, TXN_INDEX, with_suffix},
     scan::{Indexed, Tally},
+    segment_file::SegmentFile,
     synced_digest::ActiveDigests,
     tail::Tail,
     txn_index::TxnIndex,
@@ -29,9 +28,9 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Active<D: Disk> {
     pub base_offset: Offset,
-    pub file: Arc<D::File>,
+    pub file: Arc<SegmentFile<D>>,
     pub size: u32,
-    /// Up to where room in the file is set aside, in bytes; at most `size` if none is.
+    /// Up to where room in the file was asked for, in bytes; at most `size` if none was.
     pub reserved: u64,
     pub tally: Tally,
     pub tail: Tail,
@@ -59,7 +58,7 @@ impl<D: Disk> Active<D> {
         };
         // It is left from a lost segment, and would contradict the new batches after a crash.
         files.remove_digests_durably(base_offset)?;
-        let file = Arc::new(create(LOG)?);
+        let file = Arc::new(SegmentFile::new(create(LOG)?));
         let txn = (|| {
             create(INDEX)?;
             create(TIME_INDEX)?;
@@ -90,26 +89,26 @@ impl<D: Disk> Active<D> {
         Some(PrefixDigest { position: self.size, digest: self.tally.digest? })
     }
 
-    /// Sets room aside for a write that ends at `end`, and for some that follow: the more, the larger the segment is.
-    pub(crate) fn reserve(&mut self, end: u64, segment_bytes: u32) {
-        const FROM: u32 = 1 << 20;
+    /// Sets room aside for a write that ends at `end`, and for some that follow: the more, the larger the segment is. A segment
+    /// below `from` gets none, so that small logs take little space.
+    fn reserve(&mut self, end: u64, from: u64, segment_bytes: u32) {
         const AHEAD_MAX: u64 = 16 << 20;
-        if self.size < FROM || end <= self.reserved {
+        let size = u64::from(self.size);
+        if size < from || end <= self.reserved {
             return;
         }
-        let size = u64::from(self.size);
-        let upto =
-            (end + (size / 4).clamp(u64::from(FROM), AHEAD_MAX)).min(u64::from(segment_bytes)).max(end);
-        // Where it can't be had the write finds out for itself; asked again when the segment is full.
-        self.reserved =
-            if self.file.reserve(size, upto - size).is_ok() { upto } else { u64::from(segment_bytes) };
+        self.reserved = (end + (size / 4).max(from).min(AHEAD_MAX)).min(u64::from(segment_bytes)).max(end);
+        // Where it can't be had, the write finds out for itself.
+        self.file.allocate(size..self.reserved);
     }
 
-    /// Gives back the room that was set aside and not used. What stays is given back when the file is cut or removed.
-    pub(crate) fn release(&mut self) {
+    /// Gives back its memory, and the room that was set aside and not used. Room that stays is given back when the file is cut or removed.
+    pub(crate) fn release(&mut self, files: &LogFiles<D>) -> Result<(), StorageError> {
+        self.file.release().doing("write a segment in", &files.dir)?;
         if self.reserved > u64::from(self.size) && self.file.set_len(u64::from(self.size)).is_ok() {
             self.reserved = 0;
         }
+        Ok(())
     }
 
     /// Brings the index files to what the segment holds.
@@ -154,21 +153,31 @@ impl<D: Disk> Active<D> {
         &mut self,
         files: &LogFiles<D>,
         config: &Config,
-        parts: &mut [IoSlice<'_>],
+        durability: &Durability<D>,
+        parts: [&[u8]; 2],
     ) -> Result<(), AppendError> {
-        let end = u64::from(self.size);
-        let length: usize = parts.iter().map(|part| part.len()).sum();
-        self.reserve(end + length as u64, config.segment_bytes);
-        if let Err(cause) = self.file.write_all_vectored_at(parts, end) {
-            // What may have been written lies behind the end, where no read looks. If it can't be cut off, a start
-            // after a crash could take it for a batch, so nothing more may follow it.
-            if self.file.set_len(end).is_err() {
-                files.fail();
+        /// Without buffers, room ahead only speeds the syncs of large segments up.
+        const UNBUFFERED_FROM: usize = 1 << 20;
+        let (end, link) = (u64::from(self.size), durability.journal.as_ref());
+        let pool = link.and_then(|link| link.buffers().pool.get());
+        let from = pool.map(|pool| &**pool).map_or(UNBUFFERED_FROM, BufferPool::append_bytes_max);
+        self.reserve(end + (parts[0].len() + parts[1].len()) as u64, from as u64, config.segment_bytes);
+        match self.file.append(end, parts, pool, durability.defers) {
+            Ok(has_first_buffer) => {
+                if let Some(link) = link.filter(|_| has_first_buffer) {
+                    link.buffers().add(link.id(), &self.file);
+                }
+                Ok(())
             }
-            let path = files.path(self.base_offset, LOG);
-            return Err(StorageError::new("append to", &path, cause).into());
+            Err(cause) => {
+                // What may have been written lies behind the end, where no read looks. If it can't be cut off, a start
+                // after a crash could take it for a batch, so nothing more may follow it.
+                if self.file.set_len(end).is_err() {
+                    files.fail();
+                }
+                Err(StorageError::new("append to", &files.path(self.base_offset, LOG), cause).into())
+            }
         }
-        Ok(())
     }
 
     /// Takes note of a batch that now stands at the end of the active segment.
@@ -202,6 +211,9 @@ impl<D: Disk> Active<D> {
     pub(crate) fn write_back_if_unlinked(&self, files: &LogFiles<D>) -> bool {
         const CHUNK: usize = 1 << 20;
         let (path, size) = (files.path(self.base_offset, LOG), u64::from(self.size));
+        if self.file.write_out().is_err() {
+            return false;
+        }
         let is_short = match files.disk.file_len(&path) {
             Ok(len) => len < size,
             Err(cause) => cause.kind() == io::ErrorKind::NotFound,

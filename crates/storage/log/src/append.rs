@@ -1,9 +1,9 @@
 //! Appending.
 
-use std::{io::IoSlice, sync::atomic::Ordering};
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use semel_env::Disk;
+use semel_env::{Disk, prefetch};
 use semel_model::{LeaderEpoch, Offset, Timestamp};
 use semel_record::{Batch, BatchError, BatchHeader, Batches, idempotency::KeyedRecord};
 
@@ -30,7 +30,7 @@ impl<D: Disk> PartitionLog<D> {
     /// Appends `batch` as the leader of `leader_epoch`: its records get the offsets from `base_offset` on, which must
     /// be where the log ends.
     ///
-    /// One vectored write to the page cache, without copying the batch. Rolls first if the batch
+    /// It goes to the page cache, or stays [in memory](Self::defer_appends) for now. Rolls first if the batch
     /// does not fit the active segment or that is old or full.
     /// Errors: see [`AppendError`]; whatever the error, the log is as it was, or refuses everything from then on.
     ///
@@ -55,8 +55,8 @@ impl<D: Disk> PartitionLog<D> {
         let header = batch.header.stamped(base_offset, leader_epoch);
         self.prepare(&header, now, producers)?;
         let head = batch.stamped_head(base_offset, leader_epoch);
-        let mut parts = [IoSlice::new(&head), IoSlice::new(&batch.bytes[head.len()..])];
-        self.segments.active.write(&self.files, &self.config, &mut parts)?;
+        let parts = [&head[..], &batch.bytes[head.len()..]];
+        self.segments.active.write(&self.files, &self.config, &self.durability, parts)?;
         self.keys.after_append(&self.config, batch, &header, keys, now);
         Ok(self.written(&header, now))
     }
@@ -83,7 +83,7 @@ impl<D: Disk> PartitionLog<D> {
                 return Err(AppendError::Discontiguous { log_end_offset, found: batch.header.base_offset });
             }
             self.prepare(&batch.header, now, producers)?;
-            self.segments.active.write(&self.files, &self.config, &mut [IoSlice::new(&batch.bytes)])?;
+            self.segments.active.write(&self.files, &self.config, &self.durability, [&batch.bytes, &[]])?;
             self.keys.after_append(&self.config, &batch, &batch.header, None, now);
             let appended = self.written(&batch.header, now);
             applied(&batch, appended);
@@ -106,6 +106,19 @@ impl<D: Disk> PartitionLog<D> {
             Err(_) => self.files.fail(),
         }
         appended
+    }
+
+    /// Has the processor fetch what the next append touches outside of the log itself. Among many logs little of it is in its cache, and
+    /// the append would wait for one piece after the other.
+    pub fn prefetch(&self) {
+        let active = &self.segments.active;
+        prefetch(&*active.file);
+        prefetch(&*self.files);
+        active.tail.prefetch();
+        active.digests.entries.last().inspect(|last| prefetch(*last));
+        active.index.entries().last().inspect(|last| prefetch(*last));
+        active.times.entries().last().inspect(|last| prefetch(*last));
+        self.epochs.history.entries().last().inspect(|last| prefetch(*last));
     }
 
     /// Whatever must be so before the batch can be written.

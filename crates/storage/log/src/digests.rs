@@ -13,10 +13,9 @@
 
 use std::sync::Arc;
 
-use bytes::{Buf as _, BufMut as _, Bytes};
+use bytes::{Buf as _, BufMut as _};
 use semel_env::{Disk, DiskFile};
 use semel_model::{Offset, OffsetRange};
-use semel_record::BatchHeader;
 
 use crate::{
     files::LogFiles,
@@ -26,8 +25,9 @@ use crate::{
     partition::PartitionLog,
     read::Slice,
     reader::SegmentReader,
-    scan::{CRC_START, Headers},
+    scan::Headers,
     seal::{Digest, Seal, Seals},
+    segment_file::SegmentFile,
     segments::LogSegments,
 };
 
@@ -78,7 +78,7 @@ pub(crate) fn advance(digests: &mut Vec<PrefixDigest>, position: u32, digest: Op
 pub struct DigestCheck<D: Disk> {
     /// The base offset of the slice's segment.
     pub segment: Offset,
-    file: Arc<D::File>,
+    file: Arc<SegmentFile<D>>,
     /// `None` if a scrub has to compute them first.
     bounds: Option<(PrefixDigest, PrefixDigest)>,
 }
@@ -88,24 +88,6 @@ impl<D: Disk> DigestCheck<D> {
     #[must_use]
     pub fn passes(&self) -> bool {
         self.bounds.is_some_and(|(start, end)| extend(&*self.file, start, end.position).digest == end.digest)
-    }
-
-    /// The batches that it covers, read once, if they pass and their checksums are right. In the log's tail, those are the slice's.
-    #[must_use]
-    pub fn load(&self) -> Option<Bytes> {
-        let (start, end) = self.bounds?;
-        let len = end.position.checked_sub(start.position)?;
-        // Unlike `read_vec_at`, this call leaves the network's thread if it has to wait for the disk.
-        let mut bytes = vec![0; len as usize];
-        self.file.read_exact_at(&mut bytes, start.position.into()).ok()?;
-        let (mut rest, mut digest) = (&bytes[..], start.digest);
-        while !rest.is_empty() {
-            let header = BatchHeader::parse(rest).ok()?;
-            let batch = rest.split_off(..header.size_in_bytes())?;
-            (crc32c::crc32c(&batch[CRC_START as usize..]) == header.crc).then_some(())?;
-            digest = digest.with_batch(&header);
-        }
-        (digest == end.digest).then(|| bytes.into())
     }
 
     /// The check of a slice that is a whole closed segment.

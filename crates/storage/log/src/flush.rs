@@ -19,6 +19,7 @@ use crate::{
     index::relative,
     journal::{DurableEnd, Link},
     partition::PartitionLog,
+    segment_file::SegmentFile,
     segments::LogSegments,
     snapshot,
 };
@@ -34,6 +35,8 @@ pub(crate) struct Durability<D: Disk> {
     pub unsynced: Vec<Unsynced<D>>,
     /// How many of the directory's [changes](crate::files::LogFiles::changes) are synced.
     pub dir_synced: u64,
+    /// See [`PartitionLog::defer_appends`].
+    pub defers: bool,
 }
 
 impl<D: Disk> Durability<D> {
@@ -59,7 +62,7 @@ impl<D: Disk> Durability<D> {
 #[derive(Debug)]
 pub(crate) struct Unsynced<D: Disk> {
     pub end_offset: Offset,
-    pub file: Arc<D::File>,
+    pub file: Arc<SegmentFile<D>>,
     pub txn: Option<Arc<D::File>>,
 }
 
@@ -67,9 +70,10 @@ pub(crate) struct Unsynced<D: Disk> {
 #[derive(Debug)]
 #[must_use = "nothing is synced before `sync`"]
 pub struct FlushTicket<D: Disk> {
-    files: Vec<Arc<D::File>>,
+    segments: Vec<Arc<SegmentFile<D>>>,
+    txn_indexes: Vec<Arc<D::File>>,
     /// The active segment, and the part of it that may be dirty.
-    dirty: (Arc<D::File>, Range<u64>),
+    dirty: (Arc<SegmentFile<D>>, Range<u64>),
     disk: D,
     dir: PathBuf,
     sync_dir: bool,
@@ -127,9 +131,8 @@ impl<D: Disk> FlushTicket<D> {
     }
 
     fn sync_files(&self) -> Result<(), StorageError> {
-        for file in &self.files {
-            file.sync_data().doing("sync a segment in", &self.dir)?;
-        }
+        self.segments.iter().try_for_each(|file| file.sync_data()).doing("sync a segment in", &self.dir)?;
+        self.txn_indexes.iter().try_for_each(|file| file.sync_data()).doing("sync an index in", &self.dir)?;
         snapshot::sync(&self.disk, &self.dir, &self.snapshots)?;
         if self.sync_dir {
             self.disk.sync_dir(&self.dir).doing("sync", &self.dir)?;
@@ -150,6 +153,16 @@ impl<D: Disk> PartitionLog<D> {
         self.log_end_offset().since(self.durability.flushed_end)
     }
 
+    /// Says whether the next appends become durable before they are acknowledged. Only then may they stay in memory for a while.
+    pub const fn defer_appends(&mut self, defers: bool) {
+        self.durability.defers = defers;
+    }
+
+    /// Writes the appends that are only in memory to the active segment, where they outlast the process.
+    pub fn write_out(&self) -> Result<(), StorageError> {
+        self.segments.active.file.write_out().doing("write a segment in", &self.files.dir)
+    }
+
     /// Whether a flush has anything to do.
     #[must_use]
     pub fn needs_flush(&self) -> bool {
@@ -161,16 +174,16 @@ impl<D: Disk> PartitionLog<D> {
 
     /// What must be synced for all that was appended so far to be safe.
     pub fn flush_ticket(&self) -> FlushTicket<D> {
-        let mut files = Vec::with_capacity(self.durability.unsynced.len() + 2);
+        let (mut segments, mut txn_indexes) = (Vec::new(), Vec::new());
         for segment in &self.durability.unsynced {
-            files.push(Arc::clone(&segment.file));
-            files.extend(segment.txn.clone());
+            segments.push(Arc::clone(&segment.file));
+            txn_indexes.extend(segment.txn.clone());
         }
         if self.log_end_offset() > self.durability.flushed_end {
-            files.push(Arc::clone(&self.segments.active.file));
+            segments.push(Arc::clone(&self.segments.active.file));
         }
         if self.segments.active.txn_unsynced {
-            files.extend(self.segments.active.txn.shared_file());
+            txn_indexes.extend(self.segments.active.txn.shared_file());
         }
         let (entries, flushed) = (
             self.segments.active.index.entries(),
@@ -178,7 +191,8 @@ impl<D: Disk> PartitionLog<D> {
         );
         let clean = entries[..entries.partition_point(|entry| Some(entry.relative) < flushed)].last();
         FlushTicket {
-            files,
+            segments,
+            txn_indexes,
             dirty: (
                 Arc::clone(&self.segments.active.file),
                 clean.map_or(0, |entry| entry.position.into())..self.segments.active.size.into(),

@@ -55,6 +55,7 @@ mod aborted;
 mod active;
 mod append;
 mod aside;
+mod buffers;
 mod checkpoint;
 mod cleaner;
 mod config;
@@ -88,6 +89,7 @@ mod retention;
 mod scan;
 mod scrub;
 mod seal;
+mod segment_file;
 mod segments;
 mod snapshot;
 mod snapshot_seal;
@@ -103,6 +105,7 @@ mod warm;
 
 pub use append::Appended;
 pub use aside::TrashedLog;
+pub use buffers::BufferPool;
 pub use checkpoint::Offsets;
 pub use cleaner::{CleanError, CleanPlan, CleanRequest, CleanStats, Cleaned};
 pub use config::{CleanupPolicy, Config, ConfigError};
@@ -112,7 +115,7 @@ pub use epochs::EpochEntry;
 pub use error::{AppendError, Reach, ReadError, StorageError};
 pub use flush::FlushTicket;
 pub use hold::{HeldSlice, LogHold};
-pub use journal::{Journal, JournalTicket, Replayed, Routing};
+pub use journal::{Journal, JournalTicket, Replayed};
 pub use log_dir::{
     DirectoryId, Identity, LogDir, LogDirError, METADATA_CHECKPOINT, MetaProperties, NotedEnd, Opened,
     PartitionDir, pick,
@@ -128,6 +131,7 @@ pub use relocate::{Relocation, Segments, SwitchError, finish_relocations};
 pub use retention::{Deleted, Expired, RetentionError, RetentionLimits};
 pub use scrub::Scrub;
 pub use seal::short_segments;
+pub use segment_file::SegmentFile;
 pub use snapshot::{decode as decode_snapshot, encode as encode_snapshot};
 pub use truncate::{StartOverOptions, TruncateError, TruncateOptions};
 pub use txn_index::AbortedTransaction;

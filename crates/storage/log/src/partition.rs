@@ -159,7 +159,7 @@ impl<D: Disk> PartitionLog<D> {
         }
         let next_base = self.log_end_offset();
         self.segments.active.finish_indexes(&self.files.disk)?;
-        self.segments.active.release();
+        self.segments.active.release(&self.files)?;
         let needs_copy = self.segments.may_lack_batches(&self.config);
         self.segments.snapshots.roll(&self.files, next_base, producers, needs_copy)?;
         // First: a closed segment must never have the seal of an earlier state.
@@ -223,7 +223,7 @@ impl<D: Disk> PartitionLog<D> {
         }
         self.segments.active.write_back_if_unlinked(&self.files);
         self.segments.active.finish_indexes(&self.files.disk)?;
-        self.segments.active.release();
+        self.segments.active.release(&self.files)?;
         self.segments.seal_active()?;
         self.snapshot_producers(producers)?;
         // A flush does without it on a full disk; a start after a clean stop does not look for epochs in the batches.

@@ -1,6 +1,6 @@
 //! Reading.
 
-use std::{io, sync::Arc};
+use std::{fs::File, io, ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use semel_env::{Disk, DiskFile as _};
@@ -12,6 +12,7 @@ use crate::{
     error::ReadError,
     partition::PartitionLog,
     scan::{Headers, Stop},
+    segment_file::SegmentFile,
     tail::note_if_replaced,
 };
 
@@ -19,7 +20,7 @@ use crate::{
 #[derive(Debug)]
 pub struct Slice<D: Disk> {
     /// The segment's file.
-    pub file: Arc<D::File>,
+    pub file: Arc<SegmentFile<D>>,
     /// Where the first batch begins, in bytes.
     pub position: u64,
     /// Of all batches, in bytes; 0 if there is nothing to read yet.
@@ -35,6 +36,29 @@ impl<D: Disk> Slice<D> {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len == 0
+    }
+
+    /// Whether its bytes are still in the log's memory. They were verified at their append then, and need no check.
+    #[must_use]
+    pub fn is_in_memory(&self) -> bool {
+        self.file.is_in_memory(self.positions())
+    }
+
+    /// The descriptor for `sendfile`, which stays open while it is held; `None` if the bytes are better copied, or have to be.
+    #[must_use]
+    pub fn descriptor(&self) -> Option<Arc<File>> {
+        /// Up to here a copy from memory costs less than a system call and a packet of its own.
+        const COPIED_BYTES_MAX: u32 = 64 << 10;
+        let is_copied = if self.len <= COPIED_BYTES_MAX {
+            self.is_in_memory()
+        } else {
+            self.file.is_deferred(self.positions())
+        };
+        (!is_copied).then(|| self.file.descriptor_up_to(self.positions().end))?
+    }
+
+    fn positions(&self) -> Range<u64> {
+        self.position..self.position + u64::from(self.len)
     }
 
     /// Reads the bytes into memory, for connections that can't use `sendfile`.

@@ -11,6 +11,7 @@ use crate::{
     index::{Entries as _, OffsetEntry, TimeEntry, relative},
     read::Slice,
     scan::{Damage, Headers, Stop},
+    segment_file::SegmentFile,
     segments::LogSegments,
     txn_index::TxnIndex,
     warm::Warm,
@@ -40,7 +41,7 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
         self.closed.as_ref().map_or(self.segments.active.base_offset, |warm| warm.base_offset)
     }
 
-    pub(crate) fn file(&self) -> &Arc<D::File> {
+    pub(crate) fn file(&self) -> &Arc<SegmentFile<D>> {
         self.closed.as_ref().map_or(&self.segments.active.file, |warm| &warm.file)
     }
 
@@ -90,7 +91,7 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
                 self.seek(&mut headers, |entry| entry.relative <= target)?.unwrap_or(base)
             }
         };
-        let is_intact = |headers: &Headers<'_, D::File>, position, header: &BatchHeader| {
+        let is_intact = |headers: &Headers<'_, SegmentFile<D>>, position, header: &BatchHeader| {
             headers
                 .is_intact(position, header, &mut Vec::new())
                 .map_err(|cause| self.segments.files.read_failed(base, cause))
@@ -167,7 +168,7 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
     /// Either may be damaged.
     fn seek(
         &self,
-        headers: &mut Headers<'_, D::File>,
+        headers: &mut Headers<'_, SegmentFile<D>>,
         holds: impl Fn(&OffsetEntry) -> bool,
     ) -> Result<Option<Offset>, ReadError> {
         let (base, mut before) = (self.base_offset(), u32::MAX);

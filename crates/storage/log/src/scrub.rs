@@ -33,6 +33,7 @@ use crate::{
     read::Slice,
     scan::{Damage, Headers, Indexed, Stop, crc_of},
     seal::{Digest, Seal},
+    segment_file::SegmentFile,
     segments::{Closed, LogSegments},
     txn_index::{self, OpenTransactions},
 };
@@ -42,7 +43,7 @@ use crate::{
 #[must_use = "nothing is checked before `run`"]
 pub struct Scrub<D: Disk> {
     /// `None` if it is gone.
-    file: Option<Arc<D::File>>,
+    file: Option<Arc<SegmentFile<D>>>,
     dir: PathBuf,
     segment: Offset,
     /// The bytes, and the offsets that may lie in them.
@@ -190,7 +191,7 @@ impl<D: Disk> Scrub<D> {
     /// The offsets of a damaged segment that look intact and may be another log's.
     fn compare_intervals(
         &self,
-        file: &D::File,
+        file: &SegmentFile<D>,
         whole: &Expected,
         crossed: &[u32],
     ) -> io::Result<Option<OffsetRange>> {
@@ -213,7 +214,7 @@ impl<D: Disk> Scrub<D> {
     /// The digest of a segment with damaged batches, unless their own headers look damaged and so would explain a mismatch.
     ///
     /// A misdirected write tears the batches at its ends, and can leave another log's intact batches between them.
-    fn digest_despite_damage(&self, file: &D::File, is_compacted: bool) -> io::Result<Option<Digest>> {
+    fn digest_despite_damage(&self, file: &SegmentFile<D>, is_compacted: bool) -> io::Result<Option<Digest>> {
         let mut headers = Headers::new(file, 0, self.positions.end);
         let (mut digest, mut next_offset, mut buffer) = (Digest::default(), self.segment, Vec::new());
         let is_damaged = |offset| self.known.iter().any(|range| range.contains(offset));
@@ -256,7 +257,7 @@ impl<D: Disk> Scrub<D> {
 
     fn of_part(
         log: &PartitionLog<D>,
-        file: Option<Arc<D::File>>,
+        file: Option<Arc<SegmentFile<D>>>,
         segment: Offset,
         positions: std::ops::Range<u32>,
         offsets: OffsetRange,
@@ -323,7 +324,11 @@ impl Derived {
         Ok(())
     }
 
-    fn repair_closed<D: Disk>(self, segments: &mut LogSegments<D>, file: &D::File) -> Result<(), ReadError> {
+    fn repair_closed<D: Disk>(
+        self,
+        segments: &mut LogSegments<D>,
+        file: &SegmentFile<D>,
+    ) -> Result<(), ReadError> {
         let Self { mut indexed, size, open, aborted, .. } = self;
         indexed.finish();
         let Indexed { tally, index, times, digests } = indexed;
@@ -367,9 +372,10 @@ impl<D: Disk> PartitionLog<D> {
         };
         // By its name: the file that is open may have been deleted or replaced.
         let path = self.files.path(base_offset, LOG);
+        self.write_out()?;
         let file = match self.files.disk.open_cached(&path, Open::Read) {
             Err(cause) if cause.kind() == io::ErrorKind::NotFound => None,
-            opened => Some(Arc::new(opened.doing("open", &path)?)),
+            opened => Some(Arc::new(SegmentFile::new(opened.doing("open", &path)?))),
         };
         let offsets = OffsetRange { start: base_offset, end: self.segments.segment_end(base_offset) };
         let (end_offset, digest, open) = match self.segments.seals.of(base_offset) {

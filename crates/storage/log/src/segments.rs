@@ -30,6 +30,7 @@ use crate::{
     reader::SegmentReader,
     scan::{MaxTimestamp, Stop},
     seal::{Digest, Seal, Seals},
+    segment_file::SegmentFile,
     snapshot_seal::ProducerSnapshots,
     warm::{Cache, Warm},
 };
@@ -138,13 +139,14 @@ impl<D: Disk> LogSegments<D> {
 
     /// Opens a closed segment's file. One that is gone is damage, and an empty file takes its place: what the log knows of its
     /// aborted transactions still holds for the segments before it.
-    pub(crate) fn open_segment(&self, base_offset: Offset) -> Result<D::File, ReadError> {
+    pub(crate) fn open_segment(&self, base_offset: Offset) -> Result<SegmentFile<D>, ReadError> {
         let path = self.files.path(base_offset, LOG);
-        match self.files.disk.open_cached(&path, Open::Read) {
+        let open = |how| self.files.disk.open_cached(&path, how).map(SegmentFile::new);
+        match open(Open::Read) {
             Err(cause) if cause.kind() == std::io::ErrorKind::NotFound && !self.files.has_failed() => {
                 let (from, to) = (base_offset, self.segment_end(base_offset));
                 self.note_corrupt(OffsetRange { start: from, end: to });
-                self.files.disk.open_cached(&path, Open::Create).map_err(|_| ReadError::Corrupt { from, to })
+                open(Open::Create).map_err(|_| ReadError::Corrupt { from, to })
             }
             opened => Ok(opened.doing("open", &path)?),
         }
@@ -153,7 +155,7 @@ impl<D: Disk> LogSegments<D> {
     /// The control record of a batch, if it is one of these and can be read.
     pub(crate) fn control_of(
         &self,
-        file: &D::File,
+        file: &SegmentFile<D>,
         position: u32,
         header: &BatchHeader,
     ) -> Result<Option<ControlRecord>, ReadError> {

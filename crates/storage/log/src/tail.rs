@@ -1,6 +1,7 @@
 //! The last batches of the active segment, which readers that keep up ask for.
 //!
-//! The log remembers where it wrote them and what their checksums are, so they are found without a read, and checked with one.
+//! The log remembers where it wrote them and what their checksums are, so they are found without a read. Those whose bytes have left
+//! [memory](crate::segment_file) are checked with one.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -58,6 +59,17 @@ impl Tail {
         self.new += 1;
     }
 
+    pub(crate) fn prefetch(&self) {
+        self.batches.back().inspect(|last| semel_env::prefetch(*last));
+    }
+
+    /// How many batches come before the first for which `is_before` fails. Readers are near the end, where a search touches least memory.
+    fn count_where(&self, is_before: impl Fn(&Written) -> bool) -> usize {
+        const NEAR: usize = 32;
+        let near = self.batches.iter().rev().take(NEAR).position(&is_before);
+        near.map_or_else(|| self.batches.partition_point(&is_before), |after| self.batches.len() - after)
+    }
+
     /// The digests before and after a slice of these batches, counted from its start. Its check then reads no other header.
     pub(crate) fn digests_of<D: Disk>(&self, slice: &Slice<D>) -> Option<(PrefixDigest, PrefixDigest)> {
         let start = PrefixDigest { position: slice.position.try_into().ok()?, ..PrefixDigest::default() };
@@ -78,35 +90,34 @@ impl Tail {
 }
 
 impl<D: Disk> PartitionLog<D> {
-    /// What [`read`](Self::read) would return, and the number of its batches, if they are among the last ones appended.
+    /// What [`read`](Self::read) would return, if its batches are among the last ones appended.
     ///
-    /// It reads nothing, so the slice must pass its [`digest_check`](Self::digest_check). If not, `read` finds out why.
+    /// It reads nothing, so a slice that is not in memory must pass its [`digest_check`](Self::digest_check). If not, `read` finds out why.
     pub fn find_in_tail(
         &self,
         offset: Offset,
         max_bytes: u32,
         bound: Offset,
         at_least_one: bool,
-    ) -> Option<(Slice<D>, u32)> {
-        let Tail { batches, .. } = &self.segments.active.tail;
-        let start = batches.partition_point(|batch| batch.next_offset <= offset);
+    ) -> Option<Slice<D>> {
+        let tail @ Tail { batches, .. } = &self.segments.active.tail;
+        let start = tail.count_where(|batch| batch.next_offset <= offset);
         let first = batches.get(start).filter(|first| first.base_offset <= offset)?;
         let limit =
             first.position.saturating_add(if at_least_one { max_bytes.max(first.size) } else { max_bytes });
-        let end = batches
-            .partition_point(|batch| batch.next_offset <= bound && batch.position + batch.size <= limit);
+        let end =
+            tail.count_where(|batch| batch.next_offset <= bound && batch.position + batch.size <= limit);
         if end <= start || offset < self.log_start_offset || !self.segments.corrupt.lock().is_empty() {
             return None;
         }
         let last = &batches[end - 1];
-        let slice = Slice {
+        Some(Slice {
             file: Arc::clone(&self.segments.active.file),
             position: first.position.into(),
             len: last.position + last.size - first.position,
             start_offset: first.base_offset,
             next_offset: last.next_offset,
-        };
-        Some((slice, (end - start) as u32))
+        })
     }
 
     /// Forgets the places of the batches that were appended before the previous call. To be called every few seconds.
@@ -157,8 +168,10 @@ mod tests {
         max_bytes: u32,
         bound: Offset,
     ) -> Option<(Slice<D>, bytes::Bytes)> {
-        let (slice, _) = log.find_in_tail(offset, max_bytes, bound, true)?;
-        log.digest_check(&slice)?.load().map(|bytes| (slice, bytes))
+        let slice = log.find_in_tail(offset, max_bytes, bound, true)?;
+        let is_intact =
+            log.digest_check(&slice)?.passes() && log.scrub_slice(&slice).run(&mut |_| true).ok()?.is_none();
+        slice.read().ok().filter(|_| is_intact).map(|bytes| (slice, bytes))
     }
 
     proptest::proptest! {
@@ -175,7 +188,7 @@ mod tests {
                     log.trim_tail();
                 }
                 for (offset, bound) in (0..end).flat_map(|at| (at..=end).map(move |bound| (Offset(at), Offset(bound)))) {
-                    let Some((found, _)) = log.find_in_tail(offset, max_bytes, bound, at_least_one) else { continue };
+                    let Some(found) = log.find_in_tail(offset, max_bytes, bound, at_least_one) else { continue };
                     let expected = log.read(offset, max_bytes, bound, at_least_one).unwrap();
                     let place = |slice: &Slice<_>| (slice.position, slice.len, slice.start_offset, slice.next_offset);
                     assert_eq!(place(&found), place(&expected));
@@ -198,7 +211,7 @@ mod tests {
             counts.extend(
                 (0..end.get())
                     .find_map(|at| log.find_in_tail(Offset(at), u32::MAX, end, false))
-                    .map(|(_, count)| count),
+                    .map(|slice| slice.headers().count()),
             );
             log.trim_tail();
         }
@@ -220,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn no_changed_bit_and_no_other_logs_batch_is_loaded() {
+    fn no_changed_bit_and_no_other_logs_batch_passes() {
         let (own, other, segment) = (disk(1), disk(2), path(0, "log"));
         let mut log = fresh(&own, small());
         fill(&mut log, 2);

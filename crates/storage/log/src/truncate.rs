@@ -18,6 +18,7 @@ use crate::{
     partition::PartitionLog,
     reader::SegmentReader,
     scan::{Headers, Indexed, Stop},
+    segment_file::SegmentFile,
     segments::LogSegments,
     synced_digest::ActiveDigests,
     tail::Tail,
@@ -270,7 +271,8 @@ fn reopen<D: Disk>(
 ) -> Result<Active<D>, TruncateError> {
     // Its indexes were checked when the place to cut at was looked for.
     let path = segments.files.path(base_offset, LOG);
-    let file = Arc::new(segments.files.disk.open_cached(&path, Open::Write).doing("open", &path)?);
+    let file =
+        Arc::new(SegmentFile::new(segments.files.disk.open_cached(&path, Open::Write).doing("open", &path)?));
     let mut indexed = Indexed::new(base_offset, segments.index_interval_bytes());
     let mut headers = Headers::new(&*file, 0, size).not_below(base_offset);
     loop {
@@ -315,6 +317,7 @@ fn shrink_active<D: Disk>(
     let path = segments.files.path(segments.active.base_offset, LOG);
     let base = segments.active.base_offset;
     segments.active.file.set_len(u64::from(size)).doing("truncate", &path)?;
+    segments.active.reserved = 0;
     segments.active.txn.truncate(offset)?;
     if segments.active.size != size || segments.active.tally.next_offset > offset {
         let mut indexed = Indexed::new(base, segments.index_interval_bytes());

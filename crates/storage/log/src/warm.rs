@@ -13,6 +13,7 @@ use crate::{
     mismatches::Mismatch,
     names::{INDEX, TIME_INDEX},
     scan::{Damage, Headers, Indexed, MaxTimestamp, Stop},
+    segment_file::SegmentFile,
     segments::LogSegments,
     txn_index::TxnIndex,
 };
@@ -28,7 +29,7 @@ pub(crate) const INDEX_BYTES_MAX: u64 = 512 << 20;
 #[derive(Debug)]
 pub(crate) struct Warm<D: Disk> {
     pub base_offset: Offset,
-    pub file: Arc<D::File>,
+    pub file: Arc<SegmentFile<D>>,
     pub size: u32,
     pub index: Lookup<D, OffsetEntry>,
     pub times: Lookup<D, TimeEntry>,
@@ -168,7 +169,7 @@ impl<D: Disk> Warm<D> {
 /// Reads on from the last entries to the segment's end: a few KiB, unless timestamps are out of order.
 fn check_indexes<D: Disk>(
     segments: &LogSegments<D>,
-    file: &D::File,
+    file: &SegmentFile<D>,
     base_offset: Offset,
     size: u32,
     index: &Lookup<D, OffsetEntry>,
@@ -221,7 +222,7 @@ fn check_indexes<D: Disk>(
 /// is found behind it.
 fn rebuild_indexes<D: Disk>(
     segments: &LogSegments<D>,
-    file: &D::File,
+    file: &SegmentFile<D>,
     base_offset: Offset,
     size: u32,
 ) -> Result<Indexed, ReadError> {

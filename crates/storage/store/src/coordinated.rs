@@ -32,6 +32,8 @@ pub struct ToWrite<'a> {
     pub leader_epoch: LeaderEpoch,
     /// When it came.
     pub now: Timestamp,
+    /// Whether its writer is answered only once the high watermark has passed it.
+    pub awaits_commit: bool,
 }
 
 /// How a shell writes. Its error says that nothing more can be.
@@ -141,7 +143,15 @@ impl<D: Disk> Store<D> {
                 MarkerVerdict::Append { base_offset, leader_epoch } => {
                     put(
                         self,
-                        ToWrite { batch, marker: Some(&marker), keys: None, base_offset, leader_epoch, now },
+                        ToWrite {
+                            batch,
+                            marker: Some(&marker),
+                            keys: None,
+                            base_offset,
+                            leader_epoch,
+                            now,
+                            awaits_commit: true,
+                        },
                     )?;
                 }
             }
@@ -169,6 +179,7 @@ impl<D: Disk> Store<D> {
                     put(
                         self,
                         ToWrite {
+                            awaits_commit: true,
                             batch,
                             marker: marker.as_ref(),
                             keys: None,
@@ -215,7 +226,18 @@ impl<D: Disk> Store<D> {
             MarkerVerdict::AlreadyEnded => {}
             MarkerVerdict::Append { base_offset, leader_epoch } => {
                 let marker = Some(&marker);
-                put(self, ToWrite { batch: &batch, marker, keys: None, base_offset, leader_epoch, now })?;
+                put(
+                    self,
+                    ToWrite {
+                        batch: &batch,
+                        marker,
+                        keys: None,
+                        base_offset,
+                        leader_epoch,
+                        now,
+                        awaits_commit: false,
+                    },
+                )?;
             }
         }
         verifications.transaction_ended(&batch.header);

@@ -84,7 +84,7 @@ impl<D: Disk> Store<D> {
         }
         let recent =
             tries_tail.then(|| self.log.find_in_tail(next, max_bytes, log_end_offset, true)).flatten();
-        let slice = recent.map_or_else(|| self.read_for_follower(next, max_bytes), |(slice, _)| Ok(slice))?;
+        let slice = recent.map_or_else(|| self.read_for_follower(next, max_bytes), Ok)?;
         self.enforce(check_after_read(&slice, next, log_end_offset))?;
         Ok(Fed {
             slice: (!slice.is_empty()).then_some(slice),

@@ -298,6 +298,7 @@ impl<D: Disk> Store<D> {
     ) -> Result<(), FollowError> {
         let mut last: Option<Applied> = None;
         let Self { replica, log } = self;
+        log.defer_appends(replica.config().durability == semel_partition::Durability::Fsync);
         let replica = RefCell::new(replica);
         let producers = || replica.borrow().snapshot_rows();
         let appended = log.append_as_follower(batches, now, &producers, &mut |batch, _| {

@@ -87,6 +87,7 @@ mod tests {
             |store| {
                 store
                     .write(crate::ToWrite {
+                        awaits_commit: true,
                         batch: &batch(),
                         marker: None,
                         base_offset: Offset(4),
@@ -124,6 +125,7 @@ mod tests {
             assert!(
                 store
                     .write(crate::ToWrite {
+                        awaits_commit: true,
                         batch: &batch(),
                         marker: None,
                         base_offset: Offset(offset),

@@ -58,7 +58,7 @@ use semel_log::{
 };
 use semel_metadata::mirror::MirrorRole;
 use semel_model::{BrokerId, Offset, Timestamp};
-use semel_partition::{Applied, Config, RecoveredLog, Replica, acks::WaitError};
+use semel_partition::{Applied, Config, Durability, RecoveredLog, Replica, acks::WaitError};
 use semel_record::ControlRecord;
 
 /// How far back before a producer snapshot batches are read, for what it lacks: see [`Replica::recall`].
@@ -181,11 +181,12 @@ impl<D: Disk> Store<D> {
     ///
     /// A broken invariant is reported as [`AppendError::LogFailed`].
     pub fn write(&mut self, to: ToWrite<'_>) -> Result<Written, WriteError> {
-        let ToWrite { batch, marker, keys, base_offset, leader_epoch, now } = to;
+        let ToWrite { batch, marker, keys, base_offset, leader_epoch, now, awaits_commit } = to;
         let marker = marker.filter(|_| keys.is_none());
         self.enforce(self.check_before_write(base_offset)).map_err(|_| AppendError::LogFailed)?;
         self.align_keys().map_err(AppendError::from)?;
         let Self { replica, log } = self;
+        log.defer_appends(awaits_commit && replica.config().durability == Durability::Fsync);
         let producers = || replica.snapshot_rows();
         let appended = log.append(batch, keys, base_offset, leader_epoch, now, &producers)?;
         let applied = replica.apply(&batch.header.stamped(base_offset, leader_epoch), marker, now);

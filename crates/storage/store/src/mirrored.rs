@@ -29,7 +29,15 @@ impl<D: Disk> Store<D> {
             let base_offset = batch.header.base_offset;
             put(
                 self,
-                ToWrite { batch, marker: marker.as_ref(), keys: None, base_offset, leader_epoch, now },
+                ToWrite {
+                    batch,
+                    marker: marker.as_ref(),
+                    keys: None,
+                    base_offset,
+                    leader_epoch,
+                    now,
+                    awaits_commit: false,
+                },
             )?;
         }
         Ok(())

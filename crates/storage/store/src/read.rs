@@ -101,10 +101,10 @@ impl FetchError {
 }
 
 impl<D: Disk> Store<D> {
-    /// Finds what a reader may see at an offset, and the number of the slice's batches if it comes from the log's tail.
+    /// Finds what a reader may see at an offset, and whether the slice comes from the log's tail.
     ///
     /// With `tries_tail`, the caller has to check the slice: see [`semel_log::PartitionLog::find_in_tail`].
-    pub fn find(&mut self, spec: &ReadSpec, tries_tail: bool) -> Result<(Read<D>, Option<u32>), FetchError> {
+    pub fn find(&mut self, spec: &ReadSpec, tries_tail: bool) -> Result<(Read<D>, bool), FetchError> {
         self.replica.validate_fetch_epoch(spec.leader_epoch, spec.served_by)?;
         self.enforce_invariants()?;
         if !spec.is_proven && self.replica.may_lie_with_a_successor(spec.offset) {
@@ -114,10 +114,12 @@ impl<D: Disk> Store<D> {
         // Also for an offset at or past the bound: out of the log is an error, in it is "nothing yet".
         // Most partitions of a wide fetch have nothing new, and their logs are not in the processor's cache.
         if spec.offset == bound {
-            return Ok((self.read_result(None, bound, Vec::new()), None));
+            return Ok((self.read_result(None, bound, Vec::new()), false));
         }
+        semel_env::prefetch(&self.log);
+        self.log.prefetch();
         self.check_local(spec.offset)?;
-        let (slice, batches) = self.slice(spec, bound, tries_tail).map_err(|error| {
+        let (slice, is_in_tail) = self.slice(spec, bound, tries_tail).map_err(|error| {
             let has_others = self.replica.isr().is_none_or(|isr| isr.len() > 1);
             if has_others { FetchError::ReplicatedLog(error) } else { FetchError::Log(error) }
         })?;
@@ -130,7 +132,7 @@ impl<D: Disk> Store<D> {
             }
             _ => Vec::new(),
         };
-        Ok((self.read_result(slice, bound, aborted), batches))
+        Ok((self.read_result(slice, bound, aborted), is_in_tail))
     }
 
     fn slice(
@@ -138,7 +140,7 @@ impl<D: Disk> Store<D> {
         spec: &ReadSpec,
         mut bound: Offset,
         tries_tail: bool,
-    ) -> Result<(Slice<D>, Option<u32>), ReadError> {
+    ) -> Result<(Slice<D>, bool), ReadError> {
         if spec.isolation == Isolation::ReadCommitted
             && spec.offset >= self.log.log_start_offset()
             && let Some(undecided) = self.log.undecided_range(spec.offset)?
@@ -152,8 +154,8 @@ impl<D: Disk> Store<D> {
         Ok(
             match tries_tail.then(|| self.log.find_in_tail(offset, max_bytes, bound, at_least_one)).flatten()
             {
-                Some((slice, batches)) => (slice, Some(batches)),
-                None => (self.log.read(offset, max_bytes, bound, at_least_one)?, None),
+                Some(slice) => (slice, true),
+                None => (self.log.read(offset, max_bytes, bound, at_least_one)?, false),
             },
         )
     }

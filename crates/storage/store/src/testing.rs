@@ -50,6 +50,7 @@ pub(crate) fn leader() -> Store<SimDisk> {
         }
         store
             .write(crate::ToWrite {
+                awaits_commit: true,
                 batch: &batch(),
                 marker: None,
                 base_offset: Offset(offset),

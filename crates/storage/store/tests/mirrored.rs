@@ -102,6 +102,7 @@ fn a_leader_forgets_them_at_the_cutover() {
     assert_eq!(duplicates(&store), [Ok(None); 2]);
     store
         .write(semel_store::ToWrite {
+            awaits_commit: true,
             batch: &batch(CUT.0),
             marker: None,
             base_offset: CUT,
@@ -129,6 +130,7 @@ fn retries_are_recognised_below_the_cut_after_an_unclean_election() {
     (0..CUT.0).for_each(|at| {
         _ = store
             .write(semel_store::ToWrite {
+                awaits_commit: true,
                 batch: &batch(at),
                 marker: None,
                 base_offset: Offset(at),
@@ -166,6 +168,7 @@ fn neither_a_snapshot_nor_the_log_brings_them_back() {
                 apply(&mut store, &image(Phase::Promoted, ME, 1));
                 store
                     .write(semel_store::ToWrite {
+                        awaits_commit: true,
                         batch: &batch(CUT.0),
                         marker: None,
                         base_offset: CUT,

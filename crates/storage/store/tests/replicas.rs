@@ -216,6 +216,7 @@ impl Cluster {
         let Verdict::Append { base_offset, leader_epoch } = verdict else { panic!("{verdict:?}") };
         store
             .write(semel_store::ToWrite {
+                awaits_commit: true,
                 batch: &batch,
                 marker: None,
                 base_offset,
@@ -322,6 +323,7 @@ fn a_follower_knows_of_an_abort_whose_segment_the_same_copy_closes() {
     records.push(now, None, Some(b"aborted"), &[]);
     leader
         .write(semel_store::ToWrite {
+            awaits_commit: true,
             batch: &records.build().unwrap(),
             marker: None,
             base_offset: Offset(0),
@@ -333,6 +335,7 @@ fn a_follower_knows_of_an_abort_whose_segment_the_same_copy_closes() {
     let abort = EndTransactionMarker { outcome: Outcome::Abort, coordinator_epoch: CoordinatorEpoch(0) };
     leader
         .write(semel_store::ToWrite {
+            awaits_commit: true,
             batch: &end_txn_marker(abort, id, epoch, now),
             marker: Some(&abort),
             base_offset: Offset(1),

@@ -75,6 +75,7 @@ fn write(store: &mut Store<SimDisk>, batch: &Batch, marker: Option<&EndTransacti
     store.log.roll(NOW, &|| store.replica.snapshot_rows()).unwrap();
     store
         .write(semel_store::ToWrite {
+            awaits_commit: true,
             batch,
             marker,
             base_offset: store.log.log_end_offset(),

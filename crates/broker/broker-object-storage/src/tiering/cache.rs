@@ -6,7 +6,8 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use semel_broker_replicas::TieredPartition;
-use semel_env::RealFile;
+use semel_env::RealDisk;
+use semel_log::SegmentFile;
 use semel_model::TopicPartition;
 use semel_object_storage::tier::{Entry, Kind, List, object::Index};
 use tokio::time::Instant;
@@ -24,7 +25,7 @@ pub(crate) type Key = (TopicPartition, Entry);
 pub(crate) enum Content {
     List(Arc<List>),
     /// The file has no name, so nothing is left after a crash.
-    Batches(Arc<RealFile>, Arc<Index>),
+    Batches(Arc<SegmentFile<RealDisk>>, Arc<Index>),
 }
 
 #[derive(Clone)]

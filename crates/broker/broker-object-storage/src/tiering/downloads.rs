@@ -280,7 +280,7 @@ impl Downloads {
             let file = nameless_file(&directory, &bytes).map_err(|error| {
                 failed(false, format!("cannot cache them in {}: {error}", directory.display()))
             })?;
-            Ok(Content::Batches(Arc::new(file), Arc::new(index)))
+            Ok(Content::Batches(Arc::new(semel_log::SegmentFile::new(file)), Arc::new(index)))
         })
         .await
     }

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use semel_broker_replicas::{
     Aborted, Failure, ReadSpec, Slice, TieredPartition, TieredReads, TimestampOffset, storage_failure,
 };
-use semel_env::{DiskFile as _, RealFile};
+use semel_env::{DiskFile as _, RealDisk};
 use semel_kafka_wire::ErrorCode;
+use semel_log::SegmentFile;
 use semel_model::{Offset, OffsetRange, ProducerId, Timestamp};
 use semel_object_storage::tier::{Entry, Kind, object::Index};
 use semel_record::{Batch, DecodeLimits};
@@ -21,7 +22,7 @@ pub(crate) struct Reads(pub(crate) Arc<Downloads>);
 /// An object in the cache.
 struct Object {
     entry: Entry,
-    file: Arc<RealFile>,
+    file: Arc<SegmentFile<RealDisk>>,
     index: Arc<Index>,
     following: Vec<Entry>,
 }

@@ -1,4 +1,4 @@
-//! Fetch: finds the batches that a reader may see, at once if there are enough, else by a long poll. Most records stay in their files.
+//! Fetch: finds the batches that a reader may see, at once if there are enough, else by a long poll. The records stay in their logs.
 
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
@@ -15,10 +15,6 @@ use tokio::{sync::Notify, time::Instant};
 
 use super::{Records, TopicRef, TopicRights};
 use crate::{activity::Refused, context::RequestContext};
-
-/// A slow reader holds a response for long. So beyond its start, records are in memory only within a budget.
-const UNCHARGED_BYTES: u32 = 256 << 10;
-pub(super) const LOADED_BYTES_MAX: usize = 32 << 20;
 
 /// The bounds of a fetch.
 #[derive(Clone, Debug)]
@@ -302,8 +298,6 @@ impl Fetch {
             (!rights.is_unchanged(&self.rights.rights)).then(|| TopicRights::new(rights, Operation::Read));
         let _timed = self.records.quotas.time(&self.context);
         let (mut splices, mut is_loading) = (BTreeMap::new(), false);
-        let mut has_budget =
-            self.at_holes.is_some() && self.records.loaded.of(&self.context).try_acquire(1).is_some();
         let results = self.targets.iter().enumerate().map(|(index, (partition, position))| {
             let spec = ReadSpec {
                 offset: position.offset,
@@ -319,18 +313,7 @@ impl Fetch {
                     .as_mut()
                     .map_or(Ok(()), |rights| rights.require(partition))
                     .map_err(Denied::unnamed)?;
-                let uncharged = UNCHARGED_BYTES.saturating_sub(bytes);
-                let (fetched, splice) =
-                    self.read_one(partition, &spec, if has_budget { u32::MAX } else { uncharged })?;
-                let splice = splice.map(|splice| {
-                    if splice.size() <= uncharged {
-                        return splice;
-                    }
-                    let share = self.records.loaded.of(&self.context);
-                    let splice = splice.charged(|bytes| share.charge(bytes));
-                    has_budget = has_budget && share.try_acquire(1).is_some();
-                    splice
-                });
+                let (fetched, splice) = self.read_one(partition, &spec)?;
                 splices.extend(splice.map(|splice| (index, splice)));
                 Ok(fetched)
             });
@@ -364,18 +347,13 @@ impl Fetch {
         }
     }
 
-    fn read_one(
-        &self,
-        partition: &Partition,
-        spec: &ReadSpec,
-        load_bytes: u32,
-    ) -> Result<(Fetched, Option<Splice>), Failure> {
+    fn read_one(&self, partition: &Partition, spec: &ReadSpec) -> Result<(Fetched, Option<Splice>), Failure> {
         let rack = self.options.rack.as_deref();
         let preferred_replica =
             rack.and_then(|rack| self.records.preferred_replica(partition, spec.offset, rack));
         if preferred_replica.is_none() {
             let (read, splice) = match self.at_holes {
-                Some(at_holes) => Holes(partition).read(spec, at_holes, load_bytes)?,
+                Some(at_holes) => Holes(partition).read(spec, at_holes)?,
                 None => (partition.read(spec)?, None),
             };
             return Ok((Fetched { read, preferred_replica }, splice));

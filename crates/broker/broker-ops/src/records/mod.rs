@@ -23,7 +23,7 @@ use semel_node::{
     access::{Denied, Rights},
     controller_client::ProducerIds,
 };
-use semel_runtime::budget::{Budget, Principal, memory};
+use semel_runtime::budget::{Budget, Principal};
 
 use crate::{
     access::Access,
@@ -63,7 +63,6 @@ pub struct Records {
     verifications: Budget,
     searches: Budget,
     key_lookups: Budget,
-    loaded: Budget,
     peers: Arc<Peers>,
     pub(crate) activity: Arc<Activity>,
     clock: Arc<dyn Clock>,
@@ -93,7 +92,6 @@ impl Records {
             access,
             producer_ids,
             verifications: Budget::new("transaction_verifications", VERIFICATIONS_MAX),
-            loaded: Budget::of_memory(memory::FETCH_LOADED, fetch::LOADED_BYTES_MAX),
             searches: Budget::new("offset_searches", SEARCHES_MAX),
             key_lookups: Budget::new("key_lookups", KEY_LOOKUPS_MAX),
             clock,

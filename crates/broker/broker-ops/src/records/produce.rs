@@ -59,6 +59,7 @@ pub struct Produce<'a> {
     pub(super) owner_epoch: Option<LeaderEpoch>,
     now: Timestamp,
     began: Instant,
+    timer: Option<Arc<LatencyTimer>>,
     unverified: Vec<Asked>,
     _wakeups: DeferredWakeups,
 }
@@ -69,7 +70,7 @@ pub struct PendingAppend {
     /// For a refusal that may need the read index; `None` for a batch that is stored.
     membership: Option<Arc<Membership>>,
     unacknowledged: &'static AtomicU64,
-    timer: LatencyTimer,
+    timer: Arc<LatencyTimer>,
 }
 
 /// A batch on which the leader has decided.
@@ -77,10 +78,10 @@ pub struct PendingAck {
     appended: Appended,
     membership: Option<Arc<Membership>>,
     unacknowledged: &'static AtomicU64,
-    timer: LatencyTimer,
+    timer: Arc<LatencyTimer>,
 }
 
-/// Observes a batch's latency when it is dropped, whatever the outcome was.
+/// Observes a request's latency when its last batch lets go of it, whatever the outcome was.
 struct LatencyTimer {
     histogram: Histogram,
     began: Instant,
@@ -119,6 +120,7 @@ impl Records {
             owner_epoch: None,
             now: self.clock.now(),
             began,
+            timer: None,
             unverified: Vec::new(),
             _wakeups: DeferredWakeups::begin(),
         }
@@ -225,6 +227,7 @@ impl Produce<'_> {
             }
             found => found?,
         };
+        partition.prefetch();
         if partition.topic.is_internal() {
             let why = format!("clients can't write to the internal topic {}", partition.topic);
             return Err(Failure::new(ErrorCode::InvalidTopicException, why));
@@ -281,13 +284,11 @@ impl Produce<'_> {
         }
         let is_stored = matches!(append, Append::Done(Appended { answer: Ok(_), .. }));
         let membership = (!is_stored).then(|| self.records.membership.clone());
-        let histogram = self.records.partitions.metrics().produce_seconds.clone();
-        Ok(PendingAppend {
-            append,
-            membership,
-            unacknowledged: self.unacknowledged,
-            timer: LatencyTimer { histogram, began: self.began },
-        })
+        let timer = self.timer.get_or_insert_with(|| {
+            let histogram = self.records.partitions.metrics().produce_seconds.clone();
+            Arc::new(LatencyTimer { histogram, began: self.began })
+        });
+        Ok(PendingAppend { append, membership, unacknowledged: self.unacknowledged, timer: timer.clone() })
     }
 
     /// See [`RefusedProducers`](semel_broker_replicas::RefusedProducers).

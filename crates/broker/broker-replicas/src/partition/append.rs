@@ -215,6 +215,7 @@ impl Appender<'_> {
         let conditions = Conditions { keys, placement, requires_keys: demands.requires_keys, elsewhere };
         let mut produced = Produced { batch, acks, claim: claim.cloned(), now, conditions };
         let mut state = self.0.lock();
+        state.store.log.prefetch();
         if options.leader_epoch.is_some_and(|epoch| epoch != state.store.replica.leader_epoch()) {
             return Err(Failure::new(ErrorCode::FencedLeaderEpoch, "the partition has had another leader"));
         }
@@ -435,7 +436,7 @@ impl Partition {
             self.subscribers.tell();
         }
         match durability {
-            Durability::Fsync => self.directory().flusher.make_durable(self.id, self),
+            Durability::Fsync => self.directory().flusher.make_durable(self),
             Durability::Interval if unflushed >= settings.flush_messages => {
                 self.directory().flusher.enqueue(self)
             }

@@ -88,15 +88,21 @@ impl Flush for Partition {
     }
 
     fn commit(&self, journal: &Arc<Journal<RealDisk>>) -> Commit<RealDisk> {
+        self.prefetch();
         self.lock_untimed().store.commit(journal)
     }
 
     fn journaled(&self, ticket: &JournalTicket<RealDisk>) -> bool {
+        self.prefetch();
         let mut state = self.lock_untimed();
         state.store.journaled(ticket).map(|moved| self.became_durable(state, moved)).is_ok()
     }
 
     fn trouble(&self, error: &StorageError) {
         self.directory().trouble(error);
+    }
+
+    fn journal_has_grown(&self) {
+        self.directory().upkeep.call(Call::TendJournal);
     }
 }

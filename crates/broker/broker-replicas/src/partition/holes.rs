@@ -12,7 +12,6 @@ use semel_model::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, Producer
 use semel_record::{
     Batch, BatchHeader, DecodeLimits, EndTransactionMarker, Outcome, RecordView, control::end_txn_marker,
 };
-use semel_runtime::budget::Permit;
 
 use super::{
     Aborted, Isolation, Partition, Read, ReadSpec, ReplicaFaults, Slice, TieredScanner, storage_failure,
@@ -43,17 +42,6 @@ pub struct Splice {
     tail: Bytes,
 }
 
-struct Charged {
-    bytes: Bytes,
-    _permit: Permit,
-}
-
-impl AsRef<[u8]> for Charged {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
-
 /// Runs of holes that were walked in one leadership, so that a consumer who waits before one does not walk it at each fetch.
 #[derive(Debug, Default)]
 pub(super) struct KnownHoles {
@@ -72,34 +60,35 @@ impl Splice {
         self.stored_size() + self.tail.len() as u32
     }
 
-    /// Keeps `permit` for as long as its bytes are in memory. It is told their number.
-    #[must_use]
-    pub fn charged(self, permit: impl FnOnce(usize) -> Permit) -> Self {
-        let _permit = permit(self.tail.len());
-        Self { tail: Bytes::from_owner(Charged { bytes: self.tail, _permit }), ..self }
-    }
-
     /// Its bytes, if all of them are in memory.
     pub fn into_bytes(self) -> Result<Bytes, Self> {
         if self.parts.is_empty() { Ok(self.tail) } else { Err(self) }
     }
 
-    /// Reads from its own `position` on. `slice` is the one that it was made of.
-    pub fn read_at(&self, slice: &Slice, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        let mut filled = 0;
+    /// Adds `len` bytes from its own `position` on to `out`. `slice` is the one that it was made of.
+    pub fn read_onto(
+        &self,
+        slice: &Slice,
+        out: &mut Vec<u8>,
+        mut position: u64,
+        len: usize,
+    ) -> io::Result<()> {
+        let goal = position + len as u64;
         let first = self.parts.partition_point(|(end, _)| u64::from(*end) <= position);
         for (end, end_in_file) in &self.parts[first..] {
-            let left = u64::from(*end) - position - filled as u64;
-            let count = (buffer.len() - filled).min(left as usize);
-            slice.file.read_exact_at(&mut buffer[filled..][..count], end_in_file - left)?;
-            filled += count;
-            if filled == buffer.len() {
-                return Ok(filled);
+            let left = u64::from(*end) - position;
+            let count = left.min(goal - position);
+            slice.file.read_onto(out, end_in_file - left, count as usize)?;
+            position += count;
+            if position == goal {
+                return Ok(());
             }
         }
-        let sent = position.saturating_sub(self.stored_size().into()) as usize;
-        let mut tail = self.tail.get(sent..).unwrap_or_default();
-        Ok(filled + io::Read::read(&mut tail, &mut buffer[filled..])?)
+        let in_tail = |position: u64| position.saturating_sub(self.stored_size().into()) as usize;
+        out.extend_from_slice(
+            self.tail.get(in_tail(position)..in_tail(goal)).ok_or(io::ErrorKind::UnexpectedEof)?,
+        );
+        Ok(())
     }
 
     fn of(batches: &[Kept], tail: Bytes) -> Self {
@@ -144,26 +133,19 @@ impl KnownHoles {
 pub struct Holes<'a>(pub &'a Partition);
 
 impl Holes<'_> {
-    /// As [`Partition::read`], with what to send in place of the slice if that has holes, or if it was loaded.
-    /// At most `load_bytes` are loaded.
-    pub fn read(
-        &self,
-        spec: &ReadSpec,
-        at_holes: AtHoles,
-        load_bytes: u32,
-    ) -> Result<(Read, Option<Splice>), Failure> {
+    /// As [`Partition::read`] for a Kafka consumer, with what to send in place of the slice if that has holes.
+    pub fn read(&self, spec: &ReadSpec, at_holes: AtHoles) -> Result<(Read, Option<Splice>), Failure> {
         let (mut spec, mut has_skipped) = (*spec, false);
         if at_holes == AtHoles::Wait {
             spec.offset = self.behind_tiered_holes(spec.offset);
         }
         loop {
-            let (mut read, loaded) = self.0.read_and_load(&spec, Some(load_bytes))?;
-            let whole = loaded.map(|bytes| Splice::of(&[], bytes));
+            let mut read = self.0.read_for(&spec, true)?;
             let Some(slice) = read.slice.as_ref().filter(|slice| self.may_have_holes(slice)) else {
-                return Ok((read, whole));
+                return Ok((read, None));
             };
             let (mut kept, Some(last)) = self.batches_with_records(slice, spec.offset)? else {
-                return Ok((read, whole));
+                return Ok((read, None));
             };
             if kept.is_empty() && at_holes == AtHoles::Wait {
                 if std::mem::replace(&mut has_skipped, true) {
@@ -185,7 +167,7 @@ impl Holes<'_> {
                     kept.pop();
                     trimmed.bytes
                 }
-                Some(_) if is_whole => return Ok((read, whole)),
+                Some(_) if is_whole => return Ok((read, None)),
                 Some(_) => Bytes::new(),
             };
             return Ok((read, Some(Splice::of(&kept, tail))));

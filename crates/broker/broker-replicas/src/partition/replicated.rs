@@ -1,13 +1,8 @@
 //! Replication: what a leader gives its followers and learns from them, and what a follower takes.
 
-use std::{
-    collections::BTreeSet,
-    io,
-    sync::{Arc, Weak},
-};
+use std::{collections::BTreeSet, io, sync::Arc};
 
 use bytes::Bytes;
-use semel_env::DiskFile as _;
 use semel_kafka_wire::ErrorCode;
 use semel_log::StorageError;
 use semel_model::{BrokerEpoch, BrokerId, EpochEnd, LeaderEpoch, Millis, Offset, Timestamp};
@@ -19,64 +14,11 @@ use semel_partition::{
 use semel_record::BatchHeader;
 use semel_store::FollowError;
 
-use super::{Fed, Partition, ReplicaFaults, Slice, page_in, storage_failure};
+use super::{Fed, Partition, ReplicaFaults, page_in, storage_failure};
 use crate::{
     failure::{Failure, partition_failure},
     news::Subscription,
 };
-
-/// What was last read for a follower, as long as anybody still sends it: the others, which are told of an append at the same
-/// moment, get the same bytes. No memory is kept for it.
-#[derive(Default)]
-pub(crate) struct FeedCache(parking_lot::Mutex<Option<LastFed>>);
-
-struct LastFed {
-    /// Under a leadership its leader's log is never cut, so that an offset means the same batches.
-    leader_epoch: LeaderEpoch,
-    start: Offset,
-    next: Offset,
-    bytes: Weak<Vec<u8>>,
-}
-
-/// Bytes that others may share while they last.
-struct Shared(Arc<Vec<u8>>);
-
-impl AsRef<[u8]> for Shared {
-    fn as_ref(&self) -> &[u8] {
-        &self.0
-    }
-}
-
-impl FeedCache {
-    /// Reads a slice that [`Partition::feed`] gave under `leader_epoch`, or finds it read: the batches from its start on, and
-    /// the offset behind them. May block on a disk.
-    pub(crate) fn read(
-        &self,
-        leader_epoch: LeaderEpoch,
-        slice: &Slice,
-        may_wait: bool,
-    ) -> io::Result<(Bytes, Offset)> {
-        // Held while reading: who comes second waits for the first instead of doing the same. Not on a network thread: the
-        // first may have met a disk that hangs.
-        let Some(mut last) = (if may_wait { Some(self.0.lock()) } else { self.0.try_lock() }) else {
-            return Ok((slice.read()?, slice.next_offset));
-        };
-        if let Some(last) = &*last
-            && (last.leader_epoch, last.start) == (leader_epoch, slice.start_offset)
-            && let Some(bytes) = last.bytes.upgrade()
-        {
-            return Ok((Bytes::from_owner(Shared(bytes)), last.next));
-        }
-        let bytes = Arc::new(slice.file.read_vec_at(slice.len as usize, slice.position)?);
-        *last = Some(LastFed {
-            leader_epoch,
-            start: slice.start_offset,
-            next: slice.next_offset,
-            bytes: Arc::downgrade(&bytes),
-        });
-        Ok((Bytes::from_owner(Shared(bytes)), slice.next_offset))
-    }
-}
 
 impl Partition {
     /// Bytes of this leader's log can't be read. A drive that fails must not go on leading: its followers would leave the
@@ -204,8 +146,10 @@ impl Partition {
         leader: LeaderOffsets,
         now: Timestamp,
     ) -> Result<(), Failure> {
+        self.prefetch();
         let settings = self.settings.load();
         let mut state = self.lock();
+        state.store.log.prefetch();
         self.check_follows(&state.store.replica, leader_epoch)?;
         let (start, before) = (state.store.log.log_start_offset(), state.store.log.log_end_offset());
         let directory = self.directory();

@@ -1,12 +1,12 @@
 //! Checking batches on their way out, so that damage is found when it matters and not at the next scrub.
 //!
-//! Records leave for Kafka's consumers by `sendfile`, unread. Those that may have come from the disk are always checked. Recent ones were
-//! checked when they were appended and are still in the page cache, so a budget bounds their checks: on a quiet broker, all are made.
-//! A consumer that is stuck at a batch has a budget of its own. What others read is always checked, except what a follower can check
-//! itself. So are the slices of small batches that are loaded from a log's tail. Headers are always compared with the digest,
-//! because a consumer can verify a checksum itself, but not an offset or that a batch is this partition's.
+//! What is still in the log's memory needs no check. The rest leaves for Kafka's consumers by `sendfile`, unread. Records that may have come
+//! from the disk are always checked. Recent ones are still in the page cache, so a budget bounds their checks: on a quiet broker, all are
+//! made. A consumer that is stuck at a batch has a budget of its own. What others read is always checked, except what a follower can check
+//! itself. Headers are always compared with the digest, because a consumer can verify a checksum itself, but not an offset or that a batch
+//! is this partition's.
 
-use std::{io, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
 use semel_env::RealDisk;
@@ -136,42 +136,29 @@ impl Integrity<'_> {
         &self,
         leader_epoch: LeaderEpoch,
         slice: &Slice,
-        may_wait: bool,
         first: bool,
-    ) -> Result<(Bytes, Offset), Failure> {
-        let read = self.0.feed_cache.read(leader_epoch, slice, may_wait);
-        let is_plain =
-            |(bytes, next): &(Bytes, Offset)| are_contiguous(bytes, slice.start_offset, *next, leader_epoch);
-        let is_due = first || !read.as_ref().is_ok_and(is_plain);
+    ) -> Result<Bytes, Failure> {
+        let read = slice.read();
         // Who no longer leads may have cut its log and written other batches there while they were read.
+        if slice.is_in_memory() {
+            self.0.leads(leader_epoch)?;
+            return read.map_err(|cause| self.0.feeding_failed(cause));
+        }
+        let is_plain =
+            |bytes: &Bytes| are_contiguous(bytes, slice.start_offset, slice.next_offset, leader_epoch);
+        let is_due = first || !read.as_ref().is_ok_and(is_plain);
         let (check, digests) = self.0.as_leader(Some(leader_epoch), |_, log| {
-            let is_own = read.as_ref().is_ok_and(|(bytes, _)| log.has_appended(slice.start_offset, bytes));
+            let is_own = read.as_ref().is_ok_and(|bytes| log.has_appended(slice.start_offset, bytes));
             let is_due = is_due || log.is_compacted(slice) || !is_own && log.is_overwritten(slice);
             Ok((is_due.then(|| log.scrub_slice(slice)), (!is_own).then(|| log.digest_check(slice)).flatten()))
         })?;
-        if check.is_none() && digests.as_ref().is_none_or(|digests| run_check(slice.len, || digests.passes()))
-        {
-            return read.map_err(|cause| self.0.feeding_failed(cause));
-        }
         if !check.map_or(Ok(true), |check| self.is_intact(&check, slice.len))?
             || !self.matches_digests(digests, slice.len)?
         {
             return Err(Failure::new(ErrorCode::KafkaStorageError, "the leader's batches are damaged"));
         }
-        let checked: io::Result<Bytes> = match read {
-            // They were read for another follower, and end elsewhere.
-            Ok((_, next)) if next != slice.next_offset => slice.read(),
-            read => read.map(|(bytes, _)| bytes),
-        };
-        let checked = checked.map_err(|cause| self.0.feeding_failed(cause))?;
-        self.0.leads(leader_epoch)?;
-        Ok((checked, slice.next_offset))
+        read.map_err(|cause| self.0.feeding_failed(cause))
     }
-}
-
-/// Whether one read of a slice is cheaper than the check of its headers and `sendfile`. That check reads all of small batches.
-pub(super) const fn is_worth_loading(bytes: u32, batches: u32) -> bool {
-    bytes <= 32 << 10 || bytes <= IN_PLACE_BYTES_MAX && bytes / batches <= 9 << 10
 }
 
 pub(super) fn run_check<T>(bytes: u32, check: impl FnOnce() -> T) -> T {

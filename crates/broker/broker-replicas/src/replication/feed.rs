@@ -412,16 +412,15 @@ impl Feed {
         let (batches, next) = match slice {
             None => (Default::default(), next),
             Some(slice) => {
-                let is_large = slice.len > READ_IN_PLACE;
-                let read =
-                    move || Integrity(&partition).read_for_follower(leader_epoch, &slice, is_large, is_first);
+                let (is_large, next) = (slice.len > READ_IN_PLACE, slice.next_offset);
+                let read = move || Integrity(&partition).read_for_follower(leader_epoch, &slice, is_first);
                 let read = if is_large {
                     let read = tokio::task::spawn_blocking(read).await;
                     read.unwrap_or_else(|panic| Err(storage_failure(&std::io::Error::from(panic))))
                 } else {
                     read()
                 };
-                read.map_err(|failure| (number, failure))?
+                (read.map_err(|failure| (number, failure))?, next)
             }
         };
         let mut flows = self.flows.lock();

@@ -105,8 +105,10 @@ impl FileRange for Range {
         (!self.hide_fd).then(|| self.file.as_fd())
     }
 
-    fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        self.file.read_at(buffer, position)
+    fn read_onto(&self, out: &mut Vec<u8>, position: u64, len: usize) -> io::Result<()> {
+        let start = out.len();
+        out.resize(start + len, 0);
+        self.file.read_exact_at(&mut out[start..], position)
     }
 }
 

@@ -97,13 +97,13 @@ allotments!(PER_USER {
     ACKNOWLEDGEMENTS: "acknowledgement_bytes" = 1;
     BACKUP_UPLOADS: "backup_upload_bytes" = 1;
     TIERED_UPLOADS: "tiered_upload_bytes" = 1;
-    FETCH_LOADED: "fetch_loaded_bytes" = 1;
 });
 
 allotments!(PER_NODE {
     KAFKA_CONNECTIONS: "kafka_connections" = 16;
     DECOMPRESSED: "decompressed_bytes" = 10;
     IDEMPOTENCY_KEYS: "idempotency_key_bytes" = 8;
+    SEGMENT_BUFFERS: "segment_buffer_bytes" = 8;
     GRPC_CONNECTIONS: "grpc_connections" = 5;
     INDEXES: "index_bytes" = 5;
     REST_CONNECTIONS: "rest_connections" = 2;

@@ -78,6 +78,8 @@ struct FileNode {
     dirty: BTreeSet<usize>,
     /// Pages that a failed sync gave up: their bytes are read back until a crash and then gone.
     given_up: BTreeSet<usize>,
+    /// Up to where its space is set aside.
+    allocated: usize,
     modified: Timestamp,
     path: PathBuf,
     /// Whether it has a name; one without takes no room, though whoever has it open reads on.
@@ -235,7 +237,7 @@ impl State {
         self.nodes
             .values()
             .map(|node| match node {
-                Node::File(file) if file.named => file.data.len() as u64,
+                Node::File(file) if file.named => file.space() as u64,
                 Node::File(_) | Node::Dir(_) => 0,
             })
             .sum()
@@ -336,7 +338,7 @@ impl State {
         let file = self.file_mut(node)?;
         let mut short = false;
         if let Some(room) = room {
-            let fits = file.data.len().saturating_add(usize::try_from(room).unwrap_or(usize::MAX));
+            let fits = file.space().saturating_add(usize::try_from(room).unwrap_or(usize::MAX));
             let end = at + bytes.len();
             if end > fits {
                 bytes = &bytes[..fits.saturating_sub(at).min(bytes.len())];
@@ -434,10 +436,15 @@ impl FileNode {
             synced: Vec::new(),
             dirty: BTreeSet::new(),
             given_up: BTreeSet::new(),
+            allocated: 0,
             modified,
             path: path.to_owned(),
             named: true,
         }
+    }
+
+    fn space(&self) -> usize {
+        self.data.len().max(self.allocated)
     }
 
     fn crash(&mut self, random: &mut SplitMix64, lose_all: bool) {
@@ -555,12 +562,24 @@ impl DiskFile for SimFile {
             file.dirty.extend(old / PAGE..=(len - 1) / PAGE);
         }
         file.data.resize(len, 0);
+        file.allocated = 0;
         file.dirty = file.dirty.iter().copied().filter(|page| page * PAGE < len).collect();
         if len < old && len % PAGE != 0 {
             file.dirty.insert(len / PAGE);
         }
         file.modified = now;
         Ok(())
+    }
+
+    fn reserve(&self, offset: u64, len: u64) -> io::Result<bool> {
+        let mut state = self.disk.state();
+        let more = (offset + len).saturating_sub(self.alive(&state)?.space() as u64);
+        if state.capacity.is_some_and(|capacity| more > capacity.saturating_sub(state.used())) {
+            return Err(io::Error::from_raw_os_error(NO_SPACE));
+        }
+        let file = state.file_mut(self.node)?;
+        file.allocated = file.space() + more as usize;
+        Ok(true)
     }
 
     fn len(&self) -> io::Result<u64> {
@@ -622,6 +641,7 @@ impl Disk for SimDisk {
                 let now = state.now;
                 let file = state.file_mut(node)?;
                 file.data.clear();
+                file.allocated = 0;
                 file.dirty.clear();
                 file.modified = now;
                 node

@@ -30,6 +30,7 @@ use crate::{
     partition::PartitionLog,
     scan::{Headers, MaxTimestamp, Stop},
     seal::Seal,
+    segment_file::SegmentFile,
     segments::LogSegments,
     txn_index::AbortedTransaction,
 };
@@ -108,11 +109,11 @@ pub(crate) struct Source<D: Disk> {
     end_offset: Offset,
     size: u32,
     seal: Option<Seal>,
-    file: Arc<D::File>,
+    file: Arc<SegmentFile<D>>,
 }
 
 impl<D: Disk> Source<D> {
-    fn headers(&self) -> Headers<'_, D::File> {
+    fn headers(&self) -> Headers<'_, SegmentFile<D>> {
         Headers::new(&*self.file, 0, self.size).not_below(self.base_offset).not_beyond(self.end_offset)
     }
 }
@@ -415,7 +416,7 @@ impl<D: Disk> CleanPlan<D> {
     fn next(
         &self,
         source: &Source<D>,
-        headers: &mut Headers<'_, D::File>,
+        headers: &mut Headers<'_, SegmentFile<D>>,
     ) -> Result<Option<(u32, BatchHeader)>, CleanError> {
         headers.next().map_err(|stop| match stop {
             Stop::Io(cause) => StorageError::new("read", &self.path(source.base_offset, LOG), cause).into(),

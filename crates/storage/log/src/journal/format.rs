@@ -89,23 +89,19 @@ pub(super) enum Entry<'a> {
     Forget { name: &'a str },
 }
 
-/// Empties `frame` for entries.
-pub(super) fn begin(frame: &mut Vec<u8>) {
-    frame.clear();
-    frame.resize(FRAME_HEAD, 0);
+/// Leaves room for the head of a frame, whose entries follow.
+pub(super) fn begin(buffer: &mut Vec<u8>) {
+    buffer.put_bytes(0, FRAME_HEAD);
 }
 
-/// Adds an entry of `len` bytes of a segment, and gives the room for them.
-pub(super) fn put_append<'a>(frame: &'a mut Vec<u8>, name: &str, extent: Extent, len: u32) -> &'a mut [u8] {
+/// Begins an entry. Its `len` bytes of a segment have to follow.
+pub(super) fn put_append(frame: &mut Vec<u8>, name: &str, extent: Extent, len: u32) {
     put_name(frame, APPEND, name);
     frame.put_slice(&extent.topic_id.to_bytes());
     frame.put_i64(extent.segment.get());
     frame.put_u32(extent.position);
     frame.put_i64(extent.end_offset.get());
     frame.put_u32(len);
-    let start = frame.len();
-    frame.resize(start + len as usize, 0);
-    &mut frame[start..]
 }
 
 pub(super) fn put_forget(frame: &mut Vec<u8>, name: &str) {
@@ -204,7 +200,8 @@ mod tests {
         };
         let mut frame = Vec::new();
         begin(&mut frame);
-        put_append(&mut frame, "t-0", extent, 2).copy_from_slice(b"ab");
+        put_append(&mut frame, "t-0", extent, 2);
+        frame.extend(b"ab");
         put_forget(&mut frame, "u-1");
         seal(&mut frame, 9);
         let append = [

@@ -1,19 +1,19 @@
 //! A log directory's journal: one sync makes the appends of many partitions durable.
 //!
-//! Appends go to their segments in the page cache, as ever. A [commit](Journal::commit) copies the new bytes of each waiting log into
+//! Appends go to their segments, in [memory](crate::segment_file) or in the page cache. A [commit](Journal::commit) copies the new bytes of each waiting log into
 //! one frame and syncs that. The segments are synced later, in the background, and only then do their recovery points move. After a
 //! crash the journal is [replayed](replay) into the segments and removed; so it is at a clean stop.
 //!
 //! Invariants:
 //! - A file is written over only when every log has synced what it holds. A failed sync ends the journal's use, so it stays.
-//! - Before a log's segments are cut or replaced, or its name is freed, its entries are made void, on stable storage.
+//! - Before a log's segments are cut or replaced, or its name is freed, its deferred appends are written and synced, and then its
+//!   entries are made void, on stable storage.
 //! - There is always room for that, also on a full disk: a sector is set aside for each log with entries. Where writing over
 //!   it takes space (btrfs), that comes from the caller's reserve; without one the entries stay, and so does the log.
 
 mod format;
 mod repair;
 mod replay;
-mod routing;
 mod slot;
 mod writer;
 
@@ -31,16 +31,17 @@ use semel_env::{Disk, DiskFile as _, Open};
 use semel_model::{Offset, TopicPartition};
 
 use self::{
-    format::{FRAME_HEAD, SECTOR},
+    format::SECTOR,
     slot::Slot,
     writer::{WriteError, Writer},
 };
-pub use self::{replay::Replayed, routing::Routing, slot::JournalTicket};
+pub use self::{replay::Replayed, slot::JournalTicket};
 pub(crate) use self::{
     replay::{JournalPosition, replay},
     slot::{DurableEnd, Link},
 };
 use crate::{
+    buffers::{BufferPool, Buffers},
     error::{Doing, StorageError},
     names::{LOG, PartitionName, segment_file},
     synced::SyncedEnds,
@@ -66,12 +67,12 @@ pub struct Journal<D: Disk> {
     /// Held across writes and syncs.
     state: Mutex<State<D>>,
     pub(crate) ends: SyncedEnds<D>,
+    buffers: Buffers<D>,
 }
 
 #[derive(Debug)]
 struct State<D: Disk> {
     writer: Writer<D>,
-    frame: Vec<u8>,
     /// How many logs have entries.
     logs: u64,
     /// Those that had to sync before the file that is not in use can be written over.
@@ -85,9 +86,10 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl<D: Disk> Journal<D> {
     /// Of a directory that has no journal files.
     pub(crate) fn new(disk: D, dir: PathBuf) -> Self {
-        let state = State { writer: Writer::new(0), frame: Vec::new(), logs: 0, older: Vec::new() };
+        let state = State { writer: Writer::new(0), logs: 0, older: Vec::new() };
         Self {
             ends: SyncedEnds::new(&dir),
+            buffers: Buffers::new(),
             disk,
             dir,
             file_bytes: AtomicU64::new(0),
@@ -103,6 +105,18 @@ impl<D: Disk> Journal<D> {
             lock(&self.state).writer = Writer::new(seed);
             self.file_bytes.store(bytes / 2, Ordering::Release);
         }
+    }
+
+    /// Lets its logs keep their last bytes in memory. Only the first call counts.
+    pub fn enable_buffers(&self, pool: &Arc<BufferPool>) {
+        self.buffers.pool.get_or_init(|| pool.clone());
+    }
+
+    /// Writes the deferred appends to their segments, and frees the memory of quiet logs. To be called every second or so.
+    ///
+    /// After an error the appends stay in memory.
+    pub fn write_out(&self) -> Result<(), StorageError> {
+        self.buffers.trim().doing("write a segment in", &self.dir)
     }
 
     /// Whether it is in use.
@@ -123,11 +137,15 @@ impl<D: Disk> Journal<D> {
         COMMIT_BYTES.min(self.file_bytes() / 4)
     }
 
-    fn ticket_bytes_max(&self) -> u64 {
+    /// A log with more bytes to make durable is synced instead.
+    #[must_use]
+    pub fn ticket_bytes_max(&self) -> u64 {
         TICKET_BYTES_MAX.min(self.file_bytes() / 4)
     }
 
-    fn file_bytes(&self) -> u64 {
+    /// The size at which one of its two files counts as full.
+    #[must_use]
+    pub fn file_bytes(&self) -> u64 {
         self.file_bytes.load(Ordering::Acquire)
     }
 
@@ -171,24 +189,25 @@ impl<D: Disk> Journal<D> {
         }
         // For each ticket: the heads of its two entries, and the sector that makes them void.
         let bytes: u64 = tickets.iter().map(|ticket| ticket.bytes() + 3 * SECTOR).sum();
-        state.writer.reserve(bytes + (state.logs + 1) * SECTOR)?;
-        format::begin(&mut state.frame);
-        for ticket in
-            tickets.iter().filter(|ticket| Self::enter(&mut state.logs, state.writer.current(), ticket))
-        {
+        state.writer.reserve(bytes, (state.logs + 1) * SECTOR)?;
+        let (current, mut is_empty) = (state.writer.current(), true);
+        let frame = state.writer.begin(bytes);
+        for ticket in tickets.iter().filter(|ticket| Self::enter(&mut state.logs, current, ticket)) {
             for part in ticket.parts.iter().flatten() {
-                let bytes = format::put_append(&mut state.frame, &ticket.slot.name, part.extent, part.len);
-                part.file.read_exact_at(bytes, part.extent.position.into()).map_err(|cause| {
+                format::put_append(frame, &ticket.slot.name, part.extent, part.len);
+                let read = part.file.read_onto(frame, part.extent.position.into(), part.len as usize);
+                read.map_err(|cause| {
                     WriteError::Refused(StorageError::new(
                         "read a segment in",
                         &self.dir.join(&ticket.slot.name),
                         cause,
                     ))
                 })?;
+                is_empty = false;
             }
         }
-        if state.frame.len() > FRAME_HEAD {
-            state.writer.write(&mut state.frame)?;
+        if !is_empty {
+            state.writer.write()?;
             self.ends.journal_synced(state.writer.position());
         }
         Ok(true)
@@ -262,6 +281,11 @@ impl<D: Disk> Journal<D> {
     }
 
     fn forget_slot(&self, slot: &Slot, keeps_log: bool) -> Result<(), StorageError> {
+        match self.buffers.release(slot.id).doing("write a segment in", &self.dir.join(&slot.name)) {
+            Ok(()) => {}
+            Err(_) if !keeps_log => self.buffers.remove(slot.id),
+            Err(error) => return Err(self.sync_failed(error)),
+        }
         self.ends.forget(slot.id);
         let mut known = lock(&slot.state);
         known.fence += 1;
@@ -272,16 +296,11 @@ impl<D: Disk> Journal<D> {
         let segments = if keeps_log && known.needs_any() { known.segments.clone() } else { Vec::new() };
         drop(known);
         self.check()?;
-        self.sync_segments(slot, &segments).inspect_err(|error| {
-            if !error.lacks_descriptors() {
-                self.fail();
-            }
-        })?;
+        self.sync_segments(slot, &segments).map_err(|error| self.sync_failed(error))?;
         let state = &mut *lock(&self.state);
         self.check()?;
-        format::begin(&mut state.frame);
-        format::put_forget(&mut state.frame, &slot.name);
-        match state.writer.write(&mut state.frame) {
+        format::put_forget(state.writer.begin(SECTOR), &slot.name);
+        match state.writer.write() {
             Ok(()) => {}
             Err(WriteError::Refused(error)) => return Err(error),
             Err(WriteError::Failed(error)) => {
@@ -293,6 +312,14 @@ impl<D: Disk> Journal<D> {
         state.logs -= u64::from(known.has_entries());
         *known = slot::SlotState { fence: known.fence, ..Default::default() };
         Ok(())
+    }
+
+    /// It may have the only copy of a log's bytes now, and has to stay as it is.
+    fn sync_failed(&self, error: StorageError) -> StorageError {
+        if !error.lacks_descriptors() {
+            self.fail();
+        }
+        error
     }
 
     fn sync_segments(&self, slot: &Slot, segments: &[Offset]) -> Result<(), StorageError> {

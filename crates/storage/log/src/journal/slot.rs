@@ -6,7 +6,7 @@ use semel_env::Disk;
 use semel_model::{Offset, TopicPartition};
 
 use super::{Journal, format::Extent, lock};
-use crate::{error::StorageError, partition::PartitionLog};
+use crate::{buffers::Buffers, error::StorageError, partition::PartitionLog, segment_file::SegmentFile};
 
 /// What the journal holds of one log.
 #[derive(Debug)]
@@ -57,6 +57,10 @@ pub(crate) struct Link<D: Disk> {
 impl<D: Disk> Link<D> {
     pub(crate) fn id(&self) -> TopicPartition {
         self.slot.id
+    }
+
+    pub(crate) fn buffers(&self) -> &Buffers<D> {
+        &self.journal.buffers
     }
 
     /// The log's segments are synced up to `end`.
@@ -110,7 +114,7 @@ pub struct JournalTicket<D: Disk> {
 
 #[derive(Debug)]
 pub(super) struct Part<D: Disk> {
-    pub file: Arc<D::File>,
+    pub file: Arc<SegmentFile<D>>,
     pub extent: Extent,
     pub len: u32,
 }
@@ -160,13 +164,13 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     /// What to journal for all that was appended so far to be durable. `None` if the log has to be [synced](Self::flush_ticket)
-    /// instead: `journal` is not its own or not in use, or there is so much that it is not worth writing twice.
+    /// instead: `journal` is not its own or not in use, or the bytes lie in more than two segments.
     pub fn journal_ticket(&self, journal: &Arc<Journal<D>>) -> Option<JournalTicket<D>> {
         let Link { slot, .. } =
             self.durability.journal.as_ref().filter(|link| Arc::ptr_eq(&link.journal, journal))?;
         let (segment, position) = self.durability.end.place?;
         let (active, end_offset) = (&self.segments.active, self.log_end_offset());
-        let part = |file: &Arc<D::File>, segment, position, size: u32, end_offset| {
+        let part = |file: &Arc<SegmentFile<D>>, segment, position, size: u32, end_offset| {
             let extent = Extent { topic_id: slot.id.topic, segment, position, end_offset };
             (size > position).then(|| Part { file: file.clone(), extent, len: size - position })
         };
@@ -190,7 +194,7 @@ impl<D: Disk> PartitionLog<D> {
             end: self.segments.active.end(),
             needs_one_sync: self.files.changes() == self.durability.dir_synced && !self.epochs.is_behind(),
         };
-        (1..=journal.ticket_bytes_max()).contains(&ticket.bytes()).then_some(ticket)
+        (journal.is_enabled() && ticket.bytes() > 0).then_some(ticket)
     }
 
     /// Takes note of a ticket that was committed. False if it says nothing, as the log was truncated or compacted meanwhile.

@@ -143,6 +143,7 @@ pub(super) fn log<D: Disk>(
             journal: None,
             unsynced: Vec::new(),
             dir_synced: 0,
+            defers: false,
         },
         holder: Holder::NONE,
         awaits_checkpoint: false,

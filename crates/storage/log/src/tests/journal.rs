@@ -1,6 +1,8 @@
 //! Several logs with one journal, on a disk that crashes.
 
-use std::path::Path;
+mod deferred;
+
+use std::{path::Path, sync::Arc};
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -9,10 +11,13 @@ use semel_model::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionIndex, To
 
 use super::{NOW, batch, contents, no_producers, small};
 use crate::{
-    DirectoryId, Identity, JournalTicket, Known, LogDir, Offsets, PartitionLog, PartitionName, Replayed,
+    BufferPool, DirectoryId, Identity, JournalTicket, Known, LogDir, Offsets, PartitionLog, PartitionName,
+    Replayed,
 };
 
 const LOGS: usize = 3;
+/// Too little for every log to have the largest buffer.
+const POOL_BYTES: usize = 1280;
 const TOPIC: TopicId = TopicId::from_bytes([5; 16]);
 
 struct Node {
@@ -22,6 +27,8 @@ struct Node {
     replayed: Replayed,
     appended: i64,
     epoch: LeaderEpoch,
+    pool: Arc<BufferPool>,
+    defers: bool,
 }
 
 fn name(index: usize) -> PartitionName {
@@ -52,6 +59,8 @@ impl Node {
         };
         let (dir, opened) = LogDir::open(disk.clone(), "/data".into(), &identity).unwrap();
         dir.journal().enable(journal_bytes, disk.operations());
+        let pool = BufferPool::new(POOL_BYTES, 512);
+        dir.journal().enable_buffers(&pool);
         let known = |index| Known {
             recovery_point: opened.recovery_points.get(&name(index)).copied(),
             clean: opened.clean,
@@ -59,8 +68,16 @@ impl Node {
         };
         let logs: Vec<_> = (0..LOGS).map(|index| open_log(&dir, index, known(index))).collect();
         let epoch = logs.iter().map(PartitionLog::latest_epoch).fold(LeaderEpoch(0), Ord::max);
-        let node =
-            Self { appended: disk.operations() as i64, disk, dir, logs, replayed: opened.replayed, epoch };
+        let node = Self {
+            appended: disk.operations() as i64,
+            disk,
+            dir,
+            logs,
+            replayed: opened.replayed,
+            epoch,
+            pool,
+            defers: true,
+        };
         node.checkpoint(None);
         node
     }
@@ -75,6 +92,7 @@ impl Node {
     fn append(&mut self, index: usize, size: usize) {
         self.appended += 1;
         let log = &mut self.logs[index];
+        log.defer_appends(self.defers);
         log.append(
             &batch(self.appended, 1, size),
             None,
@@ -145,6 +163,19 @@ fn a_file_is_written_over_only_when_its_logs_are_synced() {
     assert!(!node.append_to_all_and_commit());
     node.logs[2].flush().unwrap();
     assert!(node.append_to_all_and_commit());
+}
+
+#[test]
+fn a_torn_header_of_a_file_that_is_used_again_is_no_damage() {
+    for seed in 0..32 {
+        let mut node = Node::start(SimDisk::new(seed), 8 << 10);
+        while node.append_to_all_and_commit() {}
+        node.logs.iter_mut().for_each(|log| log.flush().unwrap());
+        node.append(0, 20);
+        node.disk.halt_after(1);
+        assert!(node.dir.journal().commit(&node.tickets().1).is_err());
+        assert!(!node.restart(SimDisk::crash, 8 << 10).replayed.is_damaged, "seed {seed}");
+    }
 }
 
 #[test]
@@ -225,6 +256,7 @@ fn epochs_that_recovery_found_on_a_full_disk_stay_behind_the_recovery_point() {
     let mut node = Node::start(SimDisk::new(1), 1 << 20);
     node.epoch = LeaderEpoch(3);
     (0..4).for_each(|_| assert!(node.append_to_all_and_commit()));
+    node.dir.journal().write_out().unwrap();
     let (disk, dir) = (node.disk.clone(), node.logs[0].dir().to_owned());
     disk.set_capacity(Some(disk.used()));
     let (mut log, _) = PartitionLog::open(
@@ -259,6 +291,9 @@ fn what_recovery_makes_of_indexes_and_snapshots_outlasts_the_next_power_cut() {
 #[derive(Clone, Debug)]
 enum Step {
     Append(usize, usize),
+    /// As with `acks=1`, and then the process is killed.
+    AppendAndKill(usize),
+    WriteOut,
     NextEpoch,
     /// Tickets are taken, and committed at a later step.
     Take,
@@ -277,6 +312,8 @@ fn step() -> impl Strategy<Value = Step> {
     let log = || 0..LOGS;
     prop_oneof![
         20 => (log(), 0..300_usize).prop_map(|(log, size)| Step::Append(log, size)),
+        1 => log().prop_map(Step::AppendAndKill),
+        2 => Just(Step::WriteOut),
         2 => Just(Step::NextEpoch),
         8 => Just(Step::Take),
         10 => Just(Step::Commit),
@@ -317,8 +354,17 @@ proptest! {
     ) {
         let (mut node, mut taken) = (Node::start(SimDisk::new(seed), journal_bytes), None);
         for step in steps.into_iter().chain([Step::PowerCut(0)]) {
+            prop_assert!(node.pool.used() <= POOL_BYTES);
             match step {
                 Step::Append(index, size) => node.append(index, size),
+                Step::AppendAndKill(index) => {
+                    node.defers = false;
+                    node.append(index, 20);
+                    let before = node.contents();
+                    (node, taken) = (crash(node, SimDisk::kill, journal_bytes, &before), None);
+                    prop_assert_eq!(&node.contents()[index], &before[index]);
+                }
+                Step::WriteOut => node.dir.journal().write_out().unwrap(),
                 Step::NextEpoch => node.epoch = LeaderEpoch(node.epoch.get() + 1),
                 Step::Take => taken = Some(node.tickets()),
                 Step::Commit => _ = node.commit(taken.take().unwrap_or_else(|| node.tickets())),

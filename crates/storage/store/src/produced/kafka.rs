@@ -55,7 +55,10 @@ impl<D: Disk> Store<D> {
 
     fn take_holes<E>(&mut self, batch: &Batch, now: Timestamp, put: Put<'_, D, E>) -> Result<(), E> {
         let (base_offset, leader_epoch) = (self.replica.log_end_offset(), self.replica.leader_epoch());
-        put(self, ToWrite { batch, marker: None, keys: None, base_offset, leader_epoch, now })
+        put(
+            self,
+            ToWrite { batch, marker: None, keys: None, base_offset, leader_epoch, now, awaits_commit: false },
+        )
     }
 
     /// The batch that the producer has stored under an earlier epoch, and now sends again.

@@ -410,7 +410,15 @@ impl<D: Disk> Store<D> {
         let keys = new_keys.as_deref();
         put(
             self,
-            ToWrite { batch: &batch, marker: None, keys, base_offset, leader_epoch, now: produced.now },
+            ToWrite {
+                batch: &batch,
+                marker: None,
+                keys,
+                base_offset,
+                leader_epoch,
+                now: produced.now,
+                awaits_commit: produced.acks == Acks::All,
+            },
         )
         .map_err(NotPut::Failed)?;
         Ok(Appended {

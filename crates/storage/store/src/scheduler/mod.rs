@@ -1,7 +1,9 @@
 //! Decides how and when the logs of one directory reach the disk. The broker's threads and the simulator's timers carry it out.
 //!
 //! - Appends normally share one sync of the journal, and are written to their segments later.
-//! - Under a backlog, bandwidth matters more than the number of syncs, so large appends bypass the journal and are written once.
+//! - Under a backlog, bandwidth matters more than the number of syncs, so the logs with much waiting bypass the journal, and
+//!   are written once. They are synced as a group, and looked at again together when the last is done. What has come by then tells whether
+//!   the backlog lasts.
 //! - Checkpoints free the journal. They run one at a time and in small steps, so that commits do not wait behind them.
 //! - A busy log is written back early. Otherwise the kernel would write its many dirty pages in one burst, ahead of the commits.
 
@@ -9,11 +11,10 @@ mod queue;
 #[cfg(test)]
 mod tests;
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use semel_env::Disk;
-use semel_log::{JournalTicket, Routing};
-use semel_model::TopicPartition;
+use semel_log::{Journal, JournalTicket};
 
 use self::queue::Queue;
 use crate::Commit;
@@ -21,10 +22,13 @@ use crate::Commit;
 /// How many syncs make one period in the estimate of the disk's latency.
 const LATENCY_SAMPLES: u32 = 512;
 
+/// The most logs that are looked at for one commit.
+const COMMIT_LOGS_MAX: usize = 8192;
+
 /// A kind of disk work, with a queue and workers of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lane {
-    /// A commit of the journal. It has one worker.
+    /// A commit of the journal, or the choice of a sync in its place. It has one worker.
     Commit,
     /// A sync of one log, which appends wait for.
     Sync,
@@ -37,7 +41,7 @@ pub enum Lane {
 /// The thresholds of a [`Scheduler`].
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// The workers for syncs, and for checkpoints.
+    /// The workers for syncs. A disk merges the flushes that they ask for at once.
     pub workers: usize,
     /// The most logs whose writes one worker starts before it syncs the first.
     pub logs_per_worker: usize,
@@ -56,8 +60,10 @@ pub struct Limits {
 /// The logs of one commit.
 #[derive(Debug)]
 pub struct CommitBatch<K, D: Disk> {
-    /// In the order of `tickets`.
+    /// In the order of `commits`, and then of `tickets`.
     pub logs: Vec<K>,
+    /// What each log needs, for [`Scheduler::route`].
+    pub commits: Vec<Commit<D>>,
     /// What the journal writes.
     pub tickets: Vec<JournalTicket<D>>,
     /// Of all tickets.
@@ -66,23 +72,23 @@ pub struct CommitBatch<K, D: Disk> {
 
 impl<K, D: Disk> Default for CommitBatch<K, D> {
     fn default() -> Self {
-        Self { logs: Vec::new(), tickets: Vec::new(), bytes: 0 }
+        Self { logs: Vec::new(), commits: Vec::new(), tickets: Vec::new(), bytes: 0 }
     }
 }
 
-impl<K, D: Disk> CommitBatch<K, D> {
-    /// Empties it, and keeps its memory.
-    pub fn drain(&mut self) -> impl Iterator<Item = (K, JournalTicket<D>)> {
-        self.bytes = 0;
-        self.logs.drain(..).zip(self.tickets.drain(..))
-    }
+/// Logs that are synced in place of a commit. They stay in the commits' queue as running, so that none is journaled meanwhile.
+#[derive(Debug)]
+struct Group<K> {
+    logs: Vec<K>,
+    unsynced: BTreeSet<K>,
+    bytes: u64,
 }
 
 /// The queues of one directory. `K` identifies a log.
 #[derive(Debug)]
 pub struct Scheduler<K> {
     limits: Limits,
-    routing: Routing,
+    groups: Vec<Group<K>>,
     queues: [Queue<K>; 4],
     /// Whether paced checkpoints fail to keep up.
     is_behind: bool,
@@ -96,19 +102,7 @@ impl<K: Ord + Clone> Scheduler<K> {
     #[must_use]
     pub fn new(limits: Limits) -> Self {
         let queues = std::array::from_fn(|_| Queue::new());
-        Self {
-            limits,
-            routing: Routing::default(),
-            queues,
-            is_behind: false,
-            fastest: [Duration::MAX; 2],
-            samples: 0,
-        }
-    }
-
-    /// The lane that makes a partition's latest append durable.
-    pub fn route(&mut self, id: TopicPartition, has_journal: bool) -> Lane {
-        if has_journal && !self.routing.is_alone(id) { Lane::Commit } else { Lane::Sync }
+        Self { limits, groups: Vec::new(), queues, is_behind: false, fastest: [Duration::MAX; 2], samples: 0 }
     }
 
     /// Queues a log. Returns whether another worker could start on it.
@@ -152,30 +146,65 @@ impl<K: Ord + Clone> Scheduler<K> {
         (lane == Lane::Checkpoint && !self.is_behind).then_some(self.limits.step_bytes)
     }
 
-    /// A sync has ended, or was not needed.
+    /// A sync has ended, or was not needed. A commit may have work then.
     pub fn done(&mut self, lane: Lane, log: &K) {
         self.queues[lane as usize].done(log);
-    }
-
-    /// The next log to [`add`](Self::add) to a commit; `None` when the commit is to be written.
-    pub fn next_for<D: Disk>(&mut self, batch: &CommitBatch<K, D>, bytes_max: u64) -> Option<K> {
-        (batch.logs.is_empty() || batch.bytes < bytes_max)
-            .then(|| self.queues[Lane::Commit as usize].pop())?
-    }
-
-    /// Adds a log to a commit, or queues its sync.
-    pub fn add<D: Disk>(&mut self, batch: &mut CommitBatch<K, D>, log: K, commit: Commit<D>) {
-        match commit {
-            Commit::Journal(ticket) if !(ticket.needs_one_sync() && self.writes_once(ticket.bytes())) => {
-                // Under a backlog, the commits need the disk's bandwidth.
-                if ticket.passes_mark(self.limits.write_back_bytes) && !self.has_backlog(ticket.bytes()) {
-                    self.request(Lane::WriteBack, &log);
-                }
-                batch.bytes += ticket.bytes();
-                batch.tickets.push(ticket);
-                batch.logs.push(log);
+        let ends = |group: &mut Group<K>| group.unsynced.remove(log) && group.unsynced.is_empty();
+        if lane == Lane::Sync {
+            for log in self.groups.extract_if(.., ends).flat_map(|group| group.logs) {
+                self.queues[Lane::Commit as usize].done(&log);
             }
-            other => self.committed(&log, matches!(other, Commit::Nothing)),
+        }
+    }
+
+    /// Empties `batch`, and gives it the waiting logs. The caller adds their commits, and then has them [routed](Self::route).
+    pub fn begin_commit<D: Disk>(&mut self, batch: &mut CommitBatch<K, D>) {
+        batch.logs.clear();
+        batch.tickets.clear();
+        batch.bytes = 0;
+        batch.logs.extend((0..COMMIT_LOGS_MAX).map_while(|_| self.queues[Lane::Commit as usize].pop()));
+    }
+
+    /// Leaves the logs in `batch` that the journal is to take now. The others are synced, or stay for the next commit.
+    pub fn route<D: Disk>(&mut self, batch: &mut CommitBatch<K, D>, journal: &Journal<D>) {
+        let bytes_of =
+            |commit: &Commit<D>| if let Commit::Journal(ticket) = commit { ticket.bytes() } else { 0 };
+        let waiting = batch.commits.iter().map(bytes_of).chain(self.groups.iter().map(|group| group.bytes));
+        let direct_bytes = self.direct_bytes(waiting.sum());
+        let (mut group, mut later) =
+            (Group { logs: Vec::new(), unsynced: BTreeSet::new(), bytes: 0 }, Vec::new());
+        let (ticket_bytes_max, commit_bytes) = (journal.ticket_bytes_max(), journal.commit_bytes());
+        let CommitBatch { logs, commits, tickets, bytes: journaled } = batch;
+        let mut commits = commits.drain(..);
+        logs.retain(|log| {
+            let commit = commits.next().unwrap_or(Commit::Sync);
+            let bytes = bytes_of(&commit);
+            match commit {
+                Commit::Nothing | Commit::Sync => self.committed(log, matches!(commit, Commit::Nothing)),
+                Commit::Journal(ticket)
+                    if bytes > ticket_bytes_max || bytes >= direct_bytes && ticket.needs_one_sync() =>
+                {
+                    self.request(Lane::Sync, log);
+                    group.logs.push(log.clone());
+                    group.bytes += bytes;
+                }
+                Commit::Journal(_) if *journaled >= commit_bytes && !tickets.is_empty() => {
+                    later.push(log.clone())
+                }
+                Commit::Journal(ticket) => {
+                    if ticket.passes_mark(self.limits.write_back_bytes) {
+                        self.request(Lane::WriteBack, log);
+                    }
+                    *journaled += bytes;
+                    tickets.push(ticket);
+                    return true;
+                }
+            }
+            false
+        });
+        later.into_iter().rev().for_each(|log| self.queues[Lane::Commit as usize].put_back(log));
+        if !group.logs.is_empty() {
+            self.groups.push(Group { unsynced: group.logs.iter().cloned().collect(), ..group });
         }
     }
 
@@ -195,20 +224,14 @@ impl<K: Ord + Clone> Scheduler<K> {
             if self.samples == 0 { [duration, current] } else { [current.min(duration), previous] };
     }
 
-    /// The other waiting logs are assumed to have as many bytes, because counting them would take their locks.
-    fn has_backlog(&self, bytes: u64) -> bool {
-        let logs = 1
-            + self.waiting(Lane::Commit)
-            + self.waiting(Lane::Sync)
-            + self.queues[Lane::Sync as usize].running();
-        bytes * logs as u64 >= self.limits.backlog_bytes
-    }
-
-    fn writes_once(&self, bytes: u64) -> bool {
+    /// The bytes from which a log is written once, while `waiting` bytes are not durable.
+    fn direct_bytes(&self, waiting: u64) -> u64 {
+        if waiting < self.limits.backlog_bytes {
+            return u64::MAX;
+        }
         let latency = self.fastest[0].min(self.fastest[1]);
-        bytes >= self.limits.direct_bytes
-            && self.has_backlog(bytes)
-            && u128::from(bytes) * 1000 >= latency.as_micros() * u128::from(self.limits.direct_bytes_per_ms)
+        let by_latency = latency.as_micros() * u128::from(self.limits.direct_bytes_per_ms) / 1000;
+        self.limits.direct_bytes.max(by_latency.try_into().unwrap_or(u64::MAX))
     }
 
     fn waiting(&self, lane: Lane) -> usize {

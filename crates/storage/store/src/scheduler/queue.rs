@@ -44,6 +44,12 @@ impl<K: Ord + Clone> Queue<K> {
         Some(log)
     }
 
+    /// Undoes the latest [`pop`](Self::pop) that is not undone yet.
+    pub(super) fn put_back(&mut self, log: K) {
+        self.turns.insert(log.clone(), Turn::Queued);
+        self.order.push_front(log);
+    }
+
     pub(super) fn done(&mut self, log: &K) {
         if self.turns.remove(log) == Some(Turn::Repeated) {
             self.push(log);

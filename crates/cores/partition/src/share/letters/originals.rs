@@ -1,9 +1,6 @@
 //! The records that letters are about, looked up in their batches.
 
-use std::{
-    cmp::Ordering,
-    iter::{Flatten, Peekable},
-};
+use std::iter::{Flatten, Peekable};
 
 use bytes::Bytes;
 use semel_model::Offset;

@@ -19,6 +19,7 @@ use crate::{
     names::{INDEX, LOG, TIME_INDEX},
     recover::plan::{Ending, Found, Plan},
     scan::{Damage, Headers, Indexed, MaxTimestamp, Stop, crc_matches},
+    segment_file::SegmentFile,
     torn,
 };
 
@@ -38,7 +39,7 @@ pub(crate) struct TailScan<D: Disk> {
 /// A segment that was read, with its indexes by its batches and by its files.
 pub(crate) struct Scanned<D: Disk> {
     pub scan: SegmentScan,
-    pub file: Arc<D::File>,
+    pub file: Arc<SegmentFile<D>>,
     pub indexed: Indexed,
     pub stored: Stored,
 }
@@ -273,7 +274,7 @@ impl<D: Disk> Scanner<'_, D> {
         &self,
         header: &BatchHeader,
         before: Option<&BatchHeader>,
-        headers: &Headers<'_, D::File>,
+        headers: &Headers<'_, SegmentFile<D>>,
     ) -> std::io::Result<bool> {
         if has_suspect_epoch(header, headers, &self.found.epochs, &self.corrupt)? {
             return Ok(false);
@@ -313,7 +314,7 @@ impl<D: Disk> Scanner<'_, D> {
     /// The part of both stored indexes, up to `upto`, that the log confirms. Empty if anything contradicts it.
     fn trusted_prefix(
         &mut self,
-        file: &D::File,
+        file: &SegmentFile<D>,
         found: Found,
         upto: Offset,
         stored: &Stored,
@@ -376,7 +377,7 @@ impl<D: Disk> Scanner<'_, D> {
     /// Looks for whole valid batches behind a bad one: where its length leads, and where the index points.
     fn look_behind(
         &mut self,
-        file: &D::File,
+        file: &SegmentFile<D>,
         entries: &[OffsetEntry],
         scan: &mut SegmentScan,
     ) -> Result<(), ReadError> {
@@ -415,7 +416,11 @@ impl<D: Disk> Scanner<'_, D> {
     }
 }
 
-fn open_log<D: Disk>(files: &LogFiles<D>, base_offset: Offset) -> Result<Arc<D::File>, StorageError> {
+fn open_log<D: Disk>(files: &LogFiles<D>, base_offset: Offset) -> Result<Arc<SegmentFile<D>>, StorageError> {
     let path = files.path(base_offset, LOG);
-    files.disk.open_cached(&path, Open::Write).doing("open", &path).map(Arc::new)
+    files
+        .disk
+        .open_cached(&path, Open::Write)
+        .doing("open", &path)
+        .map(|file| Arc::new(SegmentFile::new(file)))
 }
