@@ -15,6 +15,7 @@ use std::{
 };
 
 use lz4_flex::frame::{BlockMode, BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
+use zstd::zstd_safe::{self, zstd_sys::ZSTD_ErrorCode};
 
 use crate::{
     BatchError,
@@ -141,8 +142,11 @@ const XERIAL_BLOCK_SIZE: usize = 32 * 1024;
 
 const LZ4_MAGIC: [u8; 4] = 0x184d_2204_u32.to_le_bytes();
 
-/// 128 MiB: more needs `--long` on both sides, which no Kafka client sets.
-const ZSTD_WINDOW_LOG_MAX: u32 = 27;
+const ZSTD_MAGIC: [u8; 4] = 0xfd2f_b528_u32.to_le_bytes();
+/// In a frame header's descriptor: no window descriptor follows.
+const ZSTD_SINGLE_SEGMENT: u8 = 1 << 5;
+/// The window descriptor of 128 MiB: more needs `--long` on both sides, which no Kafka client sets.
+const ZSTD_WINDOW_MAX: u8 = (27 - 10) << 3;
 
 /// Appends `plain` to `to`, compressed.
 pub(crate) fn compress(compression: Compression, plain: &[u8], to: &mut Vec<u8>) -> Result<(), BatchError> {
@@ -182,7 +186,10 @@ pub(crate) fn decompress_reserved(
             Codec::Lz4 => decompress_lz4(packed, &mut sink),
             Codec::Zstd => decompress_zstd(packed, &mut sink),
         }?;
-        sink.reservation.iter_mut().for_each(|one| one.reserved.shrink_to(sink.plain.len()));
+        if let Some(reservation) = &mut sink.reservation {
+            sink.plain.shrink_to_fit();
+            reservation.reserved.shrink_to(sink.plain.len());
+        }
         Ok((sink.plain, sink.reservation))
     };
     let result = match attempt(max.min(FIRST_RESERVATION_BYTES)) {
@@ -350,11 +357,49 @@ fn compress_zstd(level: Option<i32>, plain: &[u8], to: &mut Vec<u8>) -> io::Resu
     Ok(())
 }
 
+/// In one call, so that the output is the window. A stream would allocate the window that the frame claims, outside the budget.
 fn decompress_zstd(packed: &[u8], sink: &mut Sink) -> Result<(), Refused> {
-    let mut decoder = zstd::stream::read::Decoder::with_buffer(packed)?;
-    // Of the window, no more is touched than comes out.
-    decoder.window_log_max(ZSTD_WINDOW_LOG_MAX)?;
-    sink.drain(decoder)
+    const GROWTH: usize = 8;
+    check_zstd_windows(packed)?;
+    // The capacity is all that bounds the output.
+    sink.plain = Vec::new();
+    let stated =
+        zstd_safe::get_frame_content_size(packed).ok().flatten().and_then(|size| size.try_into().ok());
+    let mut room = stated.unwrap_or_else(|| packed.len().saturating_mul(GROWTH).min(UNRESERVED_BYTES));
+    loop {
+        room = room.min(sink.max);
+        sink.expect(room);
+        sink.plain.reserve_exact(room);
+        match zstd_safe::decompress(&mut sink.plain, packed) {
+            Ok(size) if size <= sink.max => return Ok(()),
+            Err(code) if !zstd_safe::is_error_kind(code, ZSTD_ErrorCode::ZSTD_error_dstSize_tooSmall) => {
+                return Err(zstd_error(code).into());
+            }
+            _ if sink.plain.capacity() >= sink.max => return Err(Refused::TooLarge),
+            _ => {}
+        }
+        let tried = std::mem::take(&mut sink.plain).capacity().max(packed.len());
+        room = if tried < UNRESERVED_BYTES { (tried * GROWTH).min(UNRESERVED_BYTES) } else { sink.max };
+    }
+}
+
+/// Consumers decompress streams, and refuse a larger window.
+fn check_zstd_windows(mut frames: &[u8]) -> io::Result<()> {
+    while !frames.is_empty() {
+        if let Some([descriptor, window, ..]) = frames.strip_prefix(&ZSTD_MAGIC)
+            && descriptor & ZSTD_SINGLE_SEGMENT == 0
+            && *window > ZSTD_WINDOW_MAX
+        {
+            return Err(io::Error::other("the window is larger than 128 MiB"));
+        }
+        let size = zstd_safe::find_frame_compressed_size(frames).map_err(zstd_error)?;
+        frames = frames.get(size..).ok_or_else(cut_off)?;
+    }
+    Ok(())
+}
+
+fn zstd_error(code: zstd_safe::ErrorCode) -> io::Error {
+    io::Error::other(zstd_safe::get_error_name(code))
 }
 
 #[cfg(test)]
@@ -466,6 +511,28 @@ mod tests {
             }
         }
         assert_eq!(decompress(Codec::Lz4, &both, &limits(4 * plain.len())).unwrap(), plain.repeat(4));
+    }
+
+    #[test]
+    fn a_zstd_stream_of_unstated_size_is_read_with_any_window_that_consumers_accept() {
+        for size in [0, 100, 70_000, UNRESERVED_BYTES, UNRESERVED_BYTES + 1, FIRST_RESERVATION_BYTES + 1] {
+            let plain = vec![7; size];
+            let mut encoder = zstd::stream::write::Encoder::new(Vec::new(), 1).unwrap();
+            encoder.write_all(&plain).unwrap();
+            encoder.flush().unwrap();
+            let mut packed = encoder.finish().unwrap();
+            if size > 0 {
+                assert_eq!(packed[4], 0, "no size is stated");
+                packed[5] = ZSTD_WINDOW_MAX + 1;
+                let second = [&pack(Codec::Zstd, b"first")[..], &packed].concat();
+                let refused = decompress(Codec::Zstd, &second, &DecodeLimits::default());
+                assert!(matches!(refused, Err(BatchError::Decompress { .. })), "{size}");
+                packed[5] = ZSTD_WINDOW_MAX;
+                let refused = decompress(Codec::Zstd, &packed, &limits(size - 1));
+                assert!(matches!(refused, Err(BatchError::DecompressedTooLarge { .. })), "{size}");
+            }
+            assert!(decompress(Codec::Zstd, &packed, &limits(size)).unwrap() == plain, "{size}");
+        }
     }
 
     #[test]
