@@ -14,6 +14,9 @@ pub struct Config {
     /// How long a connection may do nothing, half-sent frames and unread answers included
     /// (`connections.max.idle.ms`). Default 10 min.
     pub idle_max: Duration,
+    /// How long a half-sent frame may make no progress while other connections wait for memory; up to twice that passes before it is
+    /// noticed. Default 5 s.
+    pub stall_max: Duration,
     /// The most requests of a connection that are not yet answered and sent. Default 64.
     pub requests_per_connection_max: usize,
     /// The most bytes of frames in flight on a connection; one frame may always be. Default 128 MiB.
@@ -34,6 +37,7 @@ impl Default for Config {
             connections_max: 10_000,
             connections_per_ip_max: usize::MAX,
             idle_max: Duration::from_secs(600),
+            stall_max: Duration::from_secs(5),
             requests_per_connection_max: 64,
             request_bytes_per_connection_max: 128 << 20,
             request_bytes_max: 512 << 20,

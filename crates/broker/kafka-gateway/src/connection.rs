@@ -3,6 +3,7 @@
 mod begin;
 mod closed;
 mod quotas;
+mod stall;
 
 use std::{
     collections::VecDeque,
@@ -30,8 +31,11 @@ use tokio::{
 use tokio_util::{io::poll_read_buf, sync::CancellationToken};
 use tracing::Span;
 
-use self::begin::{Incoming, Wait};
 pub(crate) use self::closed::Closed;
+use self::{
+    begin::{Incoming, Wait},
+    stall::Stall,
+};
 use crate::{
     backend::{Answer, Backend, Client, ClientSoftware, ConnectionInfo, Later, Reply},
     gate::{Gate, Output},
@@ -148,6 +152,7 @@ pub(crate) struct Connection<B: Backend> {
     idle: Pin<Box<Sleep>>,
     last_active: Instant,
     bytes_since_active: usize,
+    stall: Stall,
 }
 
 impl<B: Backend> Connection<B> {
@@ -195,6 +200,7 @@ impl<B: Backend> Connection<B> {
             idle: Box::pin(tokio::time::sleep_until(now + patience)),
             last_active: now,
             bytes_since_active: 0,
+            stall: Stall::default(),
             shared,
         }
     }
@@ -545,6 +551,7 @@ impl<B: Backend> Connection<B> {
             // Nobody reads what would still come.
             return Err(self.closing.take().unwrap_or(Closed::ByClient));
         }
+        self.check_stall(cx)?;
         while self.idle.as_mut().poll(cx).is_ready() {
             if self.gate.awaits_first_login() {
                 return Err(Closed::Unauthenticated("the login timed out".to_owned()));
@@ -606,6 +613,7 @@ impl<B: Backend> Connection<B> {
     fn active(&mut self, now: Instant) {
         self.last_active = now;
         self.bytes_since_active = 0;
+        self.stall.has_moved = true;
     }
 }
 

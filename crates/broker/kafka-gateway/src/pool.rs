@@ -38,6 +38,11 @@ impl Pool {
     pub(crate) fn used(&self) -> usize {
         self.requests.used()
     }
+
+    /// Whether a connection waits for memory to read a request into.
+    pub(crate) fn is_wanted(&self) -> bool {
+        self.requests.has_waiters()
+    }
 }
 
 /// One connection's part of the pool; gives everything back when dropped.

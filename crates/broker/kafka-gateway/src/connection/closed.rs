@@ -13,6 +13,8 @@ pub(crate) enum Closed {
     ByClient,
     #[error("idle for too long")]
     Idle,
+    #[error("the client stalled in the middle of a request while others waited for memory")]
+    Stalled,
     #[error(transparent)]
     Length(#[from] BadLength),
     #[error("malformed {what}: {cause}")]
@@ -42,7 +44,7 @@ impl Closed {
     pub(crate) fn label(&self) -> &'static str {
         match self {
             Self::ByClient => "client",
-            Self::Idle => "idle",
+            Self::Idle | Self::Stalled => "idle",
             Self::Length(_) | Self::Malformed { .. } => "malformed",
             Self::NotServed { .. } => "not_served",
             Self::Refused(_) => "refused",
@@ -60,7 +62,8 @@ impl Closed {
             Self::ByClient | Self::Idle | Self::Stopped | Self::Cut => {
                 tracing::debug!(connection, %peer, listener, "connection ended: {self}");
             }
-            Self::Length(_)
+            Self::Stalled
+            | Self::Length(_)
             | Self::Malformed { .. }
             | Self::NotServed { .. }
             | Self::Refused(_)

@@ -1,6 +1,6 @@
 //! What a client may have in flight, and how many clients there may be.
 
-use std::sync::atomic::Ordering;
+use std::{sync::atomic::Ordering, time::Duration};
 
 use semel_kafka_gateway::Config;
 use tokio::io::AsyncWriteExt as _;
@@ -91,6 +91,37 @@ async fn bytes_of_a_connection_and_of_all_are_bounded() {
         writer.await.unwrap();
     }
     until("all is given back", || server.metric("semel_kafka_request_memory_bytes") == 0).await;
+}
+
+#[tokio::test]
+async fn a_half_sent_request_is_given_up_only_for_those_that_wait() {
+    const SIZE: usize = 1 << 20;
+    let toy = Toy::new(b"");
+    toy.gate.send_replace(1);
+    let config = Config {
+        frame_bytes_max: 2 * SIZE,
+        request_bytes_max: 2 * SIZE,
+        stall_max: Duration::from_millis(200),
+        ..Config::default()
+    };
+    let server = start(config, &toy).await;
+    let request = produce_of(1, -1, 1, SIZE);
+    let (most, rest) = request.split_at(request.len() - 1);
+    for is_alone in [true, false] {
+        let mut stalled = server.connect().await;
+        stalled.send(most).await;
+        until("it has its buffer", || server.metric("semel_kafka_request_memory_bytes") >= SIZE as i64).await;
+        if is_alone {
+            tokio::time::sleep(Duration::from_millis(700)).await;
+            stalled.send(rest).await;
+            assert_eq!(stalled.produced().await, Some((1, 1)));
+        } else {
+            let mut other = server.connect().await;
+            other.send(&metadata(2)).await;
+            assert_eq!(other.metadata().await, Some(2));
+            assert!(stalled.is_closed().await);
+        }
+    }
 }
 
 #[tokio::test]

@@ -109,6 +109,12 @@ impl Budget {
         usage.users + usage.unauthenticated + usage.nodes
     }
 
+    /// Whether a request of any principal waits.
+    #[must_use]
+    pub fn has_waiters(&self) -> bool {
+        self.0.ledger.lock().usage().waiting > 0
+    }
+
     /// For a limit that is a setting. What is held stays.
     pub fn set_limit(&self, limit: usize) {
         self.change(|ledger| ledger.set_limit(limit));
