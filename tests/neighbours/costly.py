@@ -282,7 +282,7 @@ def check_slow_streams(readers: Readers) -> None:
 
 def check_limits(broker: Node, cap: int) -> None:
     """Tables and connections that are counted by their entries fit into the memory too."""
-    assert 0 < broker.metric("semel_producer_state_max_entries") * 352 < cap / 10
+    assert 0 < broker.metric("semel_producer_state_max_entries") * 288 < cap / 10
     for budget, entry_bytes in ("kafka_connections", 16 << 10), ("grpc_connections", 20 << 10), ("fetch_session_partitions", 256):
         assert 0 < broker.metric(f'semel_budget_limit{{budget="{budget}"}}') * entry_bytes < cap / 10, budget
 

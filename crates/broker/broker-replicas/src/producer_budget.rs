@@ -84,7 +84,9 @@ impl ProducerBudget {
             return Ok(());
         }
         let (reserve, account) = self.account(principal, topic);
-        if known < PER_PARTITION_MAX && reserve.has_room_for(&account) {
+        // A restart forgets the charges, but not their entries.
+        let is_within_reserves = self.entries.get() - self.entries_max < self.entries_max / 2;
+        if known < PER_PARTITION_MAX && is_within_reserves && reserve.has_room_for(&account) {
             return Ok(());
         }
         self.refused.inc();

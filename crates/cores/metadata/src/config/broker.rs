@@ -460,7 +460,7 @@ settings! {
     /// ports, the HTTP API and the schema registry. A change takes effect when a node starts, and at once in the health check.
     SEMEL_OPEN_LISTENERS: Vec<String> = plain("semel.open.listeners", UNSET).live();
     /// The maximum number of producer state entries on a broker, one for each producer and partition. At the limit, new producers are
-    /// rejected until others expire. Unless it is set, the entries take at most 7.5% of the broker's memory, at 352 bytes each.
+    /// rejected until others expire. Unless it is set, the entries take at most 7.5% of the broker's memory, at 288 bytes each.
     SEMEL_PRODUCER_STATE_MAX_ENTRIES: i32 = plain("semel.producer.state.max.entries", "1000000").within(1, 40_000_000).of_node();
     /// Whether new topics get remote.storage.enable=true, unless they set it themselves or cannot be tiered.
     SEMEL_REMOTE_STORAGE_DEFAULT: bool = plain("semel.remote.storage.default", "false").live().decided_by(Controller);
