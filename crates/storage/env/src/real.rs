@@ -13,6 +13,7 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
+use rustix::io::Errno;
 use semel_model::Timestamp;
 
 use crate::{
@@ -42,6 +43,8 @@ enum Handle {
 
 /// Threads of [`Disk::sync_files`]: a file system merges the syncs that several files ask for at once.
 const SYNC_THREADS: usize = 16;
+/// The size of a file system that states none, such as ramfs or a tmpfs without a limit.
+const UNLIMITED_BYTES: u64 = 1 << 50;
 
 impl RealFile {
     fn file(&self) -> io::Result<Arc<File>> {
@@ -63,6 +66,11 @@ fn retry<T>(mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {
             result => return result,
         }
     }
+}
+
+/// No file is opened without blocking: `EAGAIN` comes from btrfs, when it cannot reserve space.
+fn write_error(errno: Errno) -> io::Error {
+    if errno == Errno::AGAIN { Errno::NOSPC.into() } else { errno.into() }
 }
 
 fn open(path: &Path, how: Open) -> io::Result<File> {
@@ -114,7 +122,7 @@ impl DiskFile for RealFile {
             let at = offset + bytes.len() as u64;
             match rustix::io::pread(&file, rustix::buffer::spare_capacity(&mut bytes), at) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                Ok(_) | Err(rustix::io::Errno::INTR) => {}
+                Ok(_) | Err(Errno::INTR) => {}
                 Err(cause) => return Err(cause.into()),
             }
         }
@@ -128,7 +136,7 @@ impl DiskFile for RealFile {
         let (file, mut parts) = (self.file()?, parts);
         IoSlice::advance_slices(&mut parts, 0);
         while !parts.is_empty() {
-            match with_reserve(|| retry(|| Ok(rustix::io::pwritev(&file, parts, offset)?)))? {
+            match with_reserve(|| retry(|| rustix::io::pwritev(&file, parts, offset).map_err(write_error)))? {
                 0 => return Err(io::ErrorKind::WriteZero.into()),
                 written => {
                     offset += written as u64;
@@ -281,6 +289,9 @@ impl Disk for RealDisk {
 
     fn space(&self, path: &Path) -> io::Result<Space> {
         let found = rustix::fs::statvfs(path)?;
+        if found.f_blocks == 0 {
+            return Ok(Space { total: UNLIMITED_BYTES, free: UNLIMITED_BYTES });
+        }
         let used = found.f_blocks.saturating_sub(found.f_bfree);
         Ok(Space {
             total: used.saturating_add(found.f_bavail).saturating_mul(found.f_frsize),
