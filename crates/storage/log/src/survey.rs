@@ -169,7 +169,7 @@ impl Survey {
     /// Whether a crash has left a journal, without which its segments may be incomplete.
     #[must_use]
     pub fn has_journal<D: Disk>(&self, disk: &D) -> bool {
-        journal::FILES.iter().any(|name| disk.file_len(&self.path.join(name)).is_ok())
+        has_journal(disk, &self.path)
     }
 
     /// The logs in its manifest, if it has one that Kafka has not left behind.
@@ -383,6 +383,12 @@ fn refuse_old_format(
         return Err(StorageError::invalid("use", path, why));
     }
     Ok(())
+}
+
+/// Whether a log directory has a journal: its broker runs, or has crashed.
+#[must_use]
+pub fn has_journal<D: Disk>(disk: &D, dir: &Path) -> bool {
+    journal::FILES.iter().any(|name| disk.file_len(&dir.join(name)).is_ok())
 }
 
 /// Brings the segments of a broker that crashed up to its journal, as its next start would. Nobody may have the directory open.

@@ -12,7 +12,8 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use clap::{Args, ValueEnum};
-use semel_log::{PartitionName, short_segments};
+use semel_env::RealDisk;
+use semel_log::{PartitionName, short_segments, survey::has_journal};
 use semel_model::{
     Offset, ProducerId,
     input::{escaped, escaped_json},
@@ -140,8 +141,19 @@ pub fn run(
             outcome.name()
         ));
     }
+    let directory = segments.keys().next().and_then(|first| first.parent()).filter(|dir| is_live(dir));
+    if directory.and_then(Path::parent).is_some_and(|log_dir| has_journal(&RealDisk, log_dir)) {
+        note(
+            "the broker is running or has crashed: the latest records may be only in its journal".to_owned(),
+        );
+    }
     ensure!(damaged == 0, "the log is damaged; all intact batches were read");
     Ok(())
+}
+
+/// The name of a log that was set aside ends with the reason, and not with a partition's number.
+fn is_live(directory: &Path) -> bool {
+    directory.to_string_lossy().ends_with(|last: char| last.is_ascii_digit())
 }
 
 /// Each with whether it is missing or ends early. In order: their names are their base offsets, all of one length.
