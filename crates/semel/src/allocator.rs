@@ -4,15 +4,6 @@ use std::alloc::{GlobalAlloc, Layout, System};
 
 use mimalloc::MiMalloc;
 
-/// To be called before the first allocation. mimalloc sets a gibibyte of addresses aside at a time, and `ulimit -d` and `ulimit -v`
-/// count those as used, so that little would be left for the system's allocator and for threads.
-pub(crate) fn fit_address_limits() {
-    const ARENA_KIB: std::ffi::c_long = 32 << 10;
-    if semel_runtime::budget::memory::address_limit().is_some() {
-        mimalloc::option_set(mimalloc::sys::mi_option_arena_reserve, ARENA_KIB);
-    }
-}
-
 /// Chooses the allocator by a block's layout: buffers of `LARGE_BYTES` or more are the system's.
 pub(crate) struct ByLayout<const LARGE_BYTES: usize>;
 

@@ -1,6 +1,7 @@
 //! The `semel` binary: the command line over gRPC, and `semel dev`, every role in one process.
 
 mod allocator;
+mod arenas;
 mod console;
 mod dev;
 mod man;
@@ -90,7 +91,6 @@ fn parse() -> Result<(Cli, semel_cli::Invocation), clap::Error> {
 }
 
 fn main() -> ExitCode {
-    allocator::fit_address_limits();
     let (Cli { global, command }, invocation) = parse().unwrap_or_else(|error| error.exit());
     run(command, global, invocation).unwrap_or_else(|error| {
         let _ = writeln!(std::io::stderr(), "semel: {error:#}");

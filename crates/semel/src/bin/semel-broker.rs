@@ -2,6 +2,8 @@
 
 #[path = "../allocator.rs"]
 mod allocator;
+#[path = "../arenas.rs"]
+mod arenas;
 
 use std::process::ExitCode;
 
@@ -13,6 +15,5 @@ const LARGE_BYTES: usize = 64 << 10;
 static ALLOCATOR: allocator::ByLayout<LARGE_BYTES> = allocator::ByLayout;
 
 fn main() -> ExitCode {
-    allocator::fit_address_limits();
     semel_broker::process::main()
 }

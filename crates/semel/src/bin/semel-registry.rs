@@ -1,5 +1,8 @@
 //! `semel-registry`: one instance of the schema registry as a process of its own.
 
+#[path = "../arenas.rs"]
+mod arenas;
+
 use std::process::ExitCode;
 
 #[global_allocator]

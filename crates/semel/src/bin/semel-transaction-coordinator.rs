@@ -1,5 +1,8 @@
 //! `semel-transaction-coordinator`: one transaction coordinator as a process of its own.
 
+#[path = "../arenas.rs"]
+mod arenas;
+
 use std::process::ExitCode;
 
 use semel_coordinators::transaction::TransactionCoordinator;
