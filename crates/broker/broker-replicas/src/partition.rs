@@ -275,7 +275,7 @@ impl Partition {
 
     /// As [`read`](Self::read). Only a Kafka consumer may be left to verify checksums: other readers may get decoded records.
     fn read_for(&self, spec: &ReadSpec, is_kafka_consumer: bool) -> Result<Read, Failure> {
-        let mut tries_tail = true;
+        let (mut tries_tail, mut is_doubted) = (true, false);
         // Each round but the first and the last notes damage, before which the next one ends.
         loop {
             let mut state = self.lock_untimed();
@@ -292,7 +292,7 @@ impl Partition {
                 return Ok(read);
             };
             let digests = state.store.log.digest_check(slice);
-            let check = if is_kafka_consumer {
+            let check = if is_kafka_consumer && !is_doubted {
                 Integrity(self).check_due(&mut state, slice, is_in_tail)
             } else {
                 Some(state.store.log.scrub_slice(slice))
@@ -301,13 +301,14 @@ impl Partition {
             page_in(slice);
             let is_intact = check.map_or(Ok(true), |check| Integrity(self).is_intact(&check, slice.len))?
                 && if is_in_tail {
-                    digests.is_some_and(|digests| run_check(slice.len, || digests.passes()))
+                    digests.is_some_and(|digests| run_check(slice.len, || digests.passes_in_tail()))
                 } else {
                     Integrity(self).matches_digests(digests, slice.len)?
                 };
             if is_intact {
                 return Ok(read);
             }
+            is_doubted = true;
         }
     }
 

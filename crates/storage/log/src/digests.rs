@@ -16,6 +16,7 @@ use std::sync::Arc;
 use bytes::{Buf as _, BufMut as _};
 use semel_env::{Disk, DiskFile};
 use semel_model::{Offset, OffsetRange};
+use semel_record::BatchHeader;
 
 use crate::{
     files::LogFiles,
@@ -25,7 +26,7 @@ use crate::{
     partition::PartitionLog,
     read::Slice,
     reader::SegmentReader,
-    scan::Headers,
+    scan::{CRC_START, Headers},
     seal::{Digest, Seal, Seals},
     segment_file::SegmentFile,
     segments::LogSegments,
@@ -73,6 +74,11 @@ pub(crate) fn advance(digests: &mut Vec<PrefixDigest>, position: u32, digest: Op
     index::push(digests, PrefixDigest { position, digest });
 }
 
+/// A slice of this size, or of such batches, is cheaper to read than to walk.
+const SMALL_SLICE_BYTES: usize = 32 << 10;
+const SMALL_BATCH_BYTES: usize = 9 << 10;
+const ONE_READ_BYTES_MAX: usize = 1 << 20;
+
 /// The check of the headers in and around a slice. Taken under the log's lock, run without it.
 #[derive(Debug)]
 pub struct DigestCheck<D: Disk> {
@@ -88,6 +94,24 @@ impl<D: Disk> DigestCheck<D> {
     #[must_use]
     pub fn passes(&self) -> bool {
         self.bounds.is_some_and(|(start, end)| extend(&*self.file, start, end.position).digest == end.digest)
+    }
+
+    /// As [`passes`](Self::passes), for a slice from the log's tail. That would read all of small batches in many steps, so this
+    /// reads them in one, and verifies their checksums too.
+    #[must_use]
+    pub fn passes_in_tail(&self) -> bool {
+        let Some((start, end)) = self.bounds else { return false };
+        let len = end.position.saturating_sub(start.position) as usize;
+        let begins_small = || {
+            let first = Headers::new(&*self.file, start.position, end.position).peek();
+            first.is_ok_and(|first| first.is_some_and(|first| first.size_in_bytes() <= SMALL_BATCH_BYTES))
+        };
+        if len > SMALL_SLICE_BYTES && (len > ONE_READ_BYTES_MAX || !begins_small()) {
+            return self.passes();
+        }
+        let mut bytes = Vec::new();
+        self.file.read_onto(&mut bytes, start.position.into(), len).is_ok()
+            && digest_if_intact(&bytes, start.digest) == Some(end.digest)
     }
 
     /// The check of a slice that is a whole closed segment.
@@ -219,6 +243,16 @@ pub(crate) fn store(
     } else {
         Vec::new()
     }
+}
+
+fn digest_if_intact(mut batches: &[u8], mut digest: Digest) -> Option<Digest> {
+    while !batches.is_empty() {
+        let header = BatchHeader::parse(batches).ok()?;
+        let batch = batches.split_off(..header.size_in_bytes())?;
+        (crc32c::crc32c(&batch[CRC_START as usize..]) == header.crc).then_some(())?;
+        digest = digest.with_batch(&header);
+    }
+    Some(digest)
 }
 
 /// Adds the batches up to `end`, or up to the first unreadable header.

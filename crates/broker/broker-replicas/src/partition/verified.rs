@@ -3,8 +3,8 @@
 //! What is still in the log's memory needs no check. The rest leaves for Kafka's consumers by `sendfile`, unread. Records that may have come
 //! from the disk are always checked. Recent ones are still in the page cache, so a budget bounds their checks: on a quiet broker, all are
 //! made. A consumer that is stuck at a batch has a budget of its own. What others read is always checked, except what a follower can check
-//! itself. Headers are always compared with the digest, because a consumer can verify a checksum itself, but not an offset or that a batch
-//! is this partition's.
+//! itself. So are small batches near a log's end. Headers are always compared with the digest, because a consumer can verify a checksum
+//! itself, but not an offset or that a batch is this partition's.
 
 use std::time::Duration;
 
