@@ -20,9 +20,11 @@ fn defaults_client_metrics_and_health_causes_are_as_released() -> Result<()> {
     Ok(())
 }
 
-/// These pages are not generated, so their wording may change.
+/// These pages are not generated, so their wording may change. What is removed needs its step in the changelog.
 #[test]
 fn keys_findings_and_requests_are_still_documented() -> Result<()> {
+    let changelog = fs::read_to_string(tools::root().join("CHANGELOG.md"))?;
+    let steps = changelog.split("\n### ").nth(1).context("the steps of the next release")?;
     for page in [
         "budgets",
         "configuration",
@@ -34,7 +36,10 @@ fn keys_findings_and_requests_are_still_documented() -> Result<()> {
     ] {
         let (then, today) = versions(page)?;
         let names = rows(&then, 1).into_iter().flatten().flat_map(|cell| cell.split('`').skip(1).step_by(2));
-        let gone: Vec<_> = names.filter(|name| !today.contains(&format!("`{name}`"))).collect();
+        let is_named = |name: &&str| {
+            today.contains(&format!("`{name}`")) || steps.contains(&format!("`{name}` is gone"))
+        };
+        let gone: Vec<_> = names.filter(|name| !is_named(name)).collect();
         ensure!(gone.is_empty(), "released in {page}.md, and gone: {gone:?}");
     }
     Ok(())
