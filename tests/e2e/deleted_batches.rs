@@ -119,8 +119,8 @@ fn a_snapshot_without_a_seal_gets_one_and_a_copy() -> Result<()> {
 }
 
 /// A producer's only batch, at offset 0 on these brokers.
-fn one_batch(replicas: &str) -> Result<(Cluster, Vec<u8>)> {
-    let cluster = Cluster::of(1, 2, &[])?;
+fn one_batch(replicas: &str, settings: &[(&str, &str)]) -> Result<(Cluster, Vec<u8>)> {
+    let cluster = Cluster::of(1, 2, settings)?;
     semel(&cluster, &format!("topic create t --assign 0={replicas} --set min.insync.replicas=1"))?;
     let mut conn = Conn::open(cluster.kafka())?;
     conn.await_topic("t", 1)?;
@@ -134,7 +134,7 @@ const FIRST_SEGMENT: &str = "b1/t-0/00000000000000000000.log";
 
 #[test]
 fn the_only_replica_reports_once_that_it_has_lost_them_with_its_only_segment() -> Result<()> {
-    let (mut cluster, batch) = one_batch("1")?;
+    let (mut cluster, batch) = one_batch("1", &[("semel.journal.bytes", "0")])?;
     semel(&cluster, "topic delete-records --yes t -p 0 --before 1")?;
     cluster.kill_broker(0)?;
     fs::remove_file(cluster.path(FIRST_SEGMENT))?;
@@ -149,8 +149,19 @@ fn the_only_replica_reports_once_that_it_has_lost_them_with_its_only_segment() -
 }
 
 #[test]
+fn the_journal_brings_them_back_with_their_only_segment() -> Result<()> {
+    let (mut cluster, batch) = one_batch("1", &[])?;
+    semel(&cluster, "topic delete-records --yes t -p 0 --before 1")?;
+    cluster.kill_broker(0)?;
+    fs::remove_file(cluster.path(FIRST_SEGMENT))?;
+    cluster.start_broker(0)?;
+    assert_eq!(offset_of_retry(&cluster, &batch)?, 0);
+    cluster.stop()
+}
+
+#[test]
 fn a_replica_that_keeps_a_damaged_batch_recognises_its_retry() -> Result<()> {
-    let (mut cluster, batch) = one_batch("1,2")?;
+    let (mut cluster, batch) = one_batch("1,2", &[])?;
     offset_of_retry(&cluster, &Batch::of(clock::unix_ms(), &[(None, Some(b"later"))]).encode())?;
     // Its checkpoint leaves the journal nothing to repair the batch with.
     cluster.stop_broker(0)?;

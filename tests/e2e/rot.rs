@@ -27,7 +27,13 @@ fn fill(address: SocketAddr) -> Result<u64> {
     Ok(batch.len() as u64)
 }
 
-pub(crate) fn flip(log: &Path, at: u64) -> Result<()> {
+/// Damages a byte that readers get from memory until the broker's logs are quiet.
+pub(crate) fn flip_in_tail(http: SocketAddr, log: &Path, at: u64) -> Result<()> {
+    await_metric(http, "semel_log_tail_bytes 0")?;
+    flip(log, at)
+}
+
+fn flip(log: &Path, at: u64) -> Result<()> {
     let file = File::options().read(true).write(true).open(log.join("00000000000000000000.log"))?;
     let mut byte = [0];
     file.read_exact_at(&mut byte, at)?;
@@ -82,7 +88,7 @@ fn a_damaged_leader_epoch_in_the_newest_batch_is_mended() -> Result<()> {
     for topic in ["u", "t"].repeat(5) {
         ensure!(conn.produce(topic, 0, &batch)?.code == code::NONE);
     }
-    flip(&cluster.path("b1/t-0"), 4 * batch.len() as u64 + 14)?;
+    flip_in_tail(cluster.http_of(Node::Broker(0)), &cluster.path("b1/t-0"), 4 * batch.len() as u64 + 14)?;
     ensure!(conn.fetch("t", 0, 4, 1000)?.code != code::NONE);
     await_mended(&cluster, 0)?;
     cluster.stop()
@@ -171,7 +177,7 @@ fn no_consumer_gets_a_small_damaged_batch_from_a_busy_broker() -> Result<()> {
         conn.create_topic(topic, 1, &[])?;
         conn.await_topic(topic, 1)?;
         ensure!(conn.produce(topic, 0, &batch)?.code == code::NONE);
-        flip(&node.partition_dir(topic, 0)?, batch.len() as u64 - 4)?;
+        flip_in_tail(node.addresses().http, &node.partition_dir(topic, 0)?, batch.len() as u64 - 4)?;
         let (address, mut busy) = (node.kafka(), Conn::open(node.kafka())?);
         // These use up the budget for checks of large batches.
         let mut fetch_large = || (0..50).try_for_each(|_| busy.fetch("t", 0, 0, 3 << 20).map(drop));

@@ -160,7 +160,8 @@ fn semel_writes_the_letter_of_a_damaged_record_without_its_content() -> Result<(
     }
     let mut worker = Worker::join("a", node.kafka())?;
     ensure!(worker.take(3)?.len() == 3);
-    crate::rot::flip(&node.partition_dir("t", 0)?, 2 * batch.encode().len() as u64 - 2)?;
+    let in_second = 2 * batch.encode().len() as u64 - 2;
+    crate::rot::flip_in_tail(node.addresses().http, &node.partition_dir("t", 0)?, in_second)?;
     ensure!(worker.say(&[(0, REJECT), (1, REJECT), (2, REJECT)])? == E::None);
     let found = letters(node.kafka(), (DLQ, 0), 3)?;
     ensure!(found.iter().map(|letter| text(letter.value.as_deref())).eq(["job", "null", "job"]), "{found:?}");

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use semel_log::BufferPool;
 use semel_runtime::{
     budget::{Budget, memory},
     metrics::{Histogram, IntCounter, LATENCY_BUCKETS, Registry},
@@ -17,6 +18,9 @@ use crate::{
 
 /// Of a user's batches that wait for their coordinators; as much as its requests may take by default.
 const UNVERIFIED_BYTES_MAX: usize = 512 << 20;
+/// The memory for the last bytes of all active segments, and of one.
+const TAILS_BYTES_MAX: usize = 128 << 20;
+const TAIL_BYTES_MAX: usize = 256 << 10;
 
 /// Shared by all partitions of the node.
 pub struct PartitionMetrics {
@@ -45,6 +49,7 @@ pub struct PartitionMetrics {
     /// Its limit follows the setting with the upkeep of keys.
     pub(crate) key_reserve: Reserve,
     pub(crate) unverified_bytes: Budget,
+    pub(crate) tails: Arc<BufferPool>,
     pub(crate) slow_checks: SlowChecks,
     /// `None` if the broker has no schema registry.
     pub(crate) schemas: Option<Arc<dyn SchemaValidator>>,
@@ -72,7 +77,14 @@ impl PartitionMetrics {
     /// `producers_max` is `semel.producer.state.max.entries`.
     #[must_use]
     pub fn new(registry: &Registry, producers_max: i64) -> Self {
+        let tails = BufferPool::new(memory::SEGMENT_BUFFERS.bytes(TAILS_BYTES_MAX), TAIL_BYTES_MAX);
+        let (pool, used) = (
+            tails.clone(),
+            registry.gauge("log_tail_bytes", "Memory that holds the last bytes of busy logs"),
+        );
+        registry.on_scrape(move || used.set(pool.used().try_into().unwrap_or(i64::MAX)));
         Self {
+            tails,
             tiered: std::sync::OnceLock::new(),
             producers: ProducerBudget::new(registry, producers_max),
             key_reserve: Reserve::new("idempotency_reserve_bytes", 0),

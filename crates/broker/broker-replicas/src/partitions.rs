@@ -47,10 +47,6 @@ use crate::{
     partition::Partition,
 };
 
-/// The memory for the last bytes of all active segments, and of one.
-const BUFFERS_BYTES_MAX: usize = 128 << 20;
-const BUFFER_BYTES_MAX: usize = 256 << 10;
-
 /// A log on disk that is not open: found at the start, or given up because it failed.
 #[derive(Clone)]
 pub(crate) struct FoundLog {
@@ -164,13 +160,9 @@ impl Partitions {
         let (mut directories, mut retentions) = (Vec::new(), Retentions::default());
         let (mut elections, mut has_forgotten) = (ForcedElections::default(), false);
         let mut backup_settings = BackupSettings::default();
-        let buffers = semel_log::BufferPool::new(
-            semel_runtime::budget::memory::SEGMENT_BUFFERS.bytes(BUFFERS_BYTES_MAX),
-            BUFFER_BYTES_MAX,
-        );
         for (number, (dir, opened)) in parts.directories.into_iter().enumerate() {
             dir.note_syncs();
-            dir.journal().enable_buffers(&buffers);
+            dir.journal().enable_buffers(&parts.metrics.tails);
             let remembered = dir.retention();
             has_forgotten |= remembered.is_none() && dir.metadata_index().is_some();
             let remembered = remembered.unwrap_or_default();
