@@ -7,11 +7,13 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use semel_kafka_wire::messages::alter_replica_log_dirs::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use semel_kafka_wire::{ErrorCode as E, messages as m};
+use semel_tests::batch::Batch;
 use semel_tests::cluster::Cluster;
 use semel_tests::disk::SmallDisk;
 use semel_tests::load::set;
 use semel_tests::typed::Client;
-use semel_tests::wait;
+use semel_tests::wire::{Conn, code};
+use semel_tests::{clock, wait};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -80,6 +82,66 @@ fn replicas_move_under_load_and_a_move_outlasts_restarts() -> Result<()> {
     load.finish()?.check(&cluster.addresses())?;
     cluster.await_same_bytes("t", 0)?;
     cluster.stop()
+}
+
+/// Has acknowledged three records, of which the last is only in the journal. Then its only replica is moved by hand.
+fn moved_after_a_crash() -> Result<(Cluster, Vec<u8>)> {
+    let mut cluster = Cluster::of(1, 1, &[("replica.high.watermark.checkpoint.interval.ms", "3600000")])?;
+    cluster.create_topic("t", 1, 1)?;
+    cluster.add_log_dirs()?;
+    let mut conn = Conn::open(cluster.kafka())?;
+    conn.await_topic("t", 1)?;
+    let batch = Batch::of(clock::unix_ms(), &[(None, Some(b"paid"))]).encode();
+    for _ in 0..3 {
+        ensure!(conn.produce("t", 0, &batch)?.code == code::NONE);
+    }
+    cluster.kill_broker(0)?;
+    let [from, to] = cluster.log_dirs(0).map(|dir| dir.join("t-0"));
+    fs::File::options()
+        .write(true)
+        .open(from.join("00000000000000000000.log"))?
+        .set_len(2 * batch.len() as u64)?;
+    fs::rename(from, to)?;
+    Ok((cluster, batch))
+}
+
+#[test]
+fn a_log_that_is_moved_by_hand_after_a_crash_gets_what_the_journal_has() -> Result<()> {
+    let (mut cluster, batch) = moved_after_a_crash()?;
+    for next in 3..5 {
+        cluster.start_broker(0)?;
+        let mut conn = Conn::open(cluster.kafka())?;
+        conn.await_topic("t", 1)?;
+        ensure!(conn.produce("t", 0, &batch)?.code == code::NONE);
+        assert_eq!(conn.read_all("t", 0)?.len(), (next + 1) * batch.len());
+        cluster.stop_broker(0)?;
+        let [first, spare] = cluster.log_dirs(0).map(|dir| dir.join("t-0"));
+        if spare.exists() {
+            fs::rename(spare, first)?;
+        }
+    }
+    cluster.halt()
+}
+
+#[test]
+fn a_log_that_is_moved_by_hand_and_loses_its_journal_is_reported() -> Result<()> {
+    let losses: [fn(&Path) -> std::io::Result<()>; 3] = [
+        |dir| {
+            fs::remove_file(dir.join("semel-journal-0"))
+                .or_else(|_| fs::remove_file(dir.join("semel-journal-1")))
+        },
+        |dir| fs::remove_dir_all(dir),
+        |dir| fs::remove_dir_all(dir).and_then(|()| fs::write(dir, "no directory")),
+    ];
+    for (number, lose) in losses.into_iter().enumerate() {
+        let (mut cluster, _) = moved_after_a_crash()?;
+        lose(&cluster.log_dirs(0)[0])?;
+        cluster.start_broker(0)?;
+        wait::for_text("election_needed", LIMIT, || Ok(cluster.semel(60, &["cluster", "health"])?.stdout))
+            .with_context(|| format!("loss {number}"))?;
+        cluster.halt()?;
+    }
+    Ok(())
 }
 
 /// What operators have it for.

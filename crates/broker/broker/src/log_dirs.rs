@@ -44,18 +44,19 @@ impl LogDirs {
                 node_id: config.id,
                 new_directory_id: DirectoryId::from_bytes(entropy.uuid().into_bytes()),
             };
-            let (dir, found) =
-                match Reserve::of(path).cover(|| LogDir::open(RealDisk, path.clone(), &identity)) {
-                    Ok(opened) => opened,
-                    Err(error @ LogDirError::Storage(_)) => {
-                        dirs.leave_out(path.clone(), error);
-                        continue;
-                    }
-                    Err(error) => {
-                        dirs.give_back(&Registration::none());
-                        return Err(error.into());
-                    }
-                };
+            let (dir, found) = match Reserve::of(path)
+                .cover(|| LogDir::open_among(RealDisk, path.clone(), &identity, &config.log_dirs))
+            {
+                Ok(opened) => opened,
+                Err(error @ LogDirError::Storage(_)) => {
+                    dirs.leave_out(path.clone(), error);
+                    continue;
+                }
+                Err(error) => {
+                    dirs.give_back(&Registration::none());
+                    return Err(error.into());
+                }
+            };
             semel_node::close_to_other_users(path);
             for name in &found.damaged_checkpoints {
                 tracing::warn!(

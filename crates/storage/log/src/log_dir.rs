@@ -254,11 +254,22 @@ pub struct LogDir<D: Disk> {
 }
 
 impl<D: Disk> LogDir<D> {
+    /// As [`open_among`](Self::open_among), for a broker's only directory.
+    pub fn open(disk: D, path: PathBuf, identity: &Identity) -> Result<(Self, Opened), LogDirError> {
+        Self::open_among(disk, path, identity, &[])
+    }
+
     /// Takes the directory for this process, making it if it is missing, replays its journal, and reads all but the logs.
     ///
-    /// Works on a full disk too, unless the directory is a new one.
+    /// Works on a full disk too, unless the directory is a new one. The replay follows a log that was moved to one of the broker's
+    /// directories, `siblings`, whose logs must not be open yet.
     #[inline(never)]
-    pub fn open(disk: D, path: PathBuf, identity: &Identity) -> Result<(Self, Opened), LogDirError> {
+    pub fn open_among(
+        disk: D,
+        path: PathBuf,
+        identity: &Identity,
+        siblings: &[PathBuf],
+    ) -> Result<(Self, Opened), LogDirError> {
         disk.create_dir_durably(&path).doing("create", &path)?;
         let lock_path = path.join(LOCK);
         let lock = disk.try_lock(&lock_path).doing("lock", &lock_path)?;
@@ -278,7 +289,7 @@ impl<D: Disk> LogDir<D> {
             opened.broker_epoch = parse_broker_epoch(text);
         }
         match &mut manifest {
-            Some(manifest) => checkpoints::open_by_manifest(&disk, &path, manifest, &mut opened)?,
+            Some(manifest) => checkpoints::open_by_manifest(&disk, &path, siblings, manifest, &mut opened)?,
             None => checkpoints::open_by_text(&disk, &path, &mut opened)?,
         }
         if !matches!(mark, Ok(None)) {

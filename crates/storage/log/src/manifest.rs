@@ -13,7 +13,11 @@
 //! text   length u16  UTF-8
 //! ```
 
-use std::{collections::BTreeMap, io, path::Path};
+use std::{
+    collections::BTreeMap,
+    io,
+    path::{Path, PathBuf},
+};
 
 use bytes::{Buf as _, BufMut as _};
 use semel_env::Disk;
@@ -23,8 +27,8 @@ use crate::{
     checkpoint::Offsets,
     error::{Doing, StorageError},
     files::remove_if_present,
-    journal::{self, JournalPosition, Replayed},
-    log_dir::MetaProperties,
+    journal::{self, JournalPosition, MovedLogs, Replayed},
+    log_dir::{MetaProperties, read_topic_id},
     names::PartitionName,
 };
 
@@ -140,10 +144,41 @@ impl Manifest {
         }
     }
 
+    /// Those of its logs that are gone from `dir`, and lie in one of `others` that has never opened them.
+    pub(crate) fn moved_logs<D: Disk>(&self, disk: &D, dir: &Path, others: &[PathBuf]) -> MovedLogs {
+        let mut moved = MovedLogs::new();
+        for other in others.iter().filter(|other| *other != dir) {
+            // A directory that cannot be read fails when it is opened.
+            let Ok(entries) = disk.read_dir(other) else { continue };
+            let mut names: Vec<_> =
+                entries.iter().filter_map(|entry| PartitionName::parse(&entry.name)).collect();
+            names.retain(|name| {
+                let listed = self.logs.get(name).and_then(|log| log.topic_id);
+                listed.is_some()
+                    && disk
+                        .read_dir(&dir.join(name.to_string()))
+                        .is_err_and(|cause| cause.kind() == io::ErrorKind::NotFound)
+                    && read_topic_id(disk, &other.join(name.to_string())).is_ok_and(|found| found == listed)
+            });
+            if !names.is_empty()
+                && let Ok(theirs) = Self::read(disk, other)
+            {
+                names.retain(|name| theirs.as_ref().is_none_or(|theirs| !theirs.logs.contains_key(name)));
+                moved.extend(names.into_iter().map(|name| (name.clone(), other.join(name.to_string()))));
+            }
+        }
+        moved
+    }
+
     /// Replays the directory's journal. If it is damaged, any log may have lost records, which is stored before that evidence goes.
-    pub(crate) fn replay_journal<D: Disk>(&mut self, disk: &D, dir: &Path) -> Result<Replayed, StorageError> {
+    pub(crate) fn replay_journal<D: Disk>(
+        &mut self,
+        disk: &D,
+        dir: &Path,
+        moved: &MovedLogs,
+    ) -> Result<Replayed, StorageError> {
         let (recovery_points, expected) = (self.offsets(|log| log.recovery_point), self.journal);
-        journal::replay(disk, dir, &recovery_points, expected, &mut |replayed| {
+        journal::replay(disk, dir, &recovery_points, moved, expected, &mut |replayed| {
             if replayed.is_damaged && !self.is_closed {
                 self.logs.values_mut().for_each(|log| log.mark_incomplete(false));
             } else if expected == JournalPosition::default() {

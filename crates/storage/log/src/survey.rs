@@ -392,12 +392,22 @@ pub fn has_journal<D: Disk>(disk: &D, dir: &Path) -> bool {
 }
 
 /// Brings the segments of a broker that crashed up to its journal, as its next start would. Nobody may have the directory open.
-pub fn replay_journal<D: Disk>(disk: &D, dir: &Path) -> Result<Replayed, StorageError> {
+///
+/// `siblings` are the broker's log directories, into which a log may have been moved.
+pub fn replay_journal<D: Disk>(disk: &D, dir: &Path, siblings: &[PathBuf]) -> Result<Replayed, StorageError> {
     if let Some(mut manifest) = crate::manifest::Manifest::read(disk, dir)? {
-        return manifest.replay_journal(disk, dir);
+        let moved = manifest.moved_logs(disk, dir, siblings);
+        return manifest.replay_journal(disk, dir, &moved);
     }
     let recovery_points = checkpoint::read_offsets(disk, &dir.join(RECOVERY_POINTS)).unwrap_or_default();
-    journal::replay(disk, dir, &recovery_points, journal::JournalPosition::default(), &mut |_| Ok(()))
+    journal::replay(
+        disk,
+        dir,
+        &recovery_points,
+        &journal::MovedLogs::new(),
+        journal::JournalPosition::default(),
+        &mut |_| Ok(()),
+    )
 }
 
 /// The segments of the log in `dir`, oldest first, each with its base offset.

@@ -39,6 +39,8 @@ pub struct History {
     pub is_tip_final: bool,
     /// Whether its directory is gone.
     pub is_missing: bool,
+    /// Whether its log directory knows nothing of it. A log is listed before it acknowledges a record, so one with records was put there.
+    pub is_unlisted: bool,
     /// Whether the controllers listed its replica as offline when this broker started.
     pub is_doubted: bool,
     /// Which of the records are another cluster's, from the metadata.
@@ -101,6 +103,7 @@ impl ClosedLog {
             tip,
             is_tip_final: known.clean,
             is_missing: false,
+            is_unlisted: false,
             is_doubted: false,
             mirror: MirrorRole::NONE,
         };
@@ -140,7 +143,9 @@ impl ClosedLog {
             } else if opened.replayed.is_damaged {
                 log.history.completeness = Self::LOST.history.completeness;
             } else if let Some(topic) = topic_id {
-                log = log.with_noted(dir.noted_end(TopicPartition { topic, partition: name.partition }));
+                let noted = dir.noted_end(TopicPartition { topic, partition: name.partition });
+                log.history.is_unlisted = noted.is_none() && known.recovery_point.is_none();
+                log = log.with_noted(noted);
             }
             log
         };
@@ -165,6 +170,20 @@ impl ClosedLog {
             (!history.is_missing, !history.completeness.is_incomplete(), tip)
         };
         rank(self) >= rank(other)
+    }
+
+    /// Takes over what another log directory knows, if this is the log that is `missing` there.
+    pub fn inherit(&mut self, missing: &Self) {
+        if self.history.is_unlisted && self.topic_id == missing.topic_id {
+            *self = Self { history: History { is_missing: false, ..missing.history }, ..*missing };
+        }
+    }
+
+    /// For a start without one of the broker's log directories. A log that was rescued from there after a crash has left its journal.
+    pub const fn doubt_origin(&mut self) {
+        if self.history.is_unlisted && !self.known.clean {
+            self.history.completeness = Self::LOST.history.completeness;
+        }
     }
 
     /// Whether it only stood in for a log that was missing.

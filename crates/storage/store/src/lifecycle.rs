@@ -65,6 +65,7 @@ impl<D: Disk> Store<D> {
                 tip,
                 is_tip_final: true,
                 is_missing: false,
+                is_unlisted: false,
                 is_doubted: false,
                 mirror: self.replica.mirror_role(),
             },

@@ -37,7 +37,7 @@ use self::{
 };
 pub use self::{replay::Replayed, slot::JournalTicket};
 pub(crate) use self::{
-    replay::{JournalPosition, replay},
+    replay::{JournalPosition, MovedLogs, replay},
     slot::{DurableEnd, Link},
 };
 use crate::{

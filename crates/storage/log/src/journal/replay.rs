@@ -30,6 +30,9 @@ use crate::{
 /// Bytes of one read of the journal.
 const WINDOW: usize = 1 << 20;
 
+/// Where the logs are that somebody has moved to another log directory while the broker was down.
+pub(crate) type MovedLogs = BTreeMap<PartitionName, PathBuf>;
+
 /// What a replay did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Replayed {
@@ -56,6 +59,7 @@ pub(crate) fn replay<D: Disk>(
     disk: &D,
     dir: &Path,
     recovery_points: &Offsets,
+    moved: &MovedLogs,
     expected: JournalPosition,
     before_removal: &mut dyn FnMut(Replayed) -> Result<(), StorageError>,
 ) -> Result<Replayed, StorageError> {
@@ -95,7 +99,7 @@ pub(crate) fn replay<D: Disk>(
             last.generation < expected.generation || lacks_older || reached.iter().any(is_older);
     }
     let mut logs =
-        Logs { disk, dir, recovery_points, is_damaged: replayed.is_damaged, by_name: BTreeMap::new() };
+        Logs { disk, dir, recovery_points, moved, is_damaged: replayed.is_damaged, by_name: BTreeMap::new() };
     number = 0;
     for file in &files {
         file.walk(&mut |entry| {
@@ -218,6 +222,7 @@ struct Logs<'a, D: Disk> {
     disk: &'a D,
     dir: &'a Path,
     recovery_points: &'a Offsets,
+    moved: &'a MovedLogs,
     /// Entries may be void without its being known.
     is_damaged: bool,
     by_name: BTreeMap<String, Option<Log<D>>>,
@@ -278,7 +283,7 @@ impl<D: Disk> Logs<'_, D> {
 
     fn find(&self, name: &str) -> Result<Option<Log<D>>, StorageError> {
         let Some(name) = PartitionName::parse(name) else { return Ok(None) };
-        let path = self.dir.join(name.to_string());
+        let path = self.moved.get(&name).cloned().unwrap_or_else(|| self.dir.join(name.to_string()));
         let Some(topic_id) = read_topic_id(self.disk, &path)? else { return Ok(None) };
         // The replay could write over the batch that gives another log's segment away.
         let names = self.disk.read_dir(&path).doing("list", &path)?.into_iter().map(|entry| entry.name);

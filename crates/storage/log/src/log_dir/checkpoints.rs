@@ -2,7 +2,7 @@
 
 use std::{
     io,
-    path::Path,
+    path::{Path, PathBuf},
     sync::{MutexGuard, PoisonError},
 };
 
@@ -16,7 +16,7 @@ use super::{
 use crate::{
     checkpoint::{self, Offsets},
     error::{Doing, StorageError},
-    journal::{self, JournalPosition},
+    journal::{self, JournalPosition, MovedLogs},
     manifest::{ListedLog, ListedLogs, Manifest},
     names::{LOG, PARTITION_METADATA, parse_segment_file},
 };
@@ -162,15 +162,19 @@ pub(super) fn repair_meta<D: Disk>(disk: &D, dir: &Path, manifest: &Manifest) ->
 pub(super) fn open_by_manifest<D: Disk>(
     disk: &D,
     dir: &Path,
+    siblings: &[PathBuf],
     manifest: &mut Manifest,
     opened: &mut Opened,
 ) -> Result<(), StorageError> {
-    let mut has_new_loss = false;
+    let (mut has_new_loss, moved) = (false, manifest.moved_logs(disk, dir, siblings));
     // Before the replay, which passes over a log whose topic it cannot tell.
     for (name, log) in &mut manifest.logs {
         let (Some(topic_id), path) = (log.topic_id, dir.join(name.to_string())) else { continue };
         match read_topic_id(disk, &path) {
             Ok(Some(found)) if found == topic_id => {}
+            _ if let Some(to) = moved.get(name) => {
+                tracing::info!(partition = %name, to = %to.display(), "the log was moved to another log directory");
+            }
             Ok(Some(found)) if crate::aside::is_foreign(found, topic_id) => {
                 let to = crate::aside::set_foreign_aside(disk, dir, name, found)?;
                 tracing::error!(
@@ -192,7 +196,7 @@ pub(super) fn open_by_manifest<D: Disk>(
             }
         }
     }
-    opened.replayed = manifest.replay_journal(disk, dir)?;
+    opened.replayed = manifest.replay_journal(disk, dir, &moved)?;
     // An empty log in its place must not pass for it after a crash.
     if has_new_loss {
         manifest.write(disk, dir)?;
@@ -241,7 +245,13 @@ pub(super) fn open_by_text<D: Disk>(disk: &D, dir: &Path, opened: &mut Opened) -
     opened.high_watermarks = read(HIGH_WATERMARKS)?;
     opened.cleaned = read(CLEANED)?;
     opened.damaged_checkpoints = damaged;
-    opened.replayed =
-        journal::replay(disk, dir, &opened.recovery_points, JournalPosition::default(), &mut |_| Ok(()))?;
+    opened.replayed = journal::replay(
+        disk,
+        dir,
+        &opened.recovery_points,
+        &MovedLogs::new(),
+        JournalPosition::default(),
+        &mut |_| Ok(()),
+    )?;
     Ok(())
 }

@@ -84,7 +84,9 @@ impl Source {
         repeated::check(&dirs, arguments)?;
         let kraft = KraftCopies::read(&dirs, arguments.logs_only)?;
         for dir in dirs.iter().filter(|_| !arguments.dry_run) {
-            semel_log::survey::replay_journal(&RealDisk, &dir.path)?;
+            let siblings = dirs.iter().filter(|other| other.meta.node_id == dir.meta.node_id);
+            let siblings: Vec<_> = siblings.map(|other| other.path.clone()).collect();
+            semel_log::survey::replay_journal(&RealDisk, &dir.path, &siblings)?;
         }
         let has_journal = dirs.iter().any(|dir| dir.has_journal(&RealDisk));
         let is_migrated = kraft.as_ref().is_some_and(|kraft| kraft.is_migrated);
