@@ -7,7 +7,7 @@ use semel_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Time
 
 use crate::{
     BatchError, BatchHeader, Compression, DecodeLimits,
-    codec::{compress, decompress_reserved},
+    codec::{Sink, compress, decompress_reserved},
     header::LOG_OVERHEAD,
     memory::{self, HEADER_BYTES, Reservation, UNRESERVED_BYTES},
     walk::{Cursor, RecordView, RecordViews},
@@ -140,14 +140,14 @@ impl Batch {
     /// Errors: [`BatchError::UnknownCodec`], [`BatchError::Decompress`], [`BatchError::DecompressedTooLarge`].
     pub fn payload(&self, limits: &DecodeLimits) -> Result<Payload, BatchError> {
         let packed = self.bytes.slice(BatchHeader::SIZE..);
-        let (plain, reservation) = match self.header.attributes.codec()? {
-            crate::Codec::None => (packed, None),
+        let (plain, _reservation, streams) = match self.header.attributes.codec()? {
+            crate::Codec::None => (packed, None, 1),
             codec => {
-                let (plain, reservation) = decompress_reserved(codec, &packed, limits)?;
-                (plain.into(), reservation.map(Arc::new))
+                let Sink { plain, reservation, streams, .. } = decompress_reserved(codec, &packed, limits)?;
+                (plain.into(), reservation.map(Arc::new), streams)
             }
         };
-        Ok(Payload { header: self.header, plain, _reservation: reservation })
+        Ok(Payload { header: self.header, plain, _reservation, has_several_streams: streams > 1 })
     }
 
     /// The records, as slices of the batch or of its decompressed bytes.
@@ -177,6 +177,8 @@ pub struct Payload {
     header: BatchHeader,
     plain: Bytes,
     _reservation: Option<Arc<Reservation>>,
+    /// librdkafka reads only the first, and then skips records or stops.
+    pub(crate) has_several_streams: bool,
 }
 
 impl Payload {

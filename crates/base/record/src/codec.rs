@@ -7,6 +7,8 @@
 //! | lz4    | LZ4 frames; written with independent blocks of 64 KiB, which Java's reader needs |
 //! | zstd   | frames, as many as there are |
 //!
+//! Several members, streams or frames are read where they are stored, but only zstd's are accepted from a producer.
+//!
 //! Decompression stops at the limit it was given, whatever the bytes claim.
 
 use std::{
@@ -15,7 +17,7 @@ use std::{
 };
 
 use lz4_flex::frame::{BlockMode, BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
-use zstd::zstd_safe::{self, zstd_sys::ZSTD_ErrorCode};
+use zstd::zstd_safe::{self, CParameter, zstd_sys::ZSTD_ErrorCode};
 
 use crate::{
     BatchError,
@@ -142,6 +144,8 @@ const XERIAL_BLOCK_SIZE: usize = 32 * 1024;
 
 const LZ4_MAGIC: [u8; 4] = 0x184d_2204_u32.to_le_bytes();
 
+/// The first level whose tables outgrow 4 MiB.
+const ZSTD_LARGE_LEVEL: i32 = 7;
 const ZSTD_MAGIC: [u8; 4] = 0xfd2f_b528_u32.to_le_bytes();
 /// In a frame header's descriptor: no window descriptor follows.
 const ZSTD_SINGLE_SEGMENT: u8 = 1 << 5;
@@ -162,7 +166,7 @@ pub(crate) fn compress(compression: Compression, plain: &[u8], to: &mut Vec<u8>)
 }
 
 fn decompress(codec: Codec, packed: &[u8], limits: &DecodeLimits) -> Result<Vec<u8>, BatchError> {
-    decompress_reserved(codec, packed, limits).map(|(plain, _)| plain)
+    decompress_reserved(codec, packed, limits).map(|sink| sink.plain)
 }
 
 /// The plain bytes of `packed`, at most `limits` of them, and their part of the budget.
@@ -173,15 +177,15 @@ pub(crate) fn decompress_reserved(
     codec: Codec,
     packed: &[u8],
     limits: &DecodeLimits,
-) -> Result<(Vec<u8>, Option<Reservation>), BatchError> {
+) -> Result<Sink, BatchError> {
     let max = limits.decompressed_bytes_max;
     let attempt = |max: usize| {
         // A guess that costs little: what is claimed in the bytes is not believed.
         let plain = Vec::with_capacity(packed.len().saturating_mul(3).min(max));
-        let mut sink = Sink { plain, max, reservation: None };
+        let mut sink = Sink { plain, max, reservation: None, streams: 0 };
         match codec {
             Codec::None => sink.append(packed),
-            Codec::Gzip => sink.drain(flate2::read::MultiGzDecoder::new(packed)),
+            Codec::Gzip => decompress_gzip(packed, &mut sink),
             Codec::Snappy => decompress_snappy(packed, &mut sink),
             Codec::Lz4 => decompress_lz4(packed, &mut sink),
             Codec::Zstd => decompress_zstd(packed, &mut sink),
@@ -190,7 +194,7 @@ pub(crate) fn decompress_reserved(
             sink.plain.shrink_to_fit();
             reservation.reserved.shrink_to(sink.plain.len());
         }
-        Ok((sink.plain, sink.reservation))
+        Ok(sink)
     };
     let result = match attempt(max.min(FIRST_RESERVATION_BYTES)) {
         Err(Refused::TooLarge) if max > FIRST_RESERVATION_BYTES => attempt(max),
@@ -217,10 +221,12 @@ impl From<io::Error> for Refused {
 const FIRST_RESERVATION_BYTES: usize = 17 << 20;
 
 /// Where plain bytes gather, up to a limit.
-struct Sink {
-    plain: Vec<u8>,
+pub(crate) struct Sink {
+    pub plain: Vec<u8>,
     max: usize,
-    reservation: Option<Reservation>,
+    pub reservation: Option<Reservation>,
+    /// The gzip members, snappy streams or LZ4 frames that they came from.
+    pub streams: usize,
 }
 
 impl Sink {
@@ -272,6 +278,16 @@ fn compress_gzip(level: Option<i32>, plain: &[u8], to: &mut Vec<u8>) -> io::Resu
     Ok(())
 }
 
+fn decompress_gzip(mut packed: &[u8], sink: &mut Sink) -> Result<(), Refused> {
+    loop {
+        sink.streams += 1;
+        sink.drain(flate2::bufread::GzDecoder::new(&mut packed))?;
+        if packed.is_empty() {
+            return Ok(());
+        }
+    }
+}
+
 fn compress_snappy(plain: &[u8], to: &mut Vec<u8>) -> io::Result<()> {
     to.extend_from_slice(&XERIAL_MAGIC);
     to.extend_from_slice(&1_i32.to_be_bytes());
@@ -296,6 +312,7 @@ fn decompress_snappy(packed: &[u8], sink: &mut Sink) -> Result<(), Refused> {
     while !rest.is_empty() {
         // Streams may follow each other.
         if rest.starts_with(&XERIAL_MAGIC) {
+            sink.streams += 1;
             rest = rest.get(XERIAL_HEADER_SIZE..).ok_or_else(cut_off)?;
             continue;
         }
@@ -339,6 +356,7 @@ fn decompress_lz4(packed: &[u8], sink: &mut Sink) -> Result<(), Refused> {
         if !rest.starts_with(&LZ4_MAGIC) {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "not an LZ4 frame").into());
         }
+        sink.streams += 1;
         // A decoder for each frame: one that goes on to another keeps the first one's buffers.
         sink.drain(FrameDecoder::new(&mut rest))?;
         if rest.is_empty() {
@@ -351,6 +369,12 @@ fn compress_zstd(level: Option<i32>, plain: &[u8], to: &mut Vec<u8>) -> io::Resu
     let range = zstd::compression_level_range();
     let level = level.unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL).clamp(*range.start(), *range.end());
     let mut encoder = zstd::stream::write::Encoder::new(to, level)?;
+    // Their own tables take up to 700 MiB, outside any budget. These take 8 MiB with the window.
+    if level >= ZSTD_LARGE_LEVEL {
+        for bound in [CParameter::WindowLog(22), CParameter::HashLog(19), CParameter::ChainLog(19)] {
+            encoder.set_parameter(bound)?;
+        }
+    }
     encoder.set_pledged_src_size(Some(plain.len() as u64))?;
     encoder.write_all(plain)?;
     encoder.finish()?;
@@ -462,6 +486,14 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn the_highest_level_of_zstd_keeps_to_a_small_window() {
+        let mut packed = Vec::new();
+        compress(Compression { codec: Codec::Zstd, level: Some(22) }, &vec![7; 9 << 20], &mut packed)
+            .unwrap();
+        assert_eq!((packed[4] & ZSTD_SINGLE_SEGMENT, packed[5]), (0, (22 - 10) << 3));
     }
 
     #[test]

@@ -681,3 +681,24 @@ fn what_clients_leave_unset_is_taken() {
     assert_eq!(taken.header.max_timestamp, Timestamp(9));
     taken.verify_crc().unwrap();
 }
+
+#[test]
+fn several_streams_are_read_where_they_are_stored_and_accepted_only_of_zstd() {
+    let plain = Batch::parse(golden()).unwrap();
+    let (first, second) = plain.bytes[BatchHeader::SIZE..].split_at(3);
+    for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
+        let (compression, mut bytes) = (Compression::of(codec), vec![0; BatchHeader::SIZE]);
+        for part in [first, second] {
+            crate::codec::compress(compression, part, &mut bytes).unwrap();
+        }
+        let batch = crate::batch::seal(plain.header, compression, bytes).unwrap();
+        assert_eq!(batch.payload(&DecodeLimits::default()).unwrap().bytes()[..], [first, second].concat());
+        let checked = crate::Compressed::Checked { record_bytes_max: usize::MAX };
+        match validate_produced(batch.bytes, &Limits::default(), checked) {
+            Ok(_) => assert_eq!(codec, Codec::Zstd),
+            Err(error) => {
+                assert!(codec != Codec::Zstd && matches!(error, BatchError::SeveralStreams { .. }), "{error}")
+            }
+        }
+    }
+}

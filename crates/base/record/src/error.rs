@@ -57,6 +57,12 @@ pub enum BatchError {
         /// Inclusive.
         max: usize,
     },
+    /// The compressed bytes are several streams, which not all consumers read.
+    #[error("the batch has several {codec} streams; compress its records as one")]
+    SeveralStreams {
+        /// The codec of the batch.
+        codec: Codec,
+    },
     /// The compressed bytes are not what the codec writes.
     #[error("cannot decompress {codec} records")]
     Decompress {
@@ -238,6 +244,7 @@ impl BatchError {
             | Self::Decompress { .. } => BatchErrorKind::CorruptMessage,
             Self::UnsupportedMagic { .. }
             | Self::NotOneBatch { .. }
+            | Self::SeveralStreams { .. }
             | Self::BadCount { .. }
             | Self::MalformedRecord { .. }
             | Self::MissingKey { .. }

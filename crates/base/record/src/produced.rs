@@ -103,7 +103,11 @@ pub(crate) fn validate_visiting(
     let max_timestamp = if codec == Codec::None {
         walk(RecordViews::new(&header, &batch.bytes[BatchHeader::SIZE..]), limits, usize::MAX, visit)?
     } else if let Compressed::Checked { record_bytes_max } = compressed {
-        walk(batch.payload(&limits.decode)?.views(), limits, record_bytes_max, visit)?
+        let payload = batch.payload(&limits.decode)?;
+        if payload.has_several_streams {
+            return Err(BatchError::SeveralStreams { codec });
+        }
+        walk(payload.views(), limits, record_bytes_max, visit)?
     } else if limits.keys_required || lacks_max {
         walk(batch.payload(&limits.decode)?.views(), limits, usize::MAX, visit)?
     } else {
