@@ -143,6 +143,7 @@ pub(crate) struct Connection<B: Backend> {
     /// How many have come.
     requests: u64,
     buffer_charge: usize,
+    has_spoken: bool,
     end_of_stream: bool,
     stopping: bool,
     /// Set once no further answer may leave; what is queued still does.
@@ -192,6 +193,7 @@ impl<B: Backend> Connection<B> {
             slot_bytes: 0,
             requests: 0,
             buffer_charge: 0,
+            has_spoken: false,
             end_of_stream: false,
             stopping: false,
             closing: None,
@@ -289,6 +291,11 @@ impl<B: Backend> Connection<B> {
             return Ok(true);
         }
         self.inbound.after_read(count, room);
+        if !std::mem::replace(&mut self.has_spoken, true) {
+            // The TLS handshake is done by now, and the first request's memory is its user's.
+            self.gate.certify(|| self.stream.peer_subject()).map_err(Closed::Unauthenticated)?;
+            self.follow_gate();
+        }
         self.bytes_since_active += count;
         if self.bytes_since_active >= SIGN_OF_LIFE_BYTES {
             self.active(Instant::now());
@@ -302,7 +309,7 @@ impl<B: Backend> Connection<B> {
         let more = needed.map_or(0, inbound::charge).saturating_sub(self.buffer_charge);
         // A buffer that is paid for is filled, whatever the others do.
         let paid = more == 0 && self.buffer_charge > 0;
-        if !paid && !self.share.ask(more, self.inbound.is_partial(), cx) {
+        if !paid && !self.share.ask(more, self.inbound.progress(), cx) {
             return false;
         }
         self.buffer_charge += more;

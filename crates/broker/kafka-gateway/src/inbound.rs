@@ -32,6 +32,15 @@ pub(crate) struct BadLength {
     max: usize,
 }
 
+/// Where a connection is in its frames.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Progress {
+    Between,
+    Within,
+    /// Of more than [`TRUST_MAX`], which clients do not send by default.
+    WithinLarge,
+}
+
 /// The receiving side of a connection.
 #[derive(Debug)]
 pub(crate) struct Inbound {
@@ -176,9 +185,12 @@ impl Inbound {
         self.total().is_ok_and(|total| total.is_some_and(|total| total <= self.buffer.len()))
     }
 
-    /// Whether part of a frame has arrived.
-    pub(crate) fn is_partial(&self) -> bool {
-        !self.buffer.is_empty()
+    pub(crate) fn progress(&self) -> Progress {
+        match self.total() {
+            _ if self.buffer.is_empty() => Progress::Between,
+            Ok(Some(total)) if total > TRUST_MAX => Progress::WithinLarge,
+            _ => Progress::Within,
+        }
     }
 }
 
@@ -230,7 +242,7 @@ mod tests {
             let mut inbound = Inbound::new(1 << 20);
             let (frames, _) = feed(&mut inbound, &stream, step);
             assert!(frames == bodies, "step {step}");
-            assert!(!inbound.is_partial());
+            assert_eq!(inbound.progress(), Progress::Between);
         }
     }
 

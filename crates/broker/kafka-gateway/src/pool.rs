@@ -2,23 +2,30 @@
 
 use std::{
     pin::Pin,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
     task::{Context, Poll},
 };
 
 use semel_runtime::budget::{Acquire, Budget, Permit, Principal, REQUEST_ENTRIES_MAX, memory};
 
-use crate::large_buffers::LargeBuffers;
+use crate::{inbound::Progress, large_buffers::LargeBuffers};
 
 /// The responses that a connection may have, whatever its principal's others have.
 const FREE_RESPONSE_BYTES: usize = 64 << 10;
 
 /// A frame that has arrived is always counted, so a share can be passed by what one read brings; what it holds back is reading more.
 /// When half-received frames fill it, one connection at a time may pass it, or none would ever be finished.
+///
+/// Large frames take only half of a share, and beyond that wait for the pass. So their slow senders hold up no other requests.
 #[derive(Debug)]
 pub(crate) struct Pool {
     requests: Budget,
     passes: Budget,
+    /// What those with a pass have taken. It holds nobody back until their frames are whole.
+    overdrawn: AtomicUsize,
     entries: Budget,
     responses: Budget,
     pub(crate) buffers: Arc<LargeBuffers>,
@@ -29,6 +36,7 @@ impl Pool {
         Self {
             requests: Budget::new("kafka_request_bytes", limit),
             passes: Budget::new("kafka_overdrafts", 1),
+            overdrawn: AtomicUsize::new(0),
             entries: Budget::new("kafka_request_entries", 2 * REQUEST_ENTRIES_MAX),
             responses: Budget::of_memory(memory::KAFKA_RESPONSES, 256 << 20),
             buffers: Arc::new(LargeBuffers::new(memory::KAFKA_BUFFERS.bytes(limit.min(256 << 20)))),
@@ -36,12 +44,12 @@ impl Pool {
     }
 
     pub(crate) fn used(&self) -> usize {
-        self.requests.used()
+        self.requests.used() + self.overdrawn.load(Relaxed)
     }
 
     /// Whether a connection waits for memory to read a request into.
     pub(crate) fn is_wanted(&self) -> bool {
-        self.requests.has_waiters()
+        self.requests.has_waiters() || self.passes.has_waiters()
     }
 }
 
@@ -51,9 +59,23 @@ pub(crate) struct Share {
     pool: Arc<Pool>,
     requests: Permit,
     responses: Permit,
-    pass: Option<Permit>,
+    pass: Option<Pass>,
     /// For bytes, and for the pass.
-    wait: Option<(Acquire, Option<Acquire>)>,
+    wait: Option<(Option<Acquire>, Option<Acquire>)>,
+}
+
+/// The right to finish a frame beyond the share.
+#[derive(Debug)]
+struct Pass {
+    pool: Arc<Pool>,
+    bytes: usize,
+    _permit: Permit,
+}
+
+impl Drop for Pass {
+    fn drop(&mut self) {
+        self.pool.overdrawn.fetch_sub(self.bytes, Relaxed);
+    }
 }
 
 impl Share {
@@ -84,29 +106,39 @@ impl Share {
     /// Asks for `bytes` (0: whether reading is allowed at all) before memory is made. False: not now; the task of `cx` is woken to ask
     /// again.
     ///
-    /// `partial` says that part of a frame is held, and so that the connection may use the pass.
-    pub(crate) fn ask(&mut self, bytes: usize, partial: bool, cx: &mut Context<'_>) -> bool {
-        if self.pass.is_some() {
-            self.take(bytes);
-            return true;
+    /// Only a connection that holds part of a frame may use the pass.
+    pub(crate) fn ask(&mut self, bytes: usize, progress: Progress, cx: &mut Context<'_>) -> bool {
+        if self.pass.is_none() {
+            if self.wait.is_none() && self.try_take(bytes, progress) {
+                return true;
+            }
+            let share = self.requests.share();
+            let (room, pass) = self.wait.get_or_insert_with(|| {
+                let pass = || self.pool.passes.of(share.principal().clone()).acquire(1);
+                (
+                    (progress != Progress::WithinLarge).then(|| share.acquire(bytes)),
+                    (progress != Progress::Between).then(pass),
+                )
+            });
+            let mut poll = |wait: &mut Option<Acquire>| wait.as_mut().map(|wait| Pin::new(wait).poll(cx));
+            if let Some(Poll::Ready(_granted)) = poll(room) {
+                self.take(bytes);
+                self.stop_waiting();
+                return true;
+            }
+            let Some(Poll::Ready(_permit)) = poll(pass) else { return false };
+            self.pass = Some(Pass { pool: self.pool.clone(), bytes: 0, _permit });
+            self.stop_waiting();
         }
-        if self.wait.is_none() && self.requests.try_grow(bytes) {
-            return true;
-        }
-        let share = self.requests.share();
-        let (room, pass) = self.wait.get_or_insert_with(|| {
-            (share.acquire(bytes), partial.then(|| self.pool.passes.of(share.principal().clone()).acquire(1)))
-        });
-        let granted = Pin::new(room).poll(cx);
-        if granted.is_pending() {
-            let Some(Poll::Ready(pass)) = pass.as_mut().map(|pass| Pin::new(pass).poll(cx)) else {
-                return false;
-            };
-            self.pass = Some(pass);
-        }
-        self.take(bytes);
-        self.stop_waiting();
+        self.pass.iter_mut().for_each(|pass| pass.bytes += bytes);
+        self.pool.overdrawn.fetch_add(bytes, Relaxed);
         true
+    }
+
+    fn try_take(&mut self, bytes: usize, progress: Progress) -> bool {
+        let share = self.requests.share();
+        (progress != Progress::WithinLarge || share.held() + bytes <= share.limit() / 2)
+            && self.requests.try_grow(bytes)
     }
 
     /// Whether a request for bytes is waiting.
@@ -121,7 +153,9 @@ impl Share {
 
     /// A frame is whole: others may pass now.
     pub(crate) fn return_pass(&mut self) {
-        self.pass = None;
+        if let Some(pass) = self.pass.take() {
+            self.take(pass.bytes);
+        }
     }
 
     /// Room to work on a request with many entries.
@@ -166,12 +200,12 @@ mod tests {
         let mut cx = Context::from_waker(&waker);
         let (mut a, mut b) =
             (Share::new(pool.clone(), &Principal::Node), Share::new(pool.clone(), &Principal::Node));
-        assert!(a.ask(80, false, &mut cx));
-        assert!(b.ask(20, false, &mut cx) && !b.is_waiting());
-        assert!(!b.ask(30, false, &mut cx));
+        assert!(a.ask(80, Progress::Between, &mut cx));
+        assert!(b.ask(20, Progress::Between, &mut cx) && !b.is_waiting());
+        assert!(!b.ask(30, Progress::Between, &mut cx));
         drop(a);
         assert_eq!(count.0.load(Ordering::SeqCst), 1);
-        assert!(b.ask(30, false, &mut cx));
+        assert!(b.ask(30, Progress::Between, &mut cx));
         assert_eq!(pool.used(), 50);
         drop(b);
         assert_eq!(pool.used(), 0);
@@ -184,12 +218,28 @@ mod tests {
         let mut cx = Context::from_waker(waker);
         let (mut a, mut b) =
             (Share::new(pool.clone(), &Principal::Node), Share::new(pool.clone(), &Principal::Node));
-        assert!(a.ask(50, true, &mut cx) && b.ask(50, true, &mut cx));
-        assert!(a.ask(40, true, &mut cx), "one may pass the bound");
-        assert!(!b.ask(40, true, &mut cx), "but not two");
+        assert!(a.ask(50, Progress::Within, &mut cx) && b.ask(50, Progress::Within, &mut cx));
+        assert!(a.ask(40, Progress::Within, &mut cx), "one may pass the bound");
+        assert!(!b.ask(40, Progress::Within, &mut cx), "but not two");
         a.return_pass();
-        assert!(b.ask(40, true, &mut cx));
+        assert!(b.ask(40, Progress::Within, &mut cx));
         drop((a, b));
+        assert_eq!(pool.used(), 0);
+    }
+
+    #[test]
+    fn large_frames_leave_half_of_the_share_to_others() {
+        let pool = Arc::new(Pool::new(100));
+        let mut cx = Context::from_waker(Waker::noop());
+        let [mut a, mut b, mut c, mut small] = [(); 4].map(|()| Share::new(pool.clone(), &Principal::Node));
+        assert!(a.ask(50, Progress::WithinLarge, &mut cx) && b.ask(100, Progress::WithinLarge, &mut cx));
+        assert!(!c.ask(10, Progress::WithinLarge, &mut cx) && pool.is_wanted());
+        assert!(small.ask(50, Progress::Between, &mut cx));
+        assert_eq!(pool.used(), 200);
+        b.return_pass();
+        assert!(!small.ask(0, Progress::Between, &mut cx), "a whole frame counts");
+        assert!(c.ask(10, Progress::WithinLarge, &mut cx));
+        drop((a, b, c, small));
         assert_eq!(pool.used(), 0);
     }
 }

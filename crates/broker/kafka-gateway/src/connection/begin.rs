@@ -42,11 +42,6 @@ impl<B: Backend> Connection<B> {
     pub(super) fn begin(&mut self, frame: Bytes, now: Instant) -> Result<(), Closed> {
         let frame_bytes = frame.len();
         self.requests += 1;
-        if self.requests == 1 {
-            // The TLS handshake is done by now.
-            self.gate.certify(|| self.stream.peer_subject()).map_err(Closed::Unauthenticated)?;
-            self.follow_gate();
-        }
         if self.gate.expects_token() {
             self.gate.authenticate(&frame);
             let (state, key, span) = (State::AtGate, ApiKey::SaslAuthenticate, Span::none());

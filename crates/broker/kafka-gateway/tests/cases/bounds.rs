@@ -107,21 +107,24 @@ async fn a_half_sent_request_is_given_up_only_for_those_that_wait() {
     let server = start(config, &toy).await;
     let request = produce_of(1, -1, 1, SIZE);
     let (most, rest) = request.split_at(request.len() - 1);
-    for is_alone in [true, false] {
-        let mut stalled = server.connect().await;
-        stalled.send(most).await;
-        until("it has its buffer", || server.metric("semel_kafka_request_memory_bytes") >= SIZE as i64).await;
-        if is_alone {
-            tokio::time::sleep(Duration::from_millis(700)).await;
-            stalled.send(rest).await;
-            assert_eq!(stalled.produced().await, Some((1, 1)));
-        } else {
-            let mut other = server.connect().await;
-            other.send(&metadata(2)).await;
-            assert_eq!(other.metadata().await, Some(2));
-            assert!(stalled.is_closed().await);
-        }
+    let mut stalled = server.connect().await;
+    stalled.send(most).await;
+    tokio::time::sleep(Duration::from_millis(700)).await;
+    stalled.send(rest).await;
+    assert_eq!(stalled.produced().await, Some((1, 1)));
+
+    let mut crowd = Vec::new();
+    for _ in 0..4 {
+        crowd.push(server.connect().await);
+        crowd.last_mut().unwrap().send(most).await;
+        until("the first has its buffer", || {
+            server.metric("semel_kafka_request_memory_bytes") >= SIZE as i64
+        })
+        .await;
     }
+    stalled.send(&request).await;
+    assert_eq!(stalled.produced().await, Some((1, 1)));
+    assert!(crowd[0].is_closed().await);
 }
 
 #[tokio::test]
