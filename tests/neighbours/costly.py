@@ -262,7 +262,7 @@ def check_busy_subscribers(readers: Readers) -> None:
 
 
 def check_slow_streams(readers: Readers) -> None:
-    """Event streams that have used up the memory for pages hold up no read of small records."""
+    """Event streams that have used up the memory for pages hold up no read of small records, and others only for a while."""
     path = f"/v1/topics/{readers.topic}/records?partition=0&offset=0"
     with ExitStack() as streams:
         for _ in range(16):
@@ -278,6 +278,7 @@ def check_slow_streams(readers: Readers) -> None:
         with closing(http.client.HTTPConnection(readers.broker.listeners["rest"], timeout=TIMEOUT_S)) as connection:
             connection.request("GET", "/v1/topics/quiet/records?offset=0")
             assert json.load(connection.getresponse())["records"]
+        assert json.load(readers.open(f"{path}&limit=1"))["records"]
 
 
 def check_limits(broker: Node, cap: int) -> None:

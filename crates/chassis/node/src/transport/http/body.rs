@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use hyper::{HeaderMap, header};
 use semel_runtime::budget::{Permit, Share};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Client;
@@ -16,6 +16,9 @@ const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);
 /// A client that does not read a large response in this time is disconnected.
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
+/// While its user's other reads wait for memory, it has only this long, and the time that the response takes at this rate.
+const CONTENDED_TIMEOUT: Duration = Duration::from_secs(5);
+const CONTENDED_BYTES_PER_SECOND: usize = 256 << 10;
 const LARGE_BYTES: usize = 16 << 10;
 
 /// Why a request's body was not read.
@@ -94,9 +97,17 @@ impl Client {
         if bytes.len() < LARGE_BYTES {
             return bytes.into();
         }
-        let disconnect = self.disconnect.clone();
+        let (disconnect, share) = (self.disconnect.clone(), memory.clone());
+        let patience =
+            CONTENDED_TIMEOUT + Duration::from_secs((bytes.len() / CONTENDED_BYTES_PER_SECOND) as u64);
         let _timer = Some(AbortOnDropHandle::new(tokio::spawn(async move {
-            tokio::time::sleep(SEND_TIMEOUT).await;
+            let contended = async {
+                sleep(patience).await;
+                while !share.has_waiters() {
+                    sleep(Duration::from_secs(1)).await;
+                }
+            };
+            let _ = timeout(SEND_TIMEOUT, contended).await;
             disconnect.cancel();
         })));
         Bytes::from_owner(Unsent { _permit: memory.charge(bytes.capacity()), _timer, bytes: bytes.into() })
