@@ -125,17 +125,37 @@ fn a_log_that_is_moved_by_hand_after_a_crash_gets_what_the_journal_has() -> Resu
 
 #[test]
 fn a_log_that_is_moved_by_hand_and_loses_its_journal_is_reported() -> Result<()> {
-    let losses: [fn(&Path) -> std::io::Result<()>; 3] = [
-        |dir| {
-            fs::remove_file(dir.join("semel-journal-0"))
-                .or_else(|_| fs::remove_file(dir.join("semel-journal-1")))
+    /// Is given the old directory and the new one.
+    type Loss = fn(&mut Cluster, &Path, &Path) -> Result<()>;
+    fn remove_own_files(dir: &Path, prefix: &str) -> Result<()> {
+        let own = fs::read_dir(dir)?
+            .flatten()
+            .filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix));
+        Ok(own.map(|entry| entry.path()).try_for_each(fs::remove_file)?)
+    }
+    let losses: [Loss; 5] = [
+        |_, old, _| remove_own_files(old, "semel-journal"),
+        |_, old, _| Ok(fs::remove_dir_all(old)?),
+        |_, old, _| Ok(fs::remove_dir_all(old).and_then(|()| fs::write(old, "no directory"))?),
+        |_, old, new| {
+            fs::rename(new.join("t-0"), old.join("t-0"))
+                .map_err(Into::into)
+                .and_then(|()| remove_own_files(old, "semel-"))
         },
-        |dir| fs::remove_dir_all(dir),
-        |dir| fs::remove_dir_all(dir).and_then(|()| fs::write(dir, "no directory")),
+        |cluster, _, new| {
+            fs::rename(new.join("t-0"), cluster.path("away"))?;
+            cluster.start_broker(0)?;
+            wait::for_text("election_needed", LIMIT, || {
+                Ok(cluster.semel(60, &["cluster", "health"])?.stdout)
+            })?;
+            cluster.stop_broker(0)?;
+            Ok(fs::rename(cluster.path("away"), new.join("t-0"))?)
+        },
     ];
     for (number, lose) in losses.into_iter().enumerate() {
         let (mut cluster, _) = moved_after_a_crash()?;
-        lose(&cluster.log_dirs(0)[0])?;
+        let [old, new] = cluster.log_dirs(0);
+        lose(&mut cluster, &old, &new)?;
         cluster.start_broker(0)?;
         wait::for_text("election_needed", LIMIT, || Ok(cluster.semel(60, &["cluster", "health"])?.stdout))
             .with_context(|| format!("loss {number}"))?;

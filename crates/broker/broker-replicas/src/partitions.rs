@@ -108,6 +108,8 @@ pub struct Partitions {
     backup_settings: Mutex<BackupSettings>,
     /// A directory that was in use had lost its copy of both at the start.
     has_forgotten: bool,
+    /// Whether a directory shows that the broker's last run ended with a clean shutdown.
+    was_shut_down: bool,
     /// The topics whose logs were in use when this broker started.
     listed: BTreeSet<TopicId>,
     batch_bytes_max: AtomicUsize,
@@ -160,6 +162,7 @@ impl Partitions {
         let (mut directories, mut retentions) = (Vec::new(), Retentions::default());
         let (mut elections, mut has_forgotten) = (ForcedElections::default(), false);
         let mut backup_settings = BackupSettings::default();
+        let was_shut_down = parts.directories.iter().any(|(_, opened)| opened.clean);
         for (number, (dir, opened)) in parts.directories.into_iter().enumerate() {
             dir.note_syncs();
             dir.journal().enable_buffers(&parts.metrics.tails);
@@ -220,6 +223,7 @@ impl Partitions {
             elections: Mutex::new(elections),
             backup_settings: Mutex::new(backup_settings),
             has_forgotten,
+            was_shut_down,
             batch_bytes_max: AtomicUsize::new(0),
             syncs_by_time: AtomicBool::new(false),
         })

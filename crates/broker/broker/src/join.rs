@@ -62,7 +62,7 @@ async fn register(
         membership.registration.saw_metadata(seen.index);
         membership.controller.remember(&identity.cluster_id, seen);
     }
-    if dirs.opened.iter().any(|(dir, _)| dir.had_manifest()) {
+    if dirs.may_be_copies() {
         let last = stop.run_until_cancelled(membership.last_registration(&identity.cluster_id)).await;
         last.ok_or(StartError::Stopped)?.inspect(|last| dirs.mark_older_copies(membership.id, last));
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use semel_broker_replicas::{UnusableDir, membership::Registration};
 use semel_env::{Entropy, RealDisk, Reserve};
 use semel_log::{DirectoryId, Identity, LogDir, LogDirError, Opened, survey::KAFKA_METADATA};
-use semel_metadata::ClusterImage;
+use semel_metadata::{ClusterImage, version::SAFE_DEFAULTS};
 use semel_model::{BrokerEpoch, BrokerId, causes::one_line};
 
 use crate::{config::Config, error::StartError};
@@ -28,6 +28,8 @@ pub(crate) struct LogDirs {
     pub(crate) opened: Vec<(LogDir<RealDisk>, Opened)>,
     /// What the disk refused to open.
     pub(crate) unusable: Vec<UnusableDir>,
+    /// Those that have logs, but no journal, no manifest and no mark of a clean shutdown.
+    stripped: Vec<PathBuf>,
 }
 
 impl LogDirs {
@@ -36,7 +38,7 @@ impl LogDirs {
     /// Errors: none of them can be used; or one is in use, or another node's or cluster's, which is a mistake of whoever
     /// wrote the file and no failure of a disk.
     pub(crate) fn open(config: &Config, entropy: &dyn Entropy) -> Result<Self, StartError> {
-        let mut dirs = Self { opened: Vec::new(), unusable: Vec::new() };
+        let mut dirs = Self { opened: Vec::new(), unusable: Vec::new(), stripped: Vec::new() };
         check_imported(config)?;
         for path in &config.log_dirs {
             let identity = Identity {
@@ -44,6 +46,7 @@ impl LogDirs {
                 node_id: config.id,
                 new_directory_id: DirectoryId::from_bytes(entropy.uuid().into_bytes()),
             };
+            let has_own_files = semel_log::survey::has_own_files(&RealDisk, path);
             let (dir, found) = match Reserve::of(path)
                 .cover(|| LogDir::open_among(RealDisk, path.clone(), &identity, &config.log_dirs))
             {
@@ -69,6 +72,9 @@ impl LogDirs {
             }
             if !found.clean && !found.partitions.is_empty() {
                 tracing::info!(directory = %path.display(), journal_bytes = found.replayed.bytes, "was not closed properly, recovering");
+            }
+            if !has_own_files && !found.clean && !found.partitions.is_empty() {
+                dirs.stripped.push(path.clone());
             }
             dirs.opened.push((dir, found));
         }
@@ -130,13 +136,32 @@ impl LogDirs {
         }
     }
 
+    /// Whether the controllers may know something of them that [`mark_older_copies`](Self::mark_older_copies) needs.
+    pub(crate) fn may_be_copies(&self) -> bool {
+        !self.stripped.is_empty() || self.opened.iter().any(|(dir, _)| dir.had_manifest())
+    }
+
     /// Marks the logs of each directory as incomplete that is an older copy: it was in use after the clean shutdown that it shows,
-    /// or has reported a later checkpoint than it has.
-    pub(crate) fn mark_older_copies(&self, me: BrokerId, image: &ClusterImage) {
+    /// or has reported a later checkpoint than it has. So are those of a copy of Kafka's files alone, after a crash.
+    pub(crate) fn mark_older_copies(&mut self, me: BrokerId, image: &ClusterImage) {
         let Some(last) = image.broker(me) else { return };
-        for (dir, found) in self.opened.iter().filter(|(dir, _)| dir.had_manifest()) {
+        let was_shut_down = self.opened.iter().any(|(_, found)| found.clean);
+        for (dir, found) in &mut self.opened {
             let id = semel_metadata::DirectoryId(dir.meta().directory_id.to_bytes());
             let reported = image.history().checkpoints(me).and_then(|known| known.sequences.get(&id));
+            // A broker reports only a while after its start, and those of the first releases wrote no manifest.
+            let had_manifest = reported.is_some()
+                || last.directories.contains(&id) && image.metadata_version() >= SAFE_DEFAULTS;
+            if had_manifest && !was_shut_down && self.stripped.iter().any(|path| path == dir.path()) {
+                tracing::error!(
+                    directory = %dir.path().display(),
+                    "this log directory has lost its checkpoints and its journal, so its logs may be missing their last records"
+                );
+                found.replayed.is_damaged = true;
+            }
+            if !dir.had_manifest() {
+                continue;
+            }
             let was_reopened = last.directories.contains(&id)
                 && found.broker_epoch.is_some_and(|closed_by| closed_by < last.epoch);
             if was_reopened || reported.is_some_and(|reported| dir.found_sequence() < *reported) {

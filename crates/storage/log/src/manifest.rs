@@ -20,7 +20,7 @@ use std::{
 };
 
 use bytes::{Buf as _, BufMut as _};
-use semel_env::Disk;
+use semel_env::{Disk, Open};
 use semel_model::{Completeness, EpochEnd, LeaderEpoch, Offset, TopicId, causes::one_line};
 
 use crate::{
@@ -32,7 +32,7 @@ use crate::{
     names::PartitionName,
 };
 
-const FILES: [&str; 2] = ["semel-checkpoint-0", "semel-checkpoint-1"];
+pub(crate) const FILES: [&str; 2] = ["semel-checkpoint-0", "semel-checkpoint-1"];
 const MAGIC: &[u8; 8] = b"SEMELCKP";
 const VERSION: u32 = 1;
 /// More than a hundred thousand logs with the longest names take.
@@ -138,6 +138,8 @@ impl Manifest {
                 for path in FILES.map(|name| dir.join(name)) {
                     remove_if_present(disk, &path)?;
                 }
+                // Without any of Semel's files, the directory would pass for a copy that has left its journal behind.
+                let _ = disk.open(&dir.join(FILES[0]), Open::Create);
                 disk.sync_dir(dir).doing("sync", dir)
             }
             written => written,

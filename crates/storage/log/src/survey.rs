@@ -391,6 +391,12 @@ pub fn has_journal<D: Disk>(disk: &D, dir: &Path) -> bool {
     journal::FILES.iter().any(|name| disk.file_len(&dir.join(name)).is_ok())
 }
 
+/// Whether a log directory has a journal or a manifest, readable or not.
+#[must_use]
+pub fn has_own_files<D: Disk>(disk: &D, dir: &Path) -> bool {
+    has_journal(disk, dir) || crate::manifest::FILES.iter().any(|name| disk.file_len(&dir.join(name)).is_ok())
+}
+
 /// Brings the segments of a broker that crashed up to its journal, as its next start would. Nobody may have the directory open.
 ///
 /// `siblings` are the broker's log directories, into which a log may have been moved.

@@ -172,16 +172,21 @@ impl ClosedLog {
         rank(self) >= rank(other)
     }
 
-    /// Takes over what another log directory knows, if this is the log that is `missing` there.
-    pub fn inherit(&mut self, missing: &Self) {
-        if self.history.is_unlisted && self.topic_id == missing.topic_id {
-            *self = Self { history: History { is_missing: false, ..missing.history }, ..*missing };
+    /// Takes over what another log directory knows, if this is the log that is missing there, or has `other` in its place.
+    pub fn inherit(&mut self, other: &Self) {
+        if !self.history.is_unlisted || self.topic_id != other.topic_id {
+            return;
+        }
+        if other.history.is_missing {
+            *self = Self { history: History { is_missing: false, ..other.history }, ..*other };
+        } else if other.history.completeness.is_incomplete() {
+            self.history.completeness = other.history.completeness;
         }
     }
 
-    /// For a start without one of the broker's log directories. A log that was rescued from there after a crash has left its journal.
+    /// For a start after a crash without one of the broker's log directories: a log that was rescued from there has left its journal.
     pub const fn doubt_origin(&mut self) {
-        if self.history.is_unlisted && !self.known.clean {
+        if self.history.is_unlisted {
             self.history.completeness = Self::LOST.history.completeness;
         }
     }

@@ -16,9 +16,8 @@ impl FoundLog {
         };
         let (mut used, Self { directory, log }) =
             if self.log.supersedes(&other.log) { (self, other) } else { (other, self) };
-        if log.history.is_missing {
-            used.log.inherit(&log);
-        } else {
+        used.log.inherit(&log);
+        if !log.history.is_missing {
             used.log.history.is_doubted = true;
             let removed = if log.is_placeholder() {
                 directory.dir.doom_partition(&name, 0).and_then(|path| directory.dir.remove_doomed(&path))

@@ -184,7 +184,7 @@ impl Partitions {
         };
         log.history.is_doubted |=
             !self.is_up_to_date.load(Ordering::Relaxed) && image.is_offline(id, self.me);
-        if log.history.is_doubted || !self.unusable.is_empty() {
+        if !self.was_shut_down && (log.history.is_doubted || !self.unusable.is_empty()) {
             log.doubt_origin();
         }
         log.history.mirror = image.mirror_role(id);
