@@ -14,8 +14,8 @@ pub struct Config {
     /// How long a connection may do nothing, half-sent frames and unread answers included
     /// (`connections.max.idle.ms`). Default 10 min.
     pub idle_max: Duration,
-    /// How long a half-sent frame may make no progress while other connections wait for memory; up to twice that passes before it is
-    /// noticed. Default 5 s.
+    /// How long a half-sent frame may make no progress while other connections wait for memory. Silence gets less than half
+    /// of that. Default 5 s.
     pub stall_max: Duration,
     /// The most requests of a connection that are not yet answered and sent. Default 64.
     pub requests_per_connection_max: usize,

@@ -296,6 +296,7 @@ impl<B: Backend> Connection<B> {
             self.gate.certify(|| self.stream.peer_subject()).map_err(Closed::Unauthenticated)?;
             self.follow_gate();
         }
+        self.stall.received();
         self.bytes_since_active += count;
         if self.bytes_since_active >= SIGN_OF_LIFE_BYTES {
             self.active(Instant::now());
@@ -620,7 +621,7 @@ impl<B: Backend> Connection<B> {
     fn active(&mut self, now: Instant) {
         self.last_active = now;
         self.bytes_since_active = 0;
-        self.stall.has_moved = true;
+        self.stall.progressed();
     }
 }
 
