@@ -261,6 +261,25 @@ def check_busy_subscribers(readers: Readers) -> None:
             call.cancel()
 
 
+def check_many_subscribers(readers: Readers) -> None:
+    """Subscribers that catch up at once on large batches share the memory, and none is ended for it."""
+    def follow(number: int) -> None:
+        requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
+        requests.put(SUBSCRIBE.encode({"subscription": {"group_id": f"many-{number}", "topics": [readers.topic], "max_in_flight": 2000}}))
+        call, count = readers.channel.stream_stream(SUBSCRIBE.path)(iter(requests.get, None), TIMEOUT_S), 0
+        try:
+            while count < 1800:
+                count += len(decode(SUBSCRIBE, next(call)).records)
+        finally:
+            requests.put(None)
+            call.cancel()
+    readers.cluster.semel("topic", "create", readers.topic)
+    for _ in range(2):
+        assert produce(readers.cluster, readers.topic, 0, encode([Record(None, b"x" * 1000, 0)] * 900, is_compressed=True)) == 0
+    with ThreadPoolExecutor(16) as pool:
+        list(pool.map(follow, range(16)))
+
+
 def check_slow_streams(readers: Readers) -> None:
     """Event streams that have used up the memory for pages hold up no read of small records, and others only for a while."""
     path = f"/v1/topics/{readers.topic}/records?partition=0&offset=0"
@@ -323,6 +342,7 @@ def run(folder: Path, programs: Path, partitions: int, cap: int) -> None:
             return send
 
         Bystander(cluster, cap).during("written", [fill(topic) for topic in ACCEPTED])
+        check_many_subscribers(Readers(cluster, console, "backlog", 1, 0))
         check_unread_records(Readers(cluster, console, "expansion", partitions, 0))
         check_unread_fetches(Readers(cluster, console, "large-batches", partitions, 0))
         check_busy_subscribers(Readers(cluster, console, "expansion", partitions, 0))

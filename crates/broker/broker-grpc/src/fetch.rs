@@ -321,7 +321,7 @@ impl Reading {
             let limits = DecodeLimits { decompressed_bytes_max: UNRESERVED_BYTES };
             let aborted = read.aborted.iter().map(|one| (one.first_offset, one.producer_id));
             let records = VisibleRecords::new(bytes.clone(), aborted, range, limits);
-            return Ok(Found::Records(Box::new(Decoding::new(bytes, records, template))));
+            return Ok(Found::Records(Box::new(Decoding::new(bytes, records, template, self.max_bytes))));
         }
         let aborted = read
             .aborted

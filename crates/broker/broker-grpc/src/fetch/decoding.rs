@@ -10,12 +10,17 @@ use semel_runtime::budget::Permit;
 
 use super::RECORDS_BYTES;
 
+/// The least that a message of decoded records may take, however little log was asked for: each is cut from a whole batch.
+const PIECE_BYTES_MIN: usize = 128 << 10;
+
 /// Batches on their way to a reader as records.
 pub(super) struct Decoding {
     batches: Bytes,
     pub(super) records: VisibleRecords,
     /// The message without records; its next offset is where these batches end.
     template: v1::FetchResponse,
+    /// Of a message's records in memory, unless a single one has more.
+    piece_bytes: usize,
     /// What ended the records, to be told after those before it were sent.
     failed: Option<BatchError>,
     pub(super) large: Option<Permit>,
@@ -36,9 +41,15 @@ impl Piece {
 }
 
 impl Decoding {
-    /// `records` are those of `batches`.
-    pub(super) const fn new(batches: Bytes, records: VisibleRecords, template: v1::FetchResponse) -> Self {
-        Self { batches, records, template, failed: None, large: None }
+    /// `records` are those of `batches`, for a reader that has asked for `max_bytes` of log.
+    pub(super) fn new(
+        batches: Bytes,
+        records: VisibleRecords,
+        template: v1::FetchResponse,
+        max_bytes: usize,
+    ) -> Self {
+        let piece_bytes = (2 * max_bytes).clamp(PIECE_BYTES_MIN, RECORDS_BYTES);
+        Self { batches, records, template, piece_bytes, failed: None, large: None }
     }
 
     /// What the reader is told. Damage can be repaired, but not a batch that a producer has sent like this.
@@ -64,7 +75,7 @@ impl Decoding {
         let next_offset = loop {
             match self.records.peek() {
                 Ok(Some(next)) if records.is_empty() && next.bytes > room => return Ok(Err(next)),
-                Ok(Some(next)) if !records.is_empty() && size + next.bytes > RECORDS_BYTES => {
+                Ok(Some(next)) if !records.is_empty() && size + next.bytes > self.piece_bytes => {
                     break Some(next.offset);
                 }
                 Ok(Some(next)) => {
@@ -79,7 +90,7 @@ impl Decoding {
                 }
             }
             // Without a look at the next record, whose batch would be decompressed in vain.
-            if size > RECORDS_BYTES {
+            if size > self.piece_bytes {
                 break Some(self.records.position());
             }
         };
@@ -124,6 +135,7 @@ mod tests {
             batches: bytes.clone(),
             records: VisibleRecords::new(bytes, [], range, DecodeLimits::default()),
             template: v1::FetchResponse { next_offset: next, high_watermark: next, ..Default::default() },
+            piece_bytes: RECORDS_BYTES,
             failed: None,
             large: None,
         }

@@ -22,7 +22,8 @@ use super::{
 use crate::{call::retry, error::is_transient, shares::principal};
 
 const PAGE_BYTES: u32 = super::fetcher::PAGE_BYTES as u32;
-/// What is fetched for a user whose streams hold much memory.
+/// What a stream with a backlog fetches, if its user has the memory for the buffers; and what the others fetch.
+const FETCH_BYTES: i32 = 1 << 20;
 const SMALL_FETCH_BYTES: i32 = 32 << 10;
 /// Bytes of records that one stream holds for its caller.
 const STREAM_READ_AHEAD_BYTES: usize = 8 << 20;
@@ -161,17 +162,19 @@ impl Reader {
 
     async fn fetch(&self, offset: Offset) -> Result<v1::FetchResponse, Error> {
         let Source { member, fetcher, .. } = &*self.source;
+        let has_backlog = self.is_behind && self.has_fetched;
+        let is_large = member
+            .call
+            .buffers
+            .as_ref()
+            .is_none_or(|buffers| buffers.afford(FETCH_BYTES as usize, has_backlog));
         let request = &v1::FetchRequest {
             topic: member.subscription.topic_of(self.partition),
             partition: self.partition.partition.get(),
             offset: offset.get(),
             isolation: v1::Isolation::ReadCommitted.into(),
             stop_at_end: self.is_behind,
-            max_bytes: if member.call.buffers.as_ref().is_some_and(|buffers| buffers.are_scarce()) {
-                SMALL_FETCH_BYTES
-            } else {
-                0
-            },
+            max_bytes: if is_large { FETCH_BYTES } else { SMALL_FETCH_BYTES },
             ..Default::default()
         };
         let fetch = |address| fetcher.fetch(address, request.clone(), FETCH_WAIT_MS);

@@ -96,11 +96,13 @@ impl StreamBuffers {
         grow(&mut self.permit.lock(), bytes * self.copies)
     }
 
-    /// Whether its user had better make small responses, so that further streams find room.
+    /// Whether it has room for a response of this size. If it `may_grow`, it takes that unless further streams would then lack theirs.
     #[must_use]
-    pub fn are_scarce(&self) -> bool {
-        let permit = self.permit.lock();
-        permit.share().held() > permit.share().limit() / 4
+    pub fn afford(&self, bytes: usize, may_grow: bool) -> bool {
+        let mut permit = self.permit.lock();
+        let more = (bytes * self.copies).saturating_sub(permit.amount());
+        more == 0
+            || may_grow && permit.share().held() + more <= permit.share().limit() / 4 && permit.try_grow(more)
     }
 }
 
