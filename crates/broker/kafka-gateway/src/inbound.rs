@@ -23,6 +23,8 @@ pub(crate) const UNEARNED: usize = 64 << 10;
 const GROWTH: usize = 4;
 /// The largest size, in bytes, for which a connection is trusted because it sent such a frame before.
 const TRUST_MAX: usize = 4 << 20;
+/// A little more than the largest request, in bytes, that most clients send by default.
+const ORDINARY_MAX: usize = 1100 << 10;
 
 /// A length that no Kafka client sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,7 +39,7 @@ pub(crate) struct BadLength {
 pub(crate) enum Progress {
     Between,
     Within,
-    /// Of more than [`TRUST_MAX`], which clients do not send by default.
+    /// Of more than [`ORDINARY_MAX`].
     WithinLarge,
 }
 
@@ -188,7 +190,7 @@ impl Inbound {
     pub(crate) fn progress(&self) -> Progress {
         match self.total() {
             _ if self.buffer.is_empty() => Progress::Between,
-            Ok(Some(total)) if total > TRUST_MAX => Progress::WithinLarge,
+            Ok(Some(total)) if total > ORDINARY_MAX => Progress::WithinLarge,
             _ => Progress::Within,
         }
     }
