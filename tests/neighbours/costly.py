@@ -38,6 +38,8 @@ from .clients import decode
 
 MIB, TIMEOUT_S = 1 << 20, 400
 OPTIONS = [("grpc.max_receive_message_length", -1), ("grpc.enable_http_proxy", 0)]
+# A connection of its own, whose window does not grow: it could come to hold all that was to stay unread.
+STALLED_OPTIONS = [*OPTIONS, ("grpc.use_local_subchannel_pool", 1), ("grpc.http2.bdp_probe", 0)]
 COMMAND_BYTES_MAX = 512 * MIB
 FETCH, FETCH_MANY, SUBSCRIBE = Api("LogService/Fetch"), Api("LogService/FetchMany"), Api("MessagingService/Subscribe")
 HEADERS = ((b"", None),) * 65_536
@@ -213,7 +215,7 @@ def check_unread_records(readers: Readers) -> None:
     path, request = f"/v1/topics/{readers.topic}/records?partition=0&offset=0", FETCH.encode({"topic": readers.topic})
     with readers.open(path, Accept="text/event-stream") as stream:
         until("the event's beginning", lambda: b"xxx" in stream.read(4096), 0)
-        with closing(grpc.insecure_channel(readers.broker.grpc, [*OPTIONS, ("grpc.use_local_subchannel_pool", 1)])) as stalled:
+        with closing(grpc.insecure_channel(readers.broker.grpc, STALLED_OPTIONS)) as stalled:
             calls = [stalled.unary_stream(FETCH.path)(request, TIMEOUT_S) for _ in range(12)]
             waiting: deque[float] = deque([0], 10)
 
@@ -226,6 +228,18 @@ def check_unread_records(readers: Readers) -> None:
             assert connection.getresponse().status == 200
             assert next(readers.channel.unary_stream(FETCH.path)(FETCH.encode({"topic": "quiet"}), TIMEOUT_S))
             assert all(call.is_active() for call in calls), "the small fetch had to wait until the other client was disconnected"
+
+
+def check_unread_pages(readers: Readers) -> None:
+    """Fetches that have used up the memory for responses hold up no read of a small record."""
+    raw.produce(readers.cluster, readers.topic, ["small"])
+    for _ in range(8):
+        assert produce(readers.cluster, readers.topic, 0, encode(*ACCEPTED["size"])) == 0
+    with closing(grpc.insecure_channel(readers.broker.grpc, STALLED_OPTIONS)) as stalled:
+        calls = [stalled.unary_stream(FETCH.path)(FETCH.encode({"topic": readers.topic}), TIMEOUT_S) for _ in range(64)]
+        until("the fetches to wait", lambda: readers.broker.metric('semel_budget_waiting{budget="grpc_response_bytes"}'))
+        assert next(readers.channel.unary_stream(FETCH.path)(FETCH.encode({"topic": readers.topic, "max_bytes": 100}), TIMEOUT_S))
+        assert all(call.is_active() for call in calls), "the small fetch had to wait until the other client was disconnected"
 
 
 def check_unread_fetches(readers: Readers) -> None:
@@ -344,6 +358,8 @@ def run(folder: Path, programs: Path, partitions: int, cap: int) -> None:
         Bystander(cluster, cap).during("written", [fill(topic) for topic in ACCEPTED])
         check_many_subscribers(Readers(cluster, console, "backlog", 1, 0))
         check_unread_records(Readers(cluster, console, "expansion", partitions, 0))
+        cluster.semel("topic", "create", "pages")
+        check_unread_pages(Readers(cluster, console, "pages", 1, 0))
         check_unread_fetches(Readers(cluster, console, "large-batches", partitions, 0))
         check_busy_subscribers(Readers(cluster, console, "expansion", partitions, 0))
         check_slow_streams(Readers(cluster, console, "large-batches", partitions, 0))

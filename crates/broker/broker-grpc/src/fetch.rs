@@ -37,6 +37,8 @@ const FETCH_BYTES: u32 = 1 << 20;
 const FETCH_BYTES_MAX: u32 = 8 << 20;
 /// Bytes of decoded records in one message, in memory: below the 4 MiB that gRPC clients take by default.
 const RECORDS_BYTES: usize = 2 << 20;
+/// So much log is read without a reservation while others hold the user's memory.
+const SHORT_BYTES: usize = 16 << 10;
 /// Reads beyond this size may meet a disk: they leave the network's threads alone.
 const READ_IN_PLACE: u32 = 256 << 10;
 /// How long a decompressed batch is kept for a reader that doesn't read. After that it is read and decompressed again
@@ -69,6 +71,8 @@ pub(crate) struct Reading {
     read_bytes: usize,
     /// What that takes, until it has been sent.
     large_bytes: usize,
+    /// Whether this read has no reservation, and so keeps to [`SHORT_BYTES`].
+    is_short: bool,
     closed: CancellationToken,
 }
 
@@ -136,6 +140,7 @@ impl Reading {
             memory,
             read_bytes: max_bytes as usize + RECORDS_BYTES + if decoded { UNRESERVED_BYTES } else { 0 },
             large_bytes: 0,
+            is_short: false,
             max_bytes: max_bytes as usize,
             closed: gate.closed(),
         })
@@ -208,8 +213,8 @@ impl Reading {
             let is_wanted = |rest: &Decoding| {
                 rest.large.as_ref().is_some_and(|turn| turn.share().has_waiters() || is_contended())
             };
-            let was_large = std::mem::take(&mut self.large_bytes) > 0;
-            decoding = rest.filter(|rest| !was_large && !is_wanted(rest));
+            let was_large = std::mem::take(&mut self.large_bytes) > RECORDS_BYTES;
+            decoding = rest.filter(|rest| !was_large && !self.is_short && !is_wanted(rest));
             let memory = self.charge(&piece);
             room.send((Ok(piece.message), memory));
         }
@@ -221,8 +226,15 @@ impl Reading {
         self.fetch.check_log(log_id).await
     }
 
-    async fn reserve(&self) -> Option<(Option<Permit>, Permit)> {
+    /// Waits only once a read has shown that there is much.
+    async fn reserve(&mut self) -> Option<(Option<Permit>, Permit)> {
         let memory = self.memory.as_ref()?;
+        if self.large_bytes == 0 {
+            let reserved = memory.0.try_acquire(self.read_bytes);
+            self.is_short = reserved.is_none();
+            return reserved.map(|permit| (None, permit));
+        }
+        self.is_short = false;
         Some(match memory.apart(self.large_bytes) {
             Some(large) => {
                 (Some(large.acquire(self.large_bytes).await), memory.0.acquire(self.read_bytes).await)
@@ -233,7 +245,11 @@ impl Reading {
 
     /// The largest batch or record that is reserved for.
     fn room(&self) -> usize {
-        if self.memory.is_some() { RECORDS_BYTES.max(self.large_bytes) } else { usize::MAX }
+        match self.memory {
+            None => usize::MAX,
+            Some(_) if self.is_short => SHORT_BYTES,
+            Some(_) => RECORDS_BYTES.max(self.large_bytes),
+        }
     }
 
     fn charge(&self, piece: &Piece) -> Option<Permit> {
@@ -303,7 +319,8 @@ impl Reading {
         let Some(slice) = read.slice else {
             return Ok(if read.more_follows { Found::Loading(template) } else { Found::End(template) });
         };
-        if slice.len as usize > self.max_bytes.max(self.room()) {
+        let max_bytes = if self.is_short { SHORT_BYTES } else { self.max_bytes };
+        if slice.len as usize > max_bytes.max(self.room()) {
             return Ok(Found::Large(slice.len as usize));
         }
         // Before the read, so that the client's other fetches do not pass meanwhile.
@@ -321,7 +338,7 @@ impl Reading {
             let limits = DecodeLimits { decompressed_bytes_max: UNRESERVED_BYTES };
             let aborted = read.aborted.iter().map(|one| (one.first_offset, one.producer_id));
             let records = VisibleRecords::new(bytes.clone(), aborted, range, limits);
-            return Ok(Found::Records(Box::new(Decoding::new(bytes, records, template, self.max_bytes))));
+            return Ok(Found::Records(Box::new(Decoding::new(bytes, records, template, max_bytes))));
         }
         let aborted = read
             .aborted

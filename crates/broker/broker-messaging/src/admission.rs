@@ -73,12 +73,17 @@ impl Admission {
             if is_stream && length <= SMALL_BYTES_MAX {
                 return small.acquire(length).boxed();
             }
-            let (payer, share) = (throttled.clone(), large.clone());
+            let (payer, share, small) = (throttled.clone(), large.clone(), small.clone());
             async move {
                 if let Some((quotas, context)) = payer.as_deref() {
                     quotas.throttle(context, QuotaKind::RequestTime).await;
                 }
-                share.acquire(length).await
+                // A small one need not wait for large ones that arrive slowly, as long as acknowledgements keep their room.
+                let may_borrow = length <= SMALL_BYTES_MAX && small.held() < small.limit() / 2;
+                match share.try_acquire(length).or_else(|| may_borrow.then(|| small.try_acquire(length))?) {
+                    Some(permit) => permit,
+                    None => share.acquire(length).await,
+                }
             }
             .boxed()
         });
@@ -128,7 +133,7 @@ mod tests {
         let slow: Vec<_> = (0..8).map(|_| call("slow", 0x1300, false)).collect();
         assert_eq!(slow.iter().filter(|(_, is_in)| *is_in).count(), 4);
         assert!(call("other", 0x1300, false).1);
-        assert!(call("slow", 100, true).1);
+        assert!(call("slow", 100, true).1 && call("slow", 100, false).1);
         assert!(!call("slow", 0x1300, true).1);
     }
 }
