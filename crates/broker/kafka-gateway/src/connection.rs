@@ -510,6 +510,7 @@ impl<B: Backend> Connection<B> {
             return Ok(false);
         }
         let (before, frames) = (*sent, self.outbound.frames());
+        self.outbound.is_short_of_memory = self.share.are_responses_scarce();
         let result = self.outbound.poll_send(&mut self.stream, cx, SEND_BYTES_MAX, sent);
         let (bytes, by_sendfile) = (sent.bytes - before.bytes, sent.sendfile - before.sendfile);
         if bytes > 0 {

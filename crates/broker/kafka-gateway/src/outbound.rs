@@ -30,6 +30,8 @@ const HAS_SENDFILE: bool = cfg!(target_os = "linux");
 const SENDFILE_BYTES: u64 = 1 << 20;
 /// The most bytes that are gathered at a time, and so the most records that a connection holds.
 const READ_BYTES: u64 = 256 << 10;
+/// The same while memory is short: within what any connection may hold.
+const SHORT_READ_BYTES: u64 = 16 << 10;
 
 /// An answer whose file ranges aren't those of its response: a fault of the backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -48,6 +50,8 @@ pub(crate) struct Outbound<R> {
     frames: usize,
     /// Bytes in memory not yet sent.
     memory: usize,
+    /// Whether its user's connections hold much, so that it gathers little at a time.
+    pub(crate) is_short_of_memory: bool,
 }
 
 #[derive(Debug)]
@@ -73,7 +77,7 @@ pub(crate) struct Sent {
 
 impl<R: FileRange> Outbound<R> {
     pub(crate) fn new() -> Self {
-        Self { pieces: VecDeque::new(), frames: 0, memory: 0 }
+        Self { pieces: VecDeque::new(), frames: 0, memory: 0, is_short_of_memory: false }
     }
 
     /// Queues a frame. Errors: [`BadAnswer`], and then part of it may be queued: the connection can't go on.
@@ -177,17 +181,18 @@ impl<R: FileRange> Outbound<R> {
 
     /// Copies the pieces at the front into one buffer, up to a range that is better sent from its file. Does nothing if none is a range.
     fn gather(&mut self, has_sendfile: bool) -> io::Result<()> {
+        let most = if self.is_short_of_memory { SHORT_READ_BYTES } else { READ_BYTES };
         let (mut size, mut gathered) = (0, 0);
         for piece in &self.pieces {
             match piece {
-                _ if size >= READ_BYTES => break,
+                _ if size >= most => break,
                 Piece::Bytes(bytes) if bytes.len() as u64 <= COPIED_BYTES_MAX => size += bytes.len() as u64,
                 Piece::File { range, remaining, .. }
                     if !has_sendfile
                         || *remaining <= COPIED_BYTES_MAX
                         || range.descriptor().is_none() && range.as_fd().is_none() =>
                 {
-                    size += (*remaining).min(READ_BYTES - size);
+                    size += (*remaining).min(most - size);
                     gathered = size as usize;
                 }
                 Piece::Bytes(_) | Piece::File { .. } | Piece::End => break,
@@ -314,4 +319,40 @@ fn send_with_next(_: &TcpStream, _: &[IoSlice<'_>]) -> io::Result<usize> {
 
 fn short_file() -> io::Error {
     io::Error::new(io::ErrorKind::UnexpectedEof, "file ends inside a range that is being sent to a client")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Zeros;
+
+    impl FileRange for Zeros {
+        fn position(&self) -> u64 {
+            0
+        }
+
+        fn len(&self) -> u64 {
+            1 << 20
+        }
+
+        fn as_fd(&self) -> Option<BorrowedFd<'_>> {
+            None
+        }
+
+        fn read_onto(&self, out: &mut Vec<u8>, _: u64, len: usize) -> io::Result<()> {
+            out.resize(out.len() + len, 0);
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_slow_reader_holds_few_records_while_memory_is_short() {
+        for (is_short_of_memory, held) in [(false, READ_BYTES), (true, SHORT_READ_BYTES)] {
+            let mut outbound = Outbound { is_short_of_memory, ..Outbound::new() };
+            outbound.pieces.push_back(Piece::File { range: Zeros, position: 0, remaining: Zeros.len() });
+            outbound.gather(false).unwrap();
+            assert_eq!(outbound.memory() as u64, held);
+        }
+    }
 }

@@ -163,6 +163,12 @@ impl Share {
         self.pool.entries.of(self.principal().clone()).acquire(entries)
     }
 
+    /// Whether its principal's unread responses take a quarter of its share, which leaves room for busy users beside it.
+    pub(crate) fn are_responses_scarce(&self) -> bool {
+        let share = self.responses.share();
+        share.held() > share.limit() / 4
+    }
+
     /// Counts the responses that the client has not read. False if its principal has too many.
     pub(crate) fn hold_responses(&mut self, bytes: usize) -> bool {
         let bytes = bytes.saturating_sub(FREE_RESPONSE_BYTES);
