@@ -4,6 +4,7 @@ use std::{convert::Infallible, pin::pin};
 
 use hyper::{Request, Response, body::Incoming, server::conn::http2, service::service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, TimeoutExpired, body::Body};
 use tower::{Service, ServiceExt as _};
@@ -16,6 +17,10 @@ use crate::transport::net::Connection;
 
 /// Room for a token of 64 KiB.
 const HEADER_BYTES_MAX: u32 = 80 << 10;
+/// No budget counts a frame before it is whole, so only so many connections at a time may send large ones.
+static LARGE_FRAMES: Semaphore = Semaphore::const_new(64);
+/// HTTP/2's default.
+const SMALL_FRAME_BYTES: u32 = 16 << 10;
 
 /// Returns when the connection is closed. After `stop`, it accepts no new calls.
 pub(super) async fn serve<S>(
@@ -28,11 +33,12 @@ pub(super) async fn serve<S>(
     S::Future: Send,
 {
     let (peer, keepalive) = (connection.peer().clone(), Keepalive::new(config.keepalive_interval));
+    let large_frames = LARGE_FRAMES.try_acquire();
     let mut builder = http2::Builder::new(TokioExecutor::new());
     builder
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .max_frame_size(FRAME_BYTES)
+        .max_frame_size(if large_frames.is_ok() { FRAME_BYTES } else { SMALL_FRAME_BYTES })
         .max_header_list_size(HEADER_BYTES_MAX)
         .max_concurrent_streams(config.streams_per_connection_max)
         // Calls that are dropped before this server looks at them, as by a coordinator whose shards move. After

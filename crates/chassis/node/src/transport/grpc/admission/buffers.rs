@@ -25,8 +25,9 @@ pub(super) static RESPONSES: LazyLock<Budget> =
 pub(super) static LARGE_RESPONSES: LazyLock<Budget> =
     LazyLock::new(|| Budget::of_memory(memory::GRPC_LARGE_RESPONSES, 512 << 20));
 
-/// What a connection may have in each direction, whatever its principal's others have.
+/// The responses and the requests that a connection may have, whatever its principal's others have.
 const FREE_BYTES: usize = 64 << 10;
+const FREE_UNREAD_BYTES: usize = 16 << 10;
 /// How long a client may leave responses unread while its principal lacks room.
 const STALL_MAX: Duration = Duration::from_secs(20);
 /// How often a connection that is not read asks for room again.
@@ -100,7 +101,7 @@ impl Buffers {
     pub(crate) fn poll_room(&self, cx: &mut Context<'_>) -> Poll<()> {
         let unread = &mut *self.unread.lock();
         loop {
-            let more = unread.bytes.saturating_sub(FREE_BYTES + unread.permit.amount());
+            let more = unread.bytes.saturating_sub(FREE_UNREAD_BYTES + unread.permit.amount());
             if more == 0 || unread.permit.try_grow(more) {
                 unread.paused = None;
                 return Poll::Ready(());
@@ -175,7 +176,7 @@ impl Buffers {
 impl Unread {
     fn consume(&mut self, bytes: usize) {
         self.bytes = if self.bodies == 0 { 0 } else { self.bytes.saturating_sub(bytes) };
-        let charged = self.bytes.saturating_sub(FREE_BYTES);
+        let charged = self.bytes.saturating_sub(FREE_UNREAD_BYTES);
         if charged <= self.permit.amount() {
             self.permit.resize(charged);
             if let Some((connection, _)) = self.paused.take() {
