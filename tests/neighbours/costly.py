@@ -9,6 +9,7 @@ import json
 import os
 import queue
 import re
+import socket
 import statistics
 import struct
 import subprocess
@@ -42,6 +43,7 @@ OPTIONS = [("grpc.max_receive_message_length", -1), ("grpc.enable_http_proxy", 0
 STALLED_OPTIONS = [*OPTIONS, ("grpc.use_local_subchannel_pool", 1), ("grpc.http2.bdp_probe", 0)]
 COMMAND_BYTES_MAX = 512 * MIB
 FETCH, FETCH_MANY, SUBSCRIBE = Api("LogService/Fetch"), Api("LogService/FetchMany"), Api("MessagingService/Subscribe")
+PRODUCE = Api("LogService/Produce")
 HEADERS = ((b"", None),) * 65_536
 LARGEST = 16 * MIB - 64
 # By topic: one batch, and whether it is compressed. That of `count` has about as many records as fit into max.message.bytes.
@@ -242,6 +244,22 @@ def check_unread_pages(readers: Readers) -> None:
         assert all(call.is_active() for call in calls), "the small fetch had to wait until the other client was disconnected"
 
 
+def check_half_sent_writes(readers: Readers) -> None:
+    """Writes that were announced and never arrive hold up no small one."""
+    def frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
+        return len(payload).to_bytes(3) + bytes([kind, flags]) + stream.to_bytes(4) + payload
+    fields = {":method": "POST", ":scheme": "http", ":path": PRODUCE.path, ":authority": "a", "content-type": "application/grpc"}
+    headers = b"".join(bytes([0, len(name), *name.encode(), len(value), *value.encode()]) for name, value in fields.items())
+    calls = (frame(1, 4, stream, headers) + frame(0, 0, stream, b"\0" + MIB.to_bytes(4)) for stream in range(1, 100, 2))
+    host, port = readers.broker.grpc.rsplit(":", 1)
+    with socket.create_connection((host, int(port))) as stalled:
+        stalled.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0, b"") + b"".join(calls))
+        waiting = 'semel_budget_waiting{budget="grpc_produce_bytes"}'
+        until("the writes to wait", lambda: readers.broker.metric(waiting))
+        readers.channel.unary_unary(PRODUCE.path)(PRODUCE.encode({"topic": "quiet", "records": {"records": [{}]}}), TIMEOUT_S)
+        assert readers.broker.metric(waiting), "the small write had to wait until the others had timed out"
+
+
 def check_unread_fetches(readers: Readers) -> None:
     """A client that asks for decoded records and reads none keeps no batch decompressed."""
     requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
@@ -360,6 +378,7 @@ def run(folder: Path, programs: Path, partitions: int, cap: int) -> None:
         check_unread_records(Readers(cluster, console, "expansion", partitions, 0))
         cluster.semel("topic", "create", "pages")
         check_unread_pages(Readers(cluster, console, "pages", 1, 0))
+        check_half_sent_writes(Readers(cluster, console, "quiet", 1, 0))
         check_unread_fetches(Readers(cluster, console, "large-batches", partitions, 0))
         check_busy_subscribers(Readers(cluster, console, "expansion", partitions, 0))
         check_slow_streams(Readers(cluster, console, "large-batches", partitions, 0))
