@@ -245,19 +245,25 @@ def check_unread_pages(readers: Readers) -> None:
 
 
 def check_half_sent_writes(readers: Readers) -> None:
-    """Writes that were announced and never arrive hold up no small one."""
+    """Writes that were announced and never arrive hold up no small one. Those that wait behind them are not read, and then finish."""
     def frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
         return len(payload).to_bytes(3) + bytes([kind, flags]) + stream.to_bytes(4) + payload
     fields = {":method": "POST", ":scheme": "http", ":path": PRODUCE.path, ":authority": "a", "content-type": "application/grpc"}
     headers = b"".join(bytes([0, len(name), *name.encode(), len(value), *value.encode()]) for name, value in fields.items())
     calls = (frame(1, 4, stream, headers) + frame(0, 0, stream, b"\0" + MIB.to_bytes(4)) for stream in range(1, 100, 2))
     host, port = readers.broker.grpc.rsplit(":", 1)
-    with socket.create_connection((host, int(port))) as stalled:
+    with ExitStack() as channels, socket.create_connection((host, int(port))) as stalled:
         stalled.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0, b"") + b"".join(calls))
         waiting = 'semel_budget_waiting{budget="grpc_produce_bytes"}'
         until("the writes to wait", lambda: readers.broker.metric(waiting))
         readers.channel.unary_unary(PRODUCE.path)(PRODUCE.encode({"topic": "quiet", "records": {"records": [{}]}}), TIMEOUT_S)
         assert readers.broker.metric(waiting), "the small write had to wait until the others had timed out"
+        request = PRODUCE.encode({"topic": readers.topic, "records": {"records": [{"value": "x" * 900_000}]}})
+        connections = [channels.enter_context(grpc.insecure_channel(readers.broker.grpc, STALLED_OPTIONS)) for _ in range(24)]
+        writes = [channel.unary_unary(PRODUCE.path).future(request, TIMEOUT_S) for channel in connections]
+        until("a connection to be paused", lambda: readers.broker.metric('semel_budget_exhausted_total{budget="grpc_unread_bytes"}'))
+        stalled.close()
+        assert all(write.result() for write in writes)
 
 
 def check_unread_fetches(readers: Readers) -> None:
@@ -378,7 +384,7 @@ def run(folder: Path, programs: Path, partitions: int, cap: int) -> None:
         check_unread_records(Readers(cluster, console, "expansion", partitions, 0))
         cluster.semel("topic", "create", "pages")
         check_unread_pages(Readers(cluster, console, "pages", 1, 0))
-        check_half_sent_writes(Readers(cluster, console, "quiet", 1, 0))
+        check_half_sent_writes(Readers(cluster, console, "pages", 1, 0))
         check_unread_fetches(Readers(cluster, console, "large-batches", partitions, 0))
         check_busy_subscribers(Readers(cluster, console, "expansion", partitions, 0))
         check_slow_streams(Readers(cluster, console, "large-batches", partitions, 0))

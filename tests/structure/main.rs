@@ -94,6 +94,7 @@ fn what_principals_share_is_a_budget_in_the_manual() -> Result<()> {
         "services/registry/src/service.rs",
         "chassis/node/src/transport/grpc/authenticate/logins.rs",
         "chassis/node/src/transport/grpc/authenticate/peer.rs",
+        "chassis/node/src/transport/grpc/connection.rs",
         "chassis/node/src/transport/grpc/linger.rs",
         "chassis/node/src/transport/http/monitoring.rs",
     ];

@@ -19,6 +19,8 @@ use crate::{
 
 /// The longest message of a stream that does not queue behind large ones.
 const SMALL_BYTES_MAX: usize = 4 << 10;
+/// The longest single request that may use their room instead of waiting.
+const BORROWER_BYTES_MAX: usize = 16 << 10;
 /// The room of such messages.
 const SMALL_ROOM_BYTES: usize = 32 << 20;
 /// The room for what [`measure`] counts.
@@ -79,7 +81,8 @@ impl Admission {
                     quotas.throttle(context, QuotaKind::RequestTime).await;
                 }
                 // A small one need not wait for large ones that arrive slowly, as long as acknowledgements keep their room.
-                let may_borrow = length <= SMALL_BYTES_MAX && small.held() < small.limit() / 2;
+                let may_borrow =
+                    !is_stream && length <= BORROWER_BYTES_MAX && small.held() < small.limit() / 2;
                 match share.try_acquire(length).or_else(|| may_borrow.then(|| small.try_acquire(length))?) {
                     Some(permit) => permit,
                     None => share.acquire(length).await,
@@ -120,7 +123,7 @@ mod tests {
 
     #[test]
     fn a_user_without_room_holds_up_neither_others_nor_its_acknowledgements() {
-        let admission = Admission::new(5000, 20_000);
+        let admission = Admission::new(20_000, 70_000);
         // The call, and whether its message of so many bytes is let in.
         let call = |user, length: u16, is_stream| {
             let prefix = [&[0, 0, 0][..], &length.to_be_bytes()].concat();
@@ -130,10 +133,10 @@ mod tests {
             let is_in = body.as_mut().poll_frame(&mut Context::from_waker(Waker::noop())).is_ready();
             ((body, admitted), is_in)
         };
-        let slow: Vec<_> = (0..8).map(|_| call("slow", 0x1300, false)).collect();
+        let slow: Vec<_> = (0..8).map(|_| call("slow", 0x4100, false)).collect();
         assert_eq!(slow.iter().filter(|(_, is_in)| *is_in).count(), 4);
-        assert!(call("other", 0x1300, false).1);
-        assert!(call("slow", 100, true).1 && call("slow", 100, false).1);
-        assert!(!call("slow", 0x1300, true).1);
+        assert!(call("other", 0x4100, false).1);
+        assert!(call("slow", 100, true).1 && call("slow", 0x4000, false).1);
+        assert!(!call("slow", 0x4100, true).1);
     }
 }

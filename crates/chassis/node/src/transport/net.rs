@@ -117,7 +117,7 @@ impl Acceptor {
             tls: crate::identity::tls::own().map(|tls| (tls.clone(), speaks)),
             takes_both,
             has_logins,
-            is_metered: has_logins,
+            is_metered: true,
             ..self
         }
     }

@@ -18,6 +18,9 @@ use crate::identity::node;
 /// gives each call [`NodeHeaders`]. Cheap to clone.
 pub type Channel = InterceptedService<transport::Channel, NodeHeaders>;
 
+/// Where nodes have no proof, this tells their connections from those of clients, which may be made to wait for memory.
+pub(super) const UNPROVEN_NODE_HEADER: &str = "semel-unproven-node";
+
 /// Adds the trace context to a call, and the proof that it comes from a node.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NodeHeaders;
@@ -27,6 +30,8 @@ impl Interceptor for NodeHeaders {
         if let Some(Ok(mut proof)) = node::own().header().map(AsciiMetadataValue::try_from) {
             proof.set_sensitive(true);
             request.metadata_mut().insert(semel_sasl::node::HEADER, proof);
+        } else {
+            request.metadata_mut().insert(UNPROVEN_NODE_HEADER, AsciiMetadataValue::from_static("1"));
         }
         InjectTrace.call(request)
     }

@@ -33,6 +33,7 @@ pub(super) async fn serve<S>(
     S::Future: Send,
 {
     let (peer, keepalive) = (connection.peer().clone(), Keepalive::new(config.keepalive_interval));
+    peer.buffers().keepalive.get_or_init(|| keepalive.clone());
     let large_frames = LARGE_FRAMES.try_acquire();
     let mut builder = http2::Builder::new(TokioExecutor::new());
     builder

@@ -4,7 +4,7 @@
 
 use std::{
     pin::Pin,
-    sync::{Arc, LazyLock},
+    sync::{Arc, LazyLock, OnceLock},
     task::{Context, Poll, Waker},
     time::Duration,
 };
@@ -17,7 +17,7 @@ use tokio::time::{Instant, Sleep};
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, body::Body};
 
-use crate::transport::grpc::CONNECTION_WINDOW_BYTES;
+use crate::transport::grpc::{CONNECTION_WINDOW_BYTES, Keepalive};
 
 static UNREAD: LazyLock<Budget> = LazyLock::new(|| Budget::of_memory(memory::GRPC_UNREAD, 256 << 20));
 pub(super) static RESPONSES: LazyLock<Budget> =
@@ -41,6 +41,8 @@ pub(crate) struct Buffers {
     unread: Mutex<Unread>,
     unsent: Mutex<Unsent>,
     close: CancellationToken,
+    /// The answer to a ping cannot arrive while the connection is not read.
+    pub(crate) keepalive: OnceLock<Keepalive>,
 }
 
 #[derive(Debug)]
@@ -76,6 +78,7 @@ impl Buffers {
             unread: Mutex::new(unread),
             unsent: Mutex::new(Unsent { bytes: 0, moved_at: Instant::now() }),
             close,
+            keepalive: OnceLock::new(),
         }
     }
 
@@ -106,6 +109,7 @@ impl Buffers {
                 unread.paused = None;
                 return Poll::Ready(());
             }
+            self.keepalive.get().inspect(|keepalive| keepalive.suspend(keepalive.interval()));
             let (_, retry) = unread
                 .paused
                 .get_or_insert_with(|| (cx.waker().clone(), Box::pin(tokio::time::sleep(RETRY))));

@@ -88,7 +88,10 @@ where
         request
             .extensions_mut()
             .insert(TcpConnectInfo { local_addr: None, remote_addr: Some(peer.address()) });
-        if self.identity.is_closed() && !peer.is_node() {
+        if !self.identity.is_closed() && request.headers().contains_key(super::client::UNPROVEN_NODE_HEADER) {
+            peer.take_for_node();
+        }
+        if !peer.is_node() {
             request = request.map(|body| peer.buffers().request(body));
         }
         let (path, shown) = (request.uri().path(), peer.shown(request.headers()));

@@ -45,6 +45,8 @@ pub(super) struct PeerState {
     was_reported: AtomicBool,
     /// The first principal that has logged in on it.
     owner: OnceLock<Principal>,
+    /// Whether it has told an open node that it is a node.
+    says_node: AtomicBool,
     seat: Mutex<Option<Seat>>,
     login_bytes: Arc<Semaphore>,
     buffers: Arc<Buffers>,
@@ -68,6 +70,7 @@ impl Peer {
             public_calls: Arc::new(Semaphore::new(PUBLIC_CALLS_MAX)),
             was_reported,
             owner: OnceLock::new(),
+            says_node: AtomicBool::new(false),
             seat: Mutex::new(seat),
             login_bytes: Arc::new(Semaphore::new(OWN_LOGIN_BYTES)),
             buffers: Arc::new(Buffers::new(close)),
@@ -101,8 +104,13 @@ impl Peer {
         self.0.seat.lock().take();
     }
 
+    pub(super) fn take_for_node(&self) {
+        self.0.says_node.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether its connection is exempt from the budgets for buffers. It grants no rights.
     pub(crate) fn is_node(&self) -> bool {
-        self.0.owner.get() == Some(&Principal::Node)
+        self.0.owner.get() == Some(&Principal::Node) || self.0.says_node.load(Ordering::Relaxed)
     }
 
     pub(crate) fn buffers(&self) -> &Arc<Buffers> {
