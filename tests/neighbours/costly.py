@@ -250,10 +250,11 @@ def check_half_sent_writes(readers: Readers) -> None:
         return len(payload).to_bytes(3) + bytes([kind, flags]) + stream.to_bytes(4) + payload
     fields = {":method": "POST", ":scheme": "http", ":path": PRODUCE.path, ":authority": "a", "content-type": "application/grpc"}
     headers = b"".join(bytes([0, len(name), *name.encode(), len(value), *value.encode()]) for name, value in fields.items())
-    calls = (frame(1, 4, stream, headers) + frame(0, 0, stream, b"\0" + MIB.to_bytes(4)) for stream in range(1, 100, 2))
+    call = frame(4, 0, 0, b"") + frame(1, 4, 1, headers) + frame(0, 0, 1, b"\0" + MIB.to_bytes(4))
     host, port = readers.broker.grpc.rsplit(":", 1)
-    with ExitStack() as channels, socket.create_connection((host, int(port))) as stalled:
-        stalled.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0, b"") + b"".join(calls))
+    with ExitStack() as channels, ExitStack() as stalled:
+        for _ in range(32):
+            stalled.enter_context(socket.create_connection((host, int(port)))).sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + call)
         waiting = 'semel_budget_waiting{budget="grpc_produce_bytes"}'
         until("the writes to wait", lambda: readers.broker.metric(waiting))
         readers.channel.unary_unary(PRODUCE.path)(PRODUCE.encode({"topic": "quiet", "records": {"records": [{}]}}), TIMEOUT_S)
@@ -264,6 +265,18 @@ def check_half_sent_writes(readers: Readers) -> None:
         until("a connection to be paused", lambda: readers.broker.metric('semel_budget_exhausted_total{budget="grpc_unread_bytes"}'))
         stalled.close()
         assert all(write.result() for write in writes)
+
+
+def check_burst_of_writes(readers: Readers) -> None:
+    """Large writes that share connections are stored, or refused at once. None waits for another that it blocks."""
+    request = PRODUCE.encode({"topic": readers.topic, "records": {"records": [{"value": "x" * 900_000}]}})
+    before = raw.offset(readers.cluster, readers.topic)
+    with ExitStack() as channels:
+        connections = [channels.enter_context(grpc.insecure_channel(readers.broker.grpc, STALLED_OPTIONS)) for _ in range(6)]
+        writes = [channel.unary_unary(PRODUCE.path).future(request, TIMEOUT_S) for channel in connections for _ in range(20)]
+        codes = [write.code() for write in writes]
+    assert set(codes) <= {grpc.StatusCode.OK, grpc.StatusCode.RESOURCE_EXHAUSTED}, set(codes)
+    assert raw.offset(readers.cluster, readers.topic) - before == codes.count(grpc.StatusCode.OK) > 0
 
 
 def check_unread_fetches(readers: Readers) -> None:
@@ -385,6 +398,7 @@ def run(folder: Path, programs: Path, partitions: int, cap: int) -> None:
         cluster.semel("topic", "create", "pages")
         check_unread_pages(Readers(cluster, console, "pages", 1, 0))
         check_half_sent_writes(Readers(cluster, console, "pages", 1, 0))
+        check_burst_of_writes(Readers(cluster, console, "pages", 1, 0))
         check_unread_fetches(Readers(cluster, console, "large-batches", partitions, 0))
         check_busy_subscribers(Readers(cluster, console, "expansion", partitions, 0))
         check_slow_streams(Readers(cluster, console, "large-batches", partitions, 0))

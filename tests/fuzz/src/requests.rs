@@ -146,9 +146,9 @@ fn grpc_body(data: &[u8]) -> Option<()> {
     let admit = |frame_bytes: usize| {
         let frame = |chunk| Ok::<_, Status>(Frame::data(Bytes::copy_from_slice(chunk)));
         let frames: Vec<_> = bytes.chunks(frame_bytes.max(1)).map(frame).collect();
-        let mut body = Body::new(StreamBody::new(stream::iter(frames)));
-        let grants = messages::admit_messages(&mut body, 100, |length| ready(length).boxed());
-        let passed = body.collect().now_or_never()?.ok()?.to_bytes();
+        let mut request = hyper::Request::new(Body::new(StreamBody::new(stream::iter(frames))));
+        let grants = messages::admit_messages(&mut request, 100, |length| ready(length).boxed());
+        let passed = request.into_body().collect().now_or_never()?.ok()?.to_bytes();
         assert!(bytes.starts_with(&passed));
         Some((passed, std::iter::from_fn(|| grants.take()).collect::<Vec<_>>()))
     };

@@ -78,7 +78,7 @@ impl Service<http::Request<Body>> for Admission {
         }
         let bytes_max = self.produce_bytes_max();
         let caller = Arc::new((self.gate.clone(), self.room.clone(), of_head(&mut request)));
-        let grants = admit_messages(request.body_mut(), bytes_max, move |length| {
+        let grants = admit_messages(&mut request, bytes_max, move |length| {
             let caller = caller.clone();
             async move {
                 let (gate, room, context) = &*caller;

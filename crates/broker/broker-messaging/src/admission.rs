@@ -71,7 +71,7 @@ impl Admission {
             [&self.large, &self.small, &self.decoded].map(|budget| budget.of(principal(context)));
         let payer = quotas.map(|quotas| Arc::new((quotas, context.clone())));
         let throttled = payer.clone();
-        let grants = admit_messages(request.body_mut(), self.message_bytes_max, move |length| {
+        let grants = admit_messages(&mut request, self.message_bytes_max, move |length| {
             if is_stream && length <= SMALL_BYTES_MAX {
                 return small.acquire(length).boxed();
             }

@@ -17,6 +17,7 @@ use tokio::time::{Instant, Sleep};
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, body::Body};
 
+use super::messages::Blocked;
 use crate::transport::grpc::{CONNECTION_WINDOW_BYTES, Keepalive};
 
 static UNREAD: LazyLock<Budget> = LazyLock::new(|| Budget::of_memory(memory::GRPC_UNREAD, 256 << 20));
@@ -32,6 +33,8 @@ const FREE_UNREAD_BYTES: usize = 16 << 10;
 const STALL_MAX: Duration = Duration::from_secs(20);
 /// How often a connection that is not read asks for room again.
 const RETRY: Duration = Duration::from_millis(100);
+/// The same if what it is charged with may be for calls that are over: the time for the others to take theirs.
+const SHORT_RETRY: Duration = Duration::from_millis(1);
 /// RFC 9113, sections 3.4 and 4.1.
 const PREFACE_BYTES: usize = 24;
 const FRAME_HEADER_BYTES: usize = 9;
@@ -43,6 +46,7 @@ pub(crate) struct Buffers {
     close: CancellationToken,
     /// The answer to a ping cannot arrive while the connection is not read.
     pub(crate) keepalive: OnceLock<Keepalive>,
+    pub(crate) blocked: Blocked,
 }
 
 #[derive(Debug)]
@@ -50,8 +54,9 @@ struct Unread {
     header: Vec<u8>,
     /// Of the frame that is arriving: the bytes to come, and its size if it is DATA.
     frame: (usize, usize),
-    /// Errs upwards by what comes for calls that are over, until no body is open.
+    /// Errs upwards by what comes for calls that are over, until every body has been read as far as it has come.
     bytes: usize,
+    /// Those that have not.
     bodies: usize,
     permit: Permit,
     paused: Option<(Waker, Pin<Box<Sleep>>)>,
@@ -79,6 +84,7 @@ impl Buffers {
             unsent: Mutex::new(Unsent { bytes: 0, moved_at: Instant::now() }),
             close,
             keepalive: OnceLock::new(),
+            blocked: Blocked::default(),
         }
     }
 
@@ -110,9 +116,10 @@ impl Buffers {
                 return Poll::Ready(());
             }
             self.keepalive.get().inspect(|keepalive| keepalive.suspend(keepalive.interval()));
+            let pause = if unread.bodies == 0 { SHORT_RETRY } else { RETRY };
             let (_, retry) = unread
                 .paused
-                .get_or_insert_with(|| (cx.waker().clone(), Box::pin(tokio::time::sleep(RETRY))));
+                .get_or_insert_with(|| (cx.waker().clone(), Box::pin(tokio::time::sleep(pause))));
             std::task::ready!(retry.as_mut().poll(cx));
             unread.paused = None;
             unread.consume(0);
@@ -145,7 +152,7 @@ impl Buffers {
 
     pub(crate) fn request(self: &Arc<Self>, body: Body) -> Body {
         self.unread.lock().bodies += 1;
-        Body::new(RequestBody { body, buffers: self.clone() })
+        Body::new(RequestBody { body, buffers: self.clone(), may_have_more: true })
     }
 
     /// The same bytes, which count until they are written. A response exists already, so only closing the connection sheds it.
@@ -193,6 +200,18 @@ impl Unread {
 struct RequestBody {
     body: Body,
     buffers: Arc<Buffers>,
+    may_have_more: bool,
+}
+
+impl RequestBody {
+    fn took(&mut self, bytes: usize, may_have_more: bool) {
+        let had_more = std::mem::replace(&mut self.may_have_more, may_have_more);
+        if had_more || may_have_more || bytes > 0 {
+            let mut unread = self.buffers.unread.lock();
+            unread.bodies = unread.bodies + usize::from(may_have_more) - usize::from(had_more);
+            unread.consume(bytes);
+        }
+    }
 }
 
 impl http_body::Body for RequestBody {
@@ -203,10 +222,12 @@ impl http_body::Body for RequestBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        Pin::new(&mut self.body).poll_frame(cx).map_ok(|frame| {
-            self.buffers.unread.lock().consume(frame.data_ref().map_or(0, Bytes::len));
-            frame
-        })
+        let polled = Pin::new(&mut self.body).poll_frame(cx);
+        match &polled {
+            Poll::Ready(Some(Ok(frame))) => self.took(frame.data_ref().map_or(0, Bytes::len), true),
+            _ => self.took(0, false),
+        }
+        polled
     }
 
     fn is_end_stream(&self) -> bool {
@@ -222,9 +243,7 @@ impl Drop for RequestBody {
         {
             left_over += frame.data_ref().map_or(0, Bytes::len);
         }
-        let mut unread = self.buffers.unread.lock();
-        unread.bodies -= 1;
-        unread.consume(left_over);
+        self.took(left_over, false);
     }
 }
 

@@ -51,13 +51,14 @@ pub(super) fn decompress(request: &mut Request<Body>) -> Result<(), Status> {
             // A call that needs no login, at a node that authenticates the others.
             _ => (Principal::Unauthenticated, PUBLIC_MESSAGE_BYTES_MAX),
         };
-    let (mut body, share) = (std::mem::take(request.body_mut()), COMPRESSED.of(principal));
-    let grants = admit_messages(&mut body, bytes_max, move |length| {
+    let share = COMPRESSED.of(principal);
+    let grants = admit_messages(request, bytes_max, move |length| {
         futures::future::OptionFuture::from(
             (length > SMALL_BYTES).then(|| share.acquire(reservation(length))),
         )
         .boxed()
     });
+    let body = std::mem::take(request.body_mut());
     let messages = GzipMessages { body, grants, bytes_max, uncompressed_left: 0, current: None };
     *request.body_mut() =
         Body::new(StreamBody::new(futures::stream::try_unfold(messages, |mut messages| async {

@@ -5,6 +5,9 @@
 //!              └─ held back until ─┘        └ the next only when this one is through
 //!                 there is room
 //! ```
+//!
+//! A connection's calls share its window and its socket, so those that are held back can keep one that was let in from arriving, whose
+//! room they wait for. They are refused then.
 
 use std::{
     collections::VecDeque,
@@ -18,16 +21,28 @@ use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture};
 use http_body::Frame;
 use parking_lot::Mutex;
-use tokio::time::Sleep;
-use tonic::{Status, body::Body};
+use semel_proto::v1::{Error, ErrorCode};
+use tokio::{
+    sync::{Notify, futures::OwnedNotified},
+    time::{Instant, Sleep},
+};
+use tonic::{Status, body::Body, codegen::http::Request};
 
 /// How long a message may take to arrive once it is let in: it keeps its room from its principal's others.
 const ARRIVE_WITHIN: Duration = Duration::from_secs(30);
+/// After so long without a byte, it is taken to be blocked.
+const BLOCKED_AFTER: Duration = Duration::from_secs(1);
+/// Up to this length, a message that is held back blocks none.
+const HARMLESS_BYTES: usize = 4 << 10;
 /// Flag and length.
 const PREFIX_BYTES: usize = 5;
 
 /// Whether bytes go on at once, after a wait, or never.
 pub(super) type Verdict = Result<Option<BoxFuture<'static, ()>>, Status>;
+
+/// Tells the calls of one connection that a message is blocked. Each has it as an extension.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Blocked(Arc<Notify>);
 
 /// The check of a call's messages.
 pub(super) trait Check: Send {
@@ -57,7 +72,7 @@ impl<T> Grants<T> {
 
 /// Lets each message in when `room` has granted its length. One of more than `bytes_max` takes no room: the service is to refuse it.
 pub fn admit_messages<T: Send + 'static>(
-    body: &mut Body,
+    request: &mut Request<Body>,
     bytes_max: usize,
     mut room: impl FnMut(usize) -> BoxFuture<'static, T> + Send + 'static,
 ) -> Arc<Grants<T>> {
@@ -68,20 +83,30 @@ pub fn admit_messages<T: Send + 'static>(
         Ok((length <= bytes_max)
             .then(|| room(length).map(move |grant| filled.0.lock().push_back(grant)).boxed()))
     };
-    *body = checked(std::mem::take(body), Box::new(check));
+    add_check(request, Box::new(check));
     grants
 }
 
-pub(super) fn checked(body: Body, check: Box<dyn Check>) -> Body {
-    Body::new(Checked {
-        body,
+pub(super) fn add_check(request: &mut Request<Body>, check: Box<dyn Check>) {
+    *request.body_mut() = Body::new(Checked {
+        body: std::mem::take(request.body_mut()),
         check,
         prefix: Vec::new(),
         left: 0,
         rest: Bytes::new(),
         held: None,
-        late: None,
-    })
+        blocked: request.extensions().get::<Blocked>().cloned().unwrap_or_default(),
+        blocking: None,
+        arrival: None,
+    });
+}
+
+/// A message that was let in, and is waited for.
+struct Arrival {
+    deadline: Instant,
+    check: Pin<Box<Sleep>>,
+    /// The bytes that were to come at the last check.
+    left: usize,
 }
 
 struct Checked {
@@ -93,8 +118,10 @@ struct Checked {
     /// Came from `body` and was not checked yet.
     rest: Bytes,
     held: Option<(Bytes, BoxFuture<'static, ()>)>,
-    /// Set while a message that is let in is waited for.
-    late: Option<Pin<Box<Sleep>>>,
+    blocked: Blocked,
+    /// Set while a message is held back.
+    blocking: Option<Pin<Box<OwnedNotified>>>,
+    arrival: Option<Arrival>,
 }
 
 impl Checked {
@@ -108,8 +135,46 @@ impl Checked {
         self.prefix
             .extend_from_slice(&self.rest.split_to(self.rest.len().min(PREFIX_BYTES - self.prefix.len())));
         let [_, length @ ..] = *self.prefix.first_chunk::<PREFIX_BYTES>()?;
-        (self.left, self.late) = (u32::from_be_bytes(length) as usize, None);
+        (self.left, self.arrival) = (u32::from_be_bytes(length) as usize, None);
         Some((self.check.begin(self.left), std::mem::take(&mut self.prefix).into()))
+    }
+
+    /// Ready with the refusal of a message that is held back.
+    fn poll_blocking(&mut self, cx: &mut Context<'_>) -> Poll<Status> {
+        if self.left <= HARMLESS_BYTES {
+            return Poll::Pending;
+        }
+        ready!(
+            self.blocking
+                .get_or_insert_with(|| Box::pin(self.blocked.0.clone().notified_owned()))
+                .as_mut()
+                .poll(cx)
+        );
+        // Its place in the queue is free at once.
+        (self.held, self.blocking) = (None, None);
+        let why = "the connection has more large requests in flight than the node has memory for; this one had no effect";
+        Poll::Ready(Error::new(ErrorCode::ThrottlingQuotaExceeded, why).into_status())
+    }
+
+    /// Ready with the error of a message that does not arrive.
+    fn poll_late(&mut self, cx: &mut Context<'_>) -> Poll<Status> {
+        let arrival = self.arrival.get_or_insert_with(|| Arrival {
+            deadline: Instant::now() + ARRIVE_WITHIN,
+            check: Box::pin(tokio::time::sleep(BLOCKED_AFTER)),
+            left: self.left,
+        });
+        loop {
+            ready!(arrival.check.as_mut().poll(cx));
+            if Instant::now() >= arrival.deadline {
+                return Poll::Ready(Status::deadline_exceeded(format!(
+                    "the request did not arrive within {ARRIVE_WITHIN:?}"
+                )));
+            }
+            if std::mem::replace(&mut arrival.left, self.left) == self.left {
+                self.blocked.0.notify_waiters();
+            }
+            arrival.check.as_mut().reset(Instant::now() + BLOCKED_AFTER);
+        }
     }
 }
 
@@ -121,19 +186,16 @@ impl http_body::Body for Checked {
         let this = self.get_mut();
         loop {
             if let Some((_, wait)) = &mut this.held {
-                ready!(wait.as_mut().poll(cx));
+                if wait.as_mut().poll(cx).is_pending() {
+                    return this.poll_blocking(cx).map(|refusal| Some(Err(refusal)));
+                }
+                this.blocking = None;
                 return Poll::Ready(this.held.take().map(|(bytes, _)| Ok(Frame::data(bytes))));
             }
             if this.rest.is_empty() {
                 this.rest = match Pin::new(&mut this.body).poll_frame(cx) {
                     Poll::Ready(Some(Ok(frame))) if frame.is_data() => frame.into_data().unwrap_or_default(),
-                    Poll::Pending if this.left > 0 => {
-                        let late =
-                            this.late.get_or_insert_with(|| Box::pin(tokio::time::sleep(ARRIVE_WITHIN)));
-                        ready!(late.as_mut().poll(cx));
-                        let text = format!("the request did not arrive within {ARRIVE_WITHIN:?}");
-                        return Poll::Ready(Some(Err(Status::deadline_exceeded(text))));
-                    }
+                    Poll::Pending if this.left > 0 => return this.poll_late(cx).map(|late| Some(Err(late))),
                     other => return other,
                 };
             } else if let Some((verdict, bytes)) = this.check_rest() {
@@ -170,8 +232,8 @@ mod tests {
         seen
     }
 
-    #[test]
-    fn a_message_waits_for_room_wherever_the_chunks_are_cut() {
+    #[tokio::test]
+    async fn a_message_waits_for_room_wherever_the_chunks_are_cut() {
         let (first, second) =
             ([message(0), message(101), message(60)].concat(), [message(70), message(1)].concat());
         for size in [1, 2, 3, 7, 64, 1000] {
@@ -180,12 +242,13 @@ mod tests {
                 .chunks(size)
                 .map(|one| Ok::<_, Status>(one.to_vec()))
                 .collect();
-            let (mut body, budget) = (
-                Body::new(axum::body::Body::from_stream(futures::stream::iter(chunks))),
+            let (mut request, budget) = (
+                Request::new(Body::new(axum::body::Body::from_stream(futures::stream::iter(chunks)))),
                 Budget::new("test", 100),
             );
             let share = budget.of(Principal::Node);
-            let grants = admit_messages(&mut body, 100, move |length| share.acquire(length).boxed());
+            let grants = admit_messages(&mut request, 100, move |length| share.acquire(length).boxed());
+            let mut body = request.into_body();
             assert_eq!(
                 (read(&mut body), budget.used()),
                 (first.clone(), 60),

@@ -171,8 +171,8 @@ where
                 request.extensions_mut().insert(buffer.clone());
             }
         }
-        let mut response =
-            Box::pin(self.inner.call(request.map(|body| messages::checked(body, Box::new(check)))));
+        messages::add_check(&mut request, Box::new(check));
+        let mut response = Box::pin(self.inner.call(request));
         Either::Right(Box::pin(async move {
             let response = std::future::poll_fn(|cx| {
                 let is_large = held.lock().is_large;

@@ -91,6 +91,7 @@ where
         if !self.identity.is_closed() && request.headers().contains_key(super::client::UNPROVEN_NODE_HEADER) {
             peer.take_for_node();
         }
+        request.extensions_mut().insert(peer.buffers().blocked.clone());
         if !peer.is_node() {
             request = request.map(|body| peer.buffers().request(body));
         }
