@@ -233,14 +233,15 @@ def check_unread_records(readers: Readers) -> None:
 
 
 def check_unread_pages(readers: Readers) -> None:
-    """Fetches that have used up the memory for responses hold up no read of a small record."""
-    raw.produce(readers.cluster, readers.topic, ["small"])
+    """Fetches that have used up the memory for responses hold up no read of small batches."""
+    for _ in range(30):
+        raw.produce(readers.cluster, readers.topic, ["x" * 1000])
     for _ in range(8):
         assert produce(readers.cluster, readers.topic, 0, encode(*ACCEPTED["size"])) == 0
     with closing(grpc.insecure_channel(readers.broker.grpc, STALLED_OPTIONS)) as stalled:
         calls = [stalled.unary_stream(FETCH.path)(FETCH.encode({"topic": readers.topic}), TIMEOUT_S) for _ in range(64)]
         until("the fetches to wait", lambda: readers.broker.metric('semel_budget_waiting{budget="grpc_response_bytes"}'))
-        assert next(readers.channel.unary_stream(FETCH.path)(FETCH.encode({"topic": readers.topic, "max_bytes": 100}), TIMEOUT_S))
+        assert next(readers.channel.unary_stream(FETCH.path)(FETCH.encode({"topic": readers.topic}), TIMEOUT_S))
         assert all(call.is_active() for call in calls), "the small fetch had to wait until the other client was disconnected"
 
 

@@ -37,8 +37,9 @@ const FETCH_BYTES: u32 = 1 << 20;
 const FETCH_BYTES_MAX: u32 = 8 << 20;
 /// Bytes of decoded records in one message, in memory: below the 4 MiB that gRPC clients take by default.
 const RECORDS_BYTES: usize = 2 << 20;
-/// So much log is read without a reservation while others hold the user's memory.
+/// So much log is read without a reservation, once others have held the user's memory for so long.
 const SHORT_BYTES: usize = 16 << 10;
+const SHORT_AFTER: Duration = Duration::from_millis(100);
 /// Reads beyond this size may meet a disk: they leave the network's threads alone.
 const READ_IN_PLACE: u32 = 256 << 10;
 /// How long a decompressed batch is kept for a reader that doesn't read. After that it is read and decompressed again
@@ -226,15 +227,18 @@ impl Reading {
         self.fetch.check_log(log_id).await
     }
 
-    /// Waits only once a read has shown that there is much.
+    /// Waits for long only once a short read has met a large batch.
     async fn reserve(&mut self) -> Option<(Option<Permit>, Permit)> {
         let memory = self.memory.as_ref()?;
         if self.large_bytes == 0 {
-            let reserved = memory.0.try_acquire(self.read_bytes);
+            let reserved = tokio::time::timeout(SHORT_AFTER, memory.0.acquire(self.read_bytes)).await.ok();
             self.is_short = reserved.is_none();
+            self.fetch
+                .limit(if self.is_short { self.max_bytes.min(SHORT_BYTES) } else { self.max_bytes } as u32);
             return reserved.map(|permit| (None, permit));
         }
         self.is_short = false;
+        self.fetch.limit(self.max_bytes as u32);
         Some(match memory.apart(self.large_bytes) {
             Some(large) => {
                 (Some(large.acquire(self.large_bytes).await), memory.0.acquire(self.read_bytes).await)

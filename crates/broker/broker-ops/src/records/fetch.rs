@@ -180,6 +180,11 @@ impl Fetch {
         self.targets.iter_mut().for_each(|(_, position)| position.offset = offset);
     }
 
+    /// Changes how much the reader of a single partition gets, within the bounds of the fetch.
+    pub fn limit(&mut self, max_bytes: u32) {
+        self.targets.iter_mut().for_each(|(_, position)| position.max_bytes = max_bytes);
+    }
+
     /// The results, unless something has to be waited for. With `may_wait` false that is only the read index, or a download.
     #[must_use]
     pub fn try_now(&self, may_wait: bool) -> Option<Vec<Result<Fetched, Failure>>> {
