@@ -28,6 +28,7 @@ import grpc
 from tests.rig.cluster import Cluster
 from tests.rig.net import free_address
 from tests.rig.nodes import Node
+from tests.rig.process import Process
 from tests.rig.shapes import Separate
 from tests.rig.wait import until
 from tests.rig.wire import batches, raw
@@ -352,6 +353,21 @@ def check_slow_streams(readers: Readers) -> None:
         assert json.load(readers.open(f"{path}&limit=1"))["records"]
 
 
+def check_unread_exports(readers: Readers, console: Process) -> None:
+    """Exports that nobody reads decode no records while they wait for memory."""
+    with ExitStack() as exports:
+        for _ in range(32):
+            export = exports.enter_context(closing(http.client.HTTPConnection(readers.console, timeout=TIMEOUT_S)))
+            export.request("GET", f"/api/records/export?topic={readers.topic}&format=jsonl")
+        sizes: deque[int] = deque([0], 30)
+
+        def has_settled() -> bool:
+            sizes.append(console.memory("RssAnon") // MIB)
+            return min(sizes) == max(sizes) > 64
+        until("the exports to stall", has_settled, 0.1)
+        assert console.memory("VmHWM") < 700 * MIB
+
+
 def check_limits(broker: Node, cap: int) -> None:
     """Tables and connections that are counted by their entries fit into the memory too."""
     assert 0 < broker.metric("semel_producer_state_max_entries") * 288 < cap / 10
@@ -377,7 +393,7 @@ def run(folder: Path, programs: Path, partitions: int, cap: int) -> None:
     told = f'mount -t tmpfs none /sys/fs/cgroup && echo {cap} >/sys/fs/cgroup/memory.max && exec "$@"'
     broker.launcher = ["unshare", "--map-root-user", "--mount", "sh", "-c", told, "sh", *broker.launcher]
     with cluster:
-        cluster.add("console", programs / "semel", f"--server={broker.grpc}", "console", f"--listen={console}")
+        served = cluster.add("console", programs / "semel", f"--server={broker.grpc}", "console", f"--listen={console}")
         cluster.semel("topic", "create", "quiet")
         cluster.semel("topic", "create", *ACCEPTED, f"--partitions={partitions}")
         cluster.semel("topic", "create", "large-batches")
@@ -403,6 +419,7 @@ def run(folder: Path, programs: Path, partitions: int, cap: int) -> None:
         check_unread_fetches(Readers(cluster, console, "large-batches", partitions, 0))
         check_busy_subscribers(Readers(cluster, console, "expansion", partitions, 0))
         check_slow_streams(Readers(cluster, console, "large-batches", partitions, 0))
+        check_unread_exports(Readers(cluster, console, "expansion", partitions, 0), served)
         check_limits(broker, cap)
         for number, what in enumerate(["read", "read after a restart"]):
             if number:

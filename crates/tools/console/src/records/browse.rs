@@ -106,9 +106,9 @@ pub(crate) async fn one(
         .iter()
         .find(|log| (log.log_start_offset..log.high_watermark).contains(&offset))
         .ok_or_else(missing)?;
+    let _room = memory::of(&session).acquire(ENCODING_BYTES).await;
     let (mut records, _) = Read { cluster, log, selector, limit: 1 }.forward(offset..offset + 1).await?;
     let record = records.pop().ok_or_else(missing)?;
-    let _room = memory::of(&session).acquire(ENCODING_BYTES).await;
     Ok(off_worker_if(true, || Json(record).into_response()))
 }
 

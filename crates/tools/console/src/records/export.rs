@@ -7,7 +7,10 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
-use semel_runtime::off_worker_if;
+use semel_runtime::{
+    budget::{Permit, Share},
+    off_worker_if,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json, value::RawValue};
 
@@ -21,7 +24,7 @@ use super::{
 use crate::{
     error::{Failure, Result},
     extract::{Job, Params},
-    memory::ENCODING_BYTES,
+    memory::{self, ENCODING_BYTES},
     schemas::decode::{Decoded, Schemas},
 };
 
@@ -78,7 +81,7 @@ pub(crate) async fn start(
     // A backward scan buffers matches, and these records are not shortened.
     let mut search = Search::begin(&session, schemas, &selection, &filter, PART_BYTES_MAX).await?.forward();
     // Before the response begins, so that the lack of a right is an error and not a broken file.
-    let mut next = step(&mut search, limit).await?;
+    let mut next = step(&mut search, limit, &memory::of(&session)).await?;
     let (content_type, extension) = match format {
         FileFormat::Jsonl => ("application/x-ndjson", "jsonl"),
         FileFormat::Csv => ("text/csv; charset=utf-8", "csv"),
@@ -86,24 +89,27 @@ pub(crate) async fn start(
     let topic = selection.topic;
     let name = topic.replace(|letter: char| !letter.is_ascii_alphanumeric() && !"-_.".contains(letter), "_");
     let write = |mut output: Output| async move {
-        while next.as_ref().is_some_and(Vec::is_empty) {
-            next = step(&mut search, limit).await?;
+        while next.take_if(|(records, _)| records.is_empty()).is_some() {
+            next = step(&mut search, limit, &output.memory).await?;
         }
-        let names_schema = next.iter().flatten().flat_map(decoded_parts).any(|(_, part)| part.is_some());
+        let names_schema = next
+            .iter()
+            .flat_map(|(records, _)| records)
+            .flat_map(decoded_parts)
+            .any(|(_, part)| part.is_some());
         let decoded = decoded.unwrap_or(names_schema || matches!(format, FileFormat::Jsonl));
         if let FileFormat::Csv = format {
             output
                 .buffer
                 .extend([CSV_HEAD, if decoded { CSV_DECODED_HEAD } else { "" }, "\r\n"].concat().as_bytes());
         }
-        while let Some(records) = next {
+        while let Some((records, room)) = next {
             if let Some(record) = records.iter().find(|record| record.truncated) {
                 return Err(Failure::bad_request(format!(
                     "the record at offset {} is too large to export",
                     record.offset
                 )));
             }
-            let room = output.memory.acquire(ENCODING_BYTES).await;
             off_worker_if(true, || {
                 for record in records {
                     match format {
@@ -112,9 +118,8 @@ pub(crate) async fn start(
                     }
                 }
             });
-            drop(room);
-            output.flush().await;
-            next = step(&mut search, limit).await?;
+            output.flush_from(Some(room)).await;
+            next = step(&mut search, limit, &output.memory).await?;
         }
         output.flush().await;
         Ok(())
@@ -124,12 +129,15 @@ pub(crate) async fn start(
         .into_response())
 }
 
+/// The next records, and their room, which is taken before they are decoded.
+///
 /// A file cannot say that matches are missing, so the export fails if the filter lacks the registry.
-async fn step(search: &mut Search, limit: usize) -> Result<Option<Vec<LogRecord>>> {
+async fn step(search: &mut Search, limit: usize, memory: &Share) -> Result<Option<(Vec<LogRecord>, Permit)>> {
+    let room = memory.acquire(ENCODING_BYTES).await;
     let records = search.step(limit).await?;
     match search.selector.undecoded.access_error.get() {
         Some(error) => Err(Failure::unavailable(format!("cannot apply the filter: {error}"))),
-        None => Ok(records),
+        None => Ok(records.map(|records| (records, room))),
     }
 }
 

@@ -51,10 +51,16 @@ impl Output {
     }
 
     pub(super) async fn flush(&mut self) {
+        self.flush_from(None).await;
+    }
+
+    /// The `room` in which the buffer was filled is given back once its bytes are counted, and before the browser is waited for.
+    pub(super) async fn flush_from(&mut self, room: Option<Permit>) {
         if !self.buffer.is_empty() {
+            let piece = charged(std::mem::take(&mut self.buffer).into_boxed_slice().into(), &self.memory);
+            drop(room);
             // The task ends when the browser has left.
-            let _ =
-                self.pieces.send(Ok(charged(std::mem::take(&mut self.buffer).into(), &self.memory))).await;
+            let _ = self.pieces.send(Ok(piece)).await;
         }
     }
 }
