@@ -418,6 +418,7 @@ fn a_shard_that_cannot_be_loaded_is_named_until_its_damaged_offsets_are_given_up
         cli.text(&format!("group reset-offsets --yes {group} --topic t --to beginning"))?;
     }
     cluster.kill(number)?;
+    await_page(&cluster, Node::Broker(0), "/metrics", "semel_log_tail_bytes 0")?;
     let path = cluster.path("b1/__consumer_offsets-0/00000000000000000000.log");
     let at = fs::read(&path)?.windows(5).position(|bytes| bytes == b"first").context("the group's record")?;
     fs::File::options().write(true).open(path)?.write_all_at(b"g", at as u64)?;

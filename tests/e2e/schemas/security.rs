@@ -83,6 +83,7 @@ fn with_tls_a_caller_needs_a_certificate_or_a_login() -> Result<()> {
     let with_acls = [
         &tls,
         AUTHORIZER,
+        "--set=ssl.client.auth=required",
         "--set=semel.node.principals=CN=tls,OU=Nodes",
         "--set=super.users=User:CN=shop,OU=Services",
     ];
