@@ -368,6 +368,18 @@ def check_unread_exports(readers: Readers, console: Process) -> None:
         assert console.memory("VmHWM") < 700 * MIB
 
 
+def check_unread_jobs(readers: Readers) -> None:
+    """Workers that read nothing get large jobs one after the other, and only then are those written as JSON."""
+    path, waiting = f"/v1/queues/{readers.name}-unread", 'semel_budget_waiting{budget="rest_large_page_bytes"}'
+    readers.open(path, {"policy": {"topics": [readers.topic]}}, "PUT").close()
+    with ExitStack() as workers:
+        for _ in range(8):
+            worker = workers.enter_context(closing(http.client.HTTPConnection(readers.broker.listeners["rest"], timeout=TIMEOUT_S)))
+            worker.request("POST", f"{path}/receive", json.dumps({"lease_ms": 1000}))
+        until("a worker to wait for memory", lambda: readers.broker.metric(waiting))
+    readers.open(path, method="DELETE").close()
+
+
 def check_limits(broker: Node, cap: int) -> None:
     """Tables and connections that are counted by their entries fit into the memory too."""
     assert 0 < broker.metric("semel_producer_state_max_entries") * 288 < cap / 10
@@ -420,6 +432,7 @@ def run(folder: Path, programs: Path, partitions: int, cap: int) -> None:
         check_busy_subscribers(Readers(cluster, console, "expansion", partitions, 0))
         check_slow_streams(Readers(cluster, console, "large-batches", partitions, 0))
         check_unread_exports(Readers(cluster, console, "expansion", partitions, 0), served)
+        check_unread_jobs(Readers(cluster, console, "expansion", partitions, 0))
         check_limits(broker, cap)
         for number, what in enumerate(["read", "read after a restart"]):
             if number:

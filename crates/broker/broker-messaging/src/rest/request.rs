@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use semel_broker_ops::CLIENT_THREADS;
 use semel_node::transport::http::Client;
-use semel_runtime::budget::Share;
+use semel_runtime::budget::{Permit, Share};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -77,7 +77,22 @@ impl ApiRequest {
         if bytes > super::cursor::PAGE_BYTES { &self.large_page_memory } else { &self.response_memory }
     }
 
-    /// [`charged`](Self::charged), for records whose memory a cursor has waited for.
+    /// The memory in which about so many bytes of records are written as JSON. A few need none.
+    pub(crate) async fn page_room(
+        &self,
+        bytes: usize,
+        time_limit: Duration,
+    ) -> Result<Option<Permit>, Problem> {
+        if bytes <= INLINE_BYTES_MAX {
+            return Ok(None);
+        }
+        timeout(time_limit, self.page_memory(bytes).acquire(bytes))
+            .await
+            .map(Some)
+            .map_err(|_| Problem::out_of_memory())
+    }
+
+    /// [`charged`](Self::charged), for records whose memory was waited for.
     pub(crate) fn charged_page(&self, bytes: Vec<u8>) -> Bytes {
         let memory = self.page_memory(bytes.len());
         self.client.charged(bytes, memory)

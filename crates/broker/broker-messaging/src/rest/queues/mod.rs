@@ -67,9 +67,10 @@ pub(crate) async fn serve(
             let list = requests::list_jobs(queue, &request.parameters)?;
             let encoding = list.with_records.then_some(encoding);
             let listed = jobs.list_jobs(list).await?;
-            request
-                .compute(responses::listed_bytes(&listed), move || responses::listed(listed, encoding))
-                .await?
+            let bytes = responses::listed_bytes(&listed);
+            let _room = request.page_room(bytes, MEMORY_TIMEOUT).await?;
+            let json = request.compute(bytes, move || responses::listed(listed, encoding)).await?;
+            return Ok(json_response(request.charged_page(json?)));
         }
         QueueOperation::Receive => {
             // The body's memory is given back before the wait.
@@ -79,9 +80,25 @@ pub(crate) async fn serve(
                 received = jobs.receive(receive) => received?.jobs,
                 () = request.stop.cancelled() => Vec::new(),
             };
-            request
-                .compute(responses::leased_bytes(&leased), move || responses::leased(leased, encoding))
-                .await?
+            let bytes = responses::leased_bytes(&leased);
+            let room = request.page_room(bytes, MEMORY_TIMEOUT).await;
+            if room.is_err() {
+                // An expired lease would count as a failure.
+                let release = |job: &jobs_v1::Job| jobs_v1::Release {
+                    receipt: job.receipt.clone(),
+                    ..Default::default()
+                };
+                let releases = leased.iter().map(release).collect();
+                jobs.settle(jobs_v1::SettleRequest {
+                    queue: request.name.clone(),
+                    releases,
+                    ..Default::default()
+                })
+                .await?;
+            }
+            let _room = room?;
+            let json = request.compute(bytes, move || responses::leased(leased, encoding)).await?;
+            return Ok(json_response(request.charged_page(json?)));
         }
         QueueOperation::Settle => {
             let (settle, _memory) = parse(request, body, memory, requests::settle).await?;
