@@ -181,9 +181,8 @@ fn a_follower_that_failed_waits_for_the_backoff() -> Result<()> {
         create(&cluster, "t", 1, &[1, 2], &[])?;
         cluster.stop_broker(1)?;
         same(produce(&mut Client::open(cluster.kafka_of(0))?, -1, "t", 1000)?, E::None)?;
-        let segment =
-            fs::File::options().write(true).open(cluster.path("b1").join("t-0/00000000000000000000.log"))?;
-        std::os::unix::fs::FileExt::write_all_at(&segment, b"damage", 500)?;
+        let leader = cluster.http_of(semel_tests::cluster::Node::Broker(0));
+        crate::rot::flip_in_tail(leader, &cluster.path("b1").join("t-0"), 500)?;
         takes_at_least(backoff_ms, || {
             cluster.start_broker(1)?;
             becomes(true, || {
