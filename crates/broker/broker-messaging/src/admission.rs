@@ -81,9 +81,12 @@ impl Admission {
                     quotas.throttle(context, QuotaKind::RequestTime).await;
                 }
                 // A small one need not wait for large ones that arrive slowly, as long as acknowledgements keep their room.
-                let may_borrow =
-                    !is_stream && length <= BORROWER_BYTES_MAX && small.held() < small.limit() / 2;
-                match share.try_acquire(length).or_else(|| may_borrow.then(|| small.try_acquire(length))?) {
+                let borrow = || {
+                    let may_borrow =
+                        !is_stream && length <= BORROWER_BYTES_MAX && small.held() < small.limit() / 2;
+                    may_borrow.then(|| small.try_acquire(length))?
+                };
+                match share.try_acquire(length).or_else(borrow) {
                     Some(permit) => permit,
                     None => share.acquire(length).await,
                 }
@@ -137,6 +140,6 @@ mod tests {
         assert_eq!(slow.iter().filter(|(_, is_in)| *is_in).count(), 4);
         assert!(call("other", 0x4100, false).1);
         assert!(call("slow", 100, true).1 && call("slow", 0x4000, false).1);
-        assert!(!call("slow", 0x4100, true).1);
+        assert!(!call("slow", 0x1300, true).1 && !call("slow", 0x4100, true).1);
     }
 }
