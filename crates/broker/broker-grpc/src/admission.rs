@@ -1,7 +1,7 @@
 //! Lets a produce request in when its client is within its quota, and then when its principal has room for all of it.
 
 use std::{
-    sync::{Arc, LazyLock},
+    sync::Arc,
     task::{Context, Poll},
 };
 
@@ -9,7 +9,7 @@ use futures::FutureExt as _;
 use semel_broker_ops::{Operations, QuotaKind, RequestContext};
 use semel_node::transport::grpc::{MESSAGE_BYTES_MAX, admit_messages};
 use semel_proto::v1::log_service_server::LogServiceServer;
-use semel_runtime::budget::{Budget, memory};
+use semel_runtime::budget::Lanes;
 use tonic::{
     body::Body,
     codegen::{Service, http},
@@ -29,11 +29,6 @@ const COUNTED: [&str; 2] = ["/semel.v1.LogService/Produce", "/semel.v1.LogServic
 /// What a message holds besides its batch.
 pub const ENVELOPE_BYTES: usize = 1 << 20;
 
-/// The room for small requests while large ones, which may arrive slowly, have taken their user's.
-static SMALL_ROOM: LazyLock<Budget> =
-    LazyLock::new(|| Budget::new("grpc_small_produce_bytes", memory::GRPC_PRODUCE.bytes(128 << 20) / 8));
-const SMALL_BYTES_MAX: usize = 16 << 10;
-
 type Log = LogServiceServer<LogApi>;
 
 /// The log's service, whose produce calls are let in message by message.
@@ -41,7 +36,7 @@ type Log = LogServiceServer<LogApi>;
 pub(crate) struct Admission {
     pub(crate) inner: Log,
     pub(crate) gate: OperationsGate,
-    pub(crate) room: Budget,
+    pub(crate) room: Lanes,
     /// Its limit.
     pub(crate) room_bytes: usize,
     /// Of every call, unless a topic needs more.
@@ -94,7 +89,7 @@ impl Service<http::Request<Body>> for Admission {
 /// Waits until a produce request of `length` bytes may be let in.
 pub(crate) async fn grant(
     gate: &Gate<Operations>,
-    room: &Budget,
+    room: &Lanes,
     context: &RequestContext,
     length: usize,
 ) -> Grant {
@@ -104,10 +99,5 @@ pub(crate) async fn grant(
         quotas.throttle(context, QuotaKind::Produce).await;
     }
     let announced = quotas.and_then(|quotas| quotas.announce(context, length as u64));
-    let (share, small) = (room.of(context), || SMALL_ROOM.of(context).try_acquire(length));
-    let memory = match share.try_acquire(length).or_else(|| (length <= SMALL_BYTES_MAX).then(small)?) {
-        Some(memory) => memory,
-        None => share.acquire(length).await,
-    };
-    Grant { announced, memory }
+    Grant { announced, memory: room.acquire(context.into(), length).await }
 }

@@ -21,7 +21,7 @@ use semel_proto::{
         log_service_server::LogServiceServer,
     },
 };
-use semel_runtime::budget::{Budget, memory};
+use semel_runtime::budget::{Lanes, memory};
 
 use crate::{
     acls::AclApi,
@@ -48,7 +48,7 @@ pub struct GrpcApi {
     pub gate: Arc<Gate<Operations>>,
     message_bytes_max: usize,
     produce_bytes_max: usize,
-    produce_memory: Budget,
+    produce_memory: Lanes,
 }
 
 impl GrpcApi {
@@ -60,7 +60,7 @@ impl GrpcApi {
             gate: Arc::default(),
             produce_bytes_max: memory,
             message_bytes_max,
-            produce_memory: Budget::of_memory(memory::GRPC_PRODUCE, memory),
+            produce_memory: Lanes::of_memory(memory::GRPC_PRODUCE, "grpc_small_produce_bytes", memory),
         }
     }
 

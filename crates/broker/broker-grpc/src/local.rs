@@ -5,7 +5,7 @@ use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::BoxStre
 use semel_broker_ops::{Failure, RequestContext};
 use semel_node::transport::grpc::ResponseShare;
 use semel_proto::v1::{self, fetch_many_response::Outcome};
-use semel_runtime::budget::Budget;
+use semel_runtime::budget::Lanes;
 use tonic::Status;
 
 use crate::{admission::grant, fetch_many::Fetches, gate::OperationsGate, produce::produce};
@@ -14,7 +14,7 @@ use crate::{admission::grant, fetch_many::Fetches, gate::OperationsGate, produce
 #[derive(Clone)]
 pub struct LocalLog {
     pub(crate) gate: OperationsGate,
-    pub(crate) produce_memory: Budget,
+    pub(crate) produce_memory: Lanes,
 }
 
 impl LocalLog {

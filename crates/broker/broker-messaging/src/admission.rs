@@ -9,7 +9,7 @@ use futures::FutureExt as _;
 use semel_broker_ops::{QuotaKind, Quotas, RequestContext};
 use semel_node::transport::grpc::{Grants, admit_messages};
 use semel_proto::v1::Error;
-use semel_runtime::budget::{Budget, Permit, Share, memory};
+use semel_runtime::budget::{Budget, Lanes, Permit, Share, memory};
 use tonic::{Status, body::Body, codegen::http};
 
 use crate::{
@@ -19,8 +19,6 @@ use crate::{
 
 /// The longest message of a stream that does not queue behind large ones.
 const SMALL_BYTES_MAX: usize = 4 << 10;
-/// The longest single request that may use their room instead of waiting.
-const BORROWER_BYTES_MAX: usize = 16 << 10;
 /// The room of such messages.
 const SMALL_ROOM_BYTES: usize = 32 << 20;
 /// The room for what [`measure`] counts.
@@ -29,8 +27,8 @@ const DECODED_ROOM_BYTES: usize = 128 << 20;
 /// A broker's room for requests, with a permit for each byte.
 pub(crate) struct Admission {
     pub(crate) message_bytes_max: usize,
-    large: Budget,
-    small: Budget,
+    requests: Lanes,
+    acknowledgements: Budget,
     decoded: Budget,
 }
 
@@ -53,8 +51,12 @@ impl Admission {
     pub(crate) fn new(message_bytes_max: usize, request_bytes_max: usize) -> Self {
         Self {
             message_bytes_max,
-            large: Budget::of_memory(memory::PUBLISH, request_bytes_max.max(message_bytes_max)),
-            small: Budget::of_memory(memory::ACKNOWLEDGEMENTS, SMALL_ROOM_BYTES),
+            requests: Lanes::of_memory(
+                memory::PUBLISH,
+                "publish_small_bytes",
+                request_bytes_max.max(message_bytes_max),
+            ),
+            acknowledgements: Budget::of_memory(memory::ACKNOWLEDGEMENTS, SMALL_ROOM_BYTES),
             decoded: Budget::of_memory(memory::PUBLISH_DECODED, DECODED_ROOM_BYTES),
         }
     }
@@ -67,29 +69,22 @@ impl Admission {
         quotas: Option<Arc<Quotas>>,
         is_stream: bool,
     ) -> (http::Request<Body>, Admitted) {
-        let [large, small, decoded] =
-            [&self.large, &self.small, &self.decoded].map(|budget| budget.of(principal(context)));
+        let [small, decoded] =
+            [&self.acknowledgements, &self.decoded].map(|budget| budget.of(principal(context)));
+        let requests = self.requests.clone();
         let payer = quotas.map(|quotas| Arc::new((quotas, context.clone())));
         let throttled = payer.clone();
         let grants = admit_messages(&mut request, self.message_bytes_max, move |length| {
             if is_stream && length <= SMALL_BYTES_MAX {
                 return small.acquire(length).boxed();
             }
-            let (payer, share, small) = (throttled.clone(), large.clone(), small.clone());
+            let (payer, requests, principal) =
+                (throttled.clone(), requests.clone(), small.principal().clone());
             async move {
                 if let Some((quotas, context)) = payer.as_deref() {
                     quotas.throttle(context, QuotaKind::RequestTime).await;
                 }
-                // A small one need not wait for large ones that arrive slowly, as long as acknowledgements keep their room.
-                let borrow = || {
-                    let may_borrow =
-                        !is_stream && length <= BORROWER_BYTES_MAX && small.held() < small.limit() / 2;
-                    may_borrow.then(|| small.try_acquire(length))?
-                };
-                match share.try_acquire(length).or_else(borrow) {
-                    Some(permit) => permit,
-                    None => share.acquire(length).await,
-                }
+                requests.acquire(principal, length).await
             }
             .boxed()
         });
@@ -126,7 +121,7 @@ mod tests {
 
     #[test]
     fn a_user_without_room_holds_up_neither_others_nor_its_acknowledgements() {
-        let admission = Admission::new(20_000, 70_000);
+        let admission = Admission::new(20_000, 80_000);
         // The call, and whether its message of so many bytes is let in.
         let call = |user, length: u16, is_stream| {
             let prefix = [&[0, 0, 0][..], &length.to_be_bytes()].concat();
@@ -140,6 +135,6 @@ mod tests {
         assert_eq!(slow.iter().filter(|(_, is_in)| *is_in).count(), 4);
         assert!(call("other", 0x4100, false).1);
         assert!(call("slow", 100, true).1 && call("slow", 0x4000, false).1);
-        assert!(!call("slow", 0x1300, true).1 && !call("slow", 0x4100, true).1);
+        assert!(!call("slow", 0x4100, false).1 && !call("slow", 0x4100, true).1);
     }
 }

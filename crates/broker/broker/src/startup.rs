@@ -80,16 +80,15 @@ pub(crate) fn gateway_config(effective: &Effective, open_files: u64) -> GatewayC
     /// Far enough for "never", and near enough to be added to any instant.
     const NEVER: Duration = Duration::from_hours(30 * 365 * 24);
     let defaults = GatewayConfig::default();
-    let frame_bytes_max = effective.size(SOCKET_REQUEST_MAX_BYTES);
     let idle = u64::try_from(effective.value(CONNECTIONS_MAX_IDLE_MS));
     GatewayConfig {
-        frame_bytes_max,
+        frame_bytes_max: effective.size(SOCKET_REQUEST_MAX_BYTES),
         connections_max: connections_max(effective, open_files),
         connections_per_ip_max: effective.size(MAX_CONNECTIONS_PER_IP),
         idle_max: idle.map_or(NEVER, Duration::from_millis).min(NEVER),
         request_bytes_max: match effective.size(QUEUED_MAX_REQUEST_BYTES) {
-            // Kafka's "no limit" (-1, and 0): there is always one here, which any allowed request fits.
-            0 => memory::KAFKA_REQUESTS.bytes(defaults.request_bytes_max).max(frame_bytes_max),
+            // Kafka's "no limit" (-1, and 0): there is always one here.
+            0 => memory::KAFKA_REQUESTS.bytes(defaults.request_bytes_max),
             asked => asked,
         },
         ..defaults
@@ -186,11 +185,10 @@ mod tests {
     }
 
     #[test]
-    fn requests_that_are_allowed_always_fit() {
-        let large = effective(&[("socket.request.max.bytes", "1073741824")]);
-        assert_eq!(gateway_config(&large, 1 << 20).validate(), Ok(()));
-        let contradiction = effective(&[("queued.max.request.bytes", "1000")]);
-        assert!(gateway_config(&contradiction, 1 << 20).validate().is_err());
+    fn a_large_request_does_not_raise_the_memory_for_all() {
+        let large = gateway_config(&effective(&[("socket.request.max.bytes", "1073741824")]), 1 << 20);
+        assert_eq!(large.validate(), Ok(()));
+        assert_eq!(large.request_bytes_max, gateway_config(&effective(&[]), 1 << 20).request_bytes_max);
     }
 
     #[test]

@@ -56,16 +56,6 @@ pub enum ConfigError {
         /// The setting.
         name: &'static str,
     },
-    /// A frame that may be received could never be admitted.
-    #[error(
-        "socket.request.max.bytes ({frame_bytes_max}) must not exceed queued.max.request.bytes ({request_bytes_max})"
-    )]
-    FrameOverTotal {
-        /// The one.
-        frame_bytes_max: usize,
-        /// The other.
-        request_bytes_max: usize,
-    },
     /// The protocol's lengths are `int32`.
     #[error("socket.request.max.bytes must be at most 2147483647")]
     FrameTooLarge,
@@ -97,12 +87,6 @@ impl Config {
         }
         if i32::try_from(self.frame_bytes_max).is_err() {
             return Err(ConfigError::FrameTooLarge);
-        }
-        if self.frame_bytes_max > self.request_bytes_max {
-            return Err(ConfigError::FrameOverTotal {
-                frame_bytes_max: self.frame_bytes_max,
-                request_bytes_max: self.request_bytes_max,
-            });
         }
         Ok(())
     }
@@ -151,12 +135,6 @@ mod tests {
     #[test]
     fn the_defaults_are_valid_and_contradictions_are_named() {
         assert_eq!(Config::default().validate(), Ok(()));
-        let config = Config { request_bytes_max: 1000, ..Config::default() };
-        let text = config.validate().unwrap_err().to_string();
-        assert!(
-            text.contains("socket.request.max.bytes") && text.contains("queued.max.request.bytes"),
-            "{text}"
-        );
         let config = Config { connections_max: 0, ..Config::default() };
         assert_eq!(config.validate(), Err(ConfigError::Zero { name: "max.connections" }));
     }

@@ -10,6 +10,7 @@
 mod block_on;
 mod connections;
 pub mod decoding;
+mod lanes;
 mod ledger;
 pub mod memory;
 pub mod metrics;
@@ -29,6 +30,7 @@ use tokio::sync::oneshot;
 pub use self::{
     block_on::block_on,
     connections::{Connections, Seat},
+    lanes::Lanes,
     memory::buffer_bytes,
     rest::rest,
 };
