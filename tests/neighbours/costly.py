@@ -72,7 +72,7 @@ def check_limits(broker: Node, cap: int) -> None:
 
 
 def check_address_limit(folder: Path, programs: Path) -> None:
-    """Under `ulimit -d`, the allocator's reserve leaves room for a large batch."""
+    """Under `ulimit -d`, the allocator's reserve leaves room for a large batch, and the threads' stacks fit."""
     cluster = Cluster(folder, Separate(brokers=[1], coordinators=()), {}, programs)
     cluster.brokers[0].launcher = ["prlimit", f"--data={1152 * MIB}", *cluster.brokers[0].launcher]
     with cluster:
@@ -80,6 +80,7 @@ def check_address_limit(folder: Path, programs: Path) -> None:
         assert produce(cluster, "large", 0, encode([Record(None, b"x" * MIB, 0)] * 60, is_compressed=True)) == 0
         Readers(cluster, "", "large", 1, 0).grpc_fetch()
         assert cluster.brokers[0].memory("VmData") < 1024 * MIB
+        assert cluster.brokers[0].metric('semel_budget_limit{budget="client_threads"}') * 3 * MIB < 1152 * MIB / 8
 
 
 def run(folder: Path, programs: Path, partitions: int, cap: int) -> None:
@@ -117,6 +118,7 @@ def run(folder: Path, programs: Path, partitions: int, cap: int) -> None:
         stalled.check_slow_streams(Readers(cluster, console, "large-batches", partitions, 0))
         stalled.check_unread_exports(Readers(cluster, console, "expansion", partitions, 0), served)
         stalled.check_unread_jobs(Readers(cluster, console, "expansion", partitions, 0))
+        stalled.check_many_workers(Readers(cluster, console, "jobs", 1, 0))
         check_limits(broker, cap)
         for number, what in enumerate(["read", "read after a restart"]):
             if number:

@@ -31,6 +31,7 @@ from .readers import (
 # A connection of its own, whose window does not grow: it could come to hold all that was to stay unread.
 STALLED_OPTIONS = [*OPTIONS, ("grpc.use_local_subchannel_pool", 1), ("grpc.http2.bdp_probe", 0)]
 FETCH_MANY, PRODUCE = Api("LogService/FetchMany"), Api("LogService/Produce")
+RECEIVE = Api("JobService/Receive")
 
 
 def check_unread_records(readers: Readers) -> None:
@@ -198,3 +199,30 @@ def check_unread_jobs(readers: Readers) -> None:
             worker.request("POST", f"{path}/receive", json.dumps({"lease_ms": 1000}))
         until("a worker to wait for memory", lambda: readers.broker.metric(waiting))
     readers.open(path, method="DELETE").close()
+
+
+def check_many_workers(readers: Readers) -> None:
+    """Workers that wait for memory hold no job meanwhile, by HTTP or gRPC, and no job loses an attempt for it."""
+    name, count = f"{readers.name}-many", 48
+    readers.cluster.semel("topic", "create", readers.topic)
+    batch = encode(*ACCEPTED["size"])
+    assert {produce(readers.cluster, readers.topic, 0, batch) for _ in range(count)} == {0}
+    readers.open(f"/v1/queues/{name}", {"policy": {"topics": [readers.topic], "lease_ms": 1000 * TIMEOUT_S}}, "PUT").close()
+    with ExitStack() as workers:
+        for _ in range(count):
+            worker = workers.enter_context(closing(http.client.HTTPConnection(readers.broker.listeners["rest"], timeout=TIMEOUT_S)))
+            worker.connect()
+            worker.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+            worker.request("POST", f"/v1/queues/{name}/receive", json.dumps({"wait_ms": 60_000}))
+        if readers.broker.metric('semel_budget_limit{budget="rest_response_bytes"}') < 16 * MIB:
+            def holds_nothing() -> bool:
+                waiting = readers.broker.metric('semel_budget_waiting{budget="rest_response_bytes"}')
+                return waiting >= 8 and json.loads(readers.cluster.semel("queue", "describe", name, "--output=json"))["status"]["ready"] >= 8
+            until("workers that wait without a job", holds_nothing)
+    readers.open(f"/v1/queues/{name}", method="DELETE").close()
+    readers.open(f"/v1/queues/{name}-grpc", {"policy": {"topics": [readers.topic], "lease_ms": 1000 * TIMEOUT_S}}, "PUT").close()
+    request = RECEIVE.encode({"queue": f"{name}-grpc", "wait_ms": 60_000})
+    calls = [readers.channel.unary_unary(RECEIVE.path).future(request, TIMEOUT_S) for _ in range(count)]
+    jobs = [job for call in calls for job in decode(RECEIVE, call.result()).jobs]
+    assert sorted((job.record.position.offset, job.attempt) for job in jobs) == [(offset, 1) for offset in range(count)]
+    readers.open(f"/v1/queues/{name}-grpc", method="DELETE").close()

@@ -71,8 +71,8 @@ impl DirectCall {
 
     /// The calls of JobService.
     #[must_use]
-    pub fn jobs(&self) -> Jobs {
-        Jobs::new(self.gate.clone(), self.owners.clone(), self.call.clone())
+    pub(crate) fn jobs(&self, memory: crate::jobs::ShareFor) -> Jobs {
+        Jobs::new(self.gate.clone(), self.owners.clone(), self.call.clone(), memory)
     }
 
     /// The broker's quotas.

@@ -18,20 +18,18 @@ use semel_kafka_wire::ErrorCode;
 use semel_runtime::budget::{Acquire, Budget, Permit, Principal};
 use tokio::{sync::oneshot, task::spawn_blocking};
 
-/// So many threads are only counted. While nothing waits for a disk just the workers run, and they need not meet at the budget's lock.
-const UNCHARGED_MAX: usize = 32;
-/// All users together then have 320 of the process's 512.
-const THREADS_MAX: usize = 192;
-
-/// The threads of this process that work for clients.
-pub static CLIENT_THREADS: LazyLock<ClientThreads> = LazyLock::new(|| ClientThreads {
-    uncharged: AtomicUsize::new(UNCHARGED_MAX),
-    budget: Budget::new("client_threads", THREADS_MAX),
+/// The threads of this process that work for clients. All users together have five eighths of the threads.
+pub static CLIENT_THREADS: LazyLock<ClientThreads> = LazyLock::new(|| {
+    let threads = semel_runtime::blocking_threads_max();
+    ClientThreads {
+        uncharged: AtomicUsize::new(threads / 16),
+        budget: Budget::new("client_threads", threads * 3 / 8),
+    }
 });
 
 /// See [`CLIENT_THREADS`].
 pub struct ClientThreads {
-    /// Those that are free.
+    /// Those that are free, and only counted. While nothing waits for a disk just the workers run, and they need not meet at the budget's lock.
     uncharged: AtomicUsize,
     budget: Budget,
 }

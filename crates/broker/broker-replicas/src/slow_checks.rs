@@ -9,11 +9,6 @@ use tokio::sync::Semaphore;
 
 use crate::{failure::Failure, wakeups::blocking};
 
-/// A quarter of the process's blocking threads.
-const THREADS_MAX: usize = 128;
-/// One topic leaves some of its user's threads to the others.
-const TOPIC_THREADS_MAX: usize = 96;
-
 type UserTopic = (Principal, String);
 
 pub(crate) struct SlowChecks {
@@ -24,12 +19,17 @@ pub(crate) struct SlowChecks {
     /// The same for payloads. A user has one turn more than each of its topics, so one topic cannot take them all.
     payload_turns: Budget,
     topic_turns: Mutex<BTreeMap<UserTopic, Arc<Semaphore>>>,
+    /// One topic leaves some of its user's threads to the others.
+    topic_threads_max: usize,
     cores: usize,
 }
 
 impl SlowChecks {
     pub(crate) fn new() -> Self {
-        Self::sized(THREADS_MAX, thread::available_parallelism().map_or(1, NonZeroUsize::get))
+        Self::sized(
+            semel_runtime::blocking_threads_max() / 4,
+            thread::available_parallelism().map_or(1, NonZeroUsize::get),
+        )
     }
 
     fn sized(threads: usize, cores: usize) -> Self {
@@ -38,6 +38,7 @@ impl SlowChecks {
             turns: Budget::new("decompressions", cores),
             payload_turns: Budget::new("schema_validations", cores + 1),
             topic_turns: Mutex::default(),
+            topic_threads_max: threads * 3 / 4,
             cores,
         }
     }
@@ -67,7 +68,9 @@ impl SlowChecks {
             let turns = all
                 .entry((principal.clone(), topic.to_owned()))
                 .or_insert_with(|| Arc::new(Semaphore::new(self.cores)));
-            (Arc::strong_count(turns) <= TOPIC_THREADS_MAX).then(|| turns.clone()).ok_or_else(too_many)?
+            (Arc::strong_count(turns) <= self.topic_threads_max)
+                .then(|| turns.clone())
+                .ok_or_else(too_many)?
         };
         let of_user = self.payload_turns.of(principal.clone());
         Ok(blocking(|| {
@@ -97,14 +100,18 @@ mod tests {
 
     #[test]
     fn a_topic_whose_step_does_not_end_leaves_room_for_others() {
-        let (checks, user, gate) = (SlowChecks::sized(THREADS_MAX, 2), anonymous(), Mutex::new(0));
+        let (checks, user, gate) = (SlowChecks::sized(128, 2), anonymous(), Mutex::new(0));
         thread::scope(|scope| {
             let _closed = gate.lock();
-            for _ in 0..TOPIC_THREADS_MAX {
+            for _ in 0..checks.topic_threads_max {
                 scope.spawn(|| checks.run_in_steps(&user, "costly", || Some(*gate.lock())).unwrap());
             }
             while checks.payload_turns.used() < 2
-                || checks.topic_turns.lock().values().all(|one| Arc::strong_count(one) <= TOPIC_THREADS_MAX)
+                || checks
+                    .topic_turns
+                    .lock()
+                    .values()
+                    .all(|one| Arc::strong_count(one) <= checks.topic_threads_max)
             {
                 thread::yield_now();
             }
@@ -116,8 +123,7 @@ mod tests {
 
     #[test]
     fn a_batch_passes_long_batches_of_any_topic() {
-        let (checks, user, done) =
-            (&SlowChecks::sized(THREADS_MAX, 1), &anonymous(), &AtomicBool::new(false));
+        let (checks, user, done) = (&SlowChecks::sized(128, 1), &anonymous(), &AtomicBool::new(false));
         thread::scope(|scope| {
             for topic in ["a", "a", "b", "c"] {
                 scope.spawn(move || checks.run_in_steps(user, topic, || done.load(Relaxed).then_some(())));

@@ -30,7 +30,14 @@ pub fn boxed<'a, T>(
 pub const THREAD_STACK_BYTES: usize = 3 << 20;
 
 /// The most threads for blocking calls. They end after ten idle seconds. Each connection that waits for a disk takes one.
-pub const BLOCKING_THREADS_MAX: usize = 512;
+///
+/// `ulimit -d` and `ulimit -v` count whole stacks, so these get a quarter of such a limit.
+#[must_use]
+pub fn blocking_threads_max() -> usize {
+    let fitting =
+        budget::memory::address_limit().map_or(u64::MAX, |bytes| bytes / 4 / THREAD_STACK_BYTES as u64);
+    fitting.clamp(32, 512) as usize
+}
 
 /// A multi-threaded runtime whose threads carry `name`, with `threads` workers, at most one per core; `None` is one
 /// per core.
@@ -44,7 +51,7 @@ pub fn build(threads: Option<NonZeroUsize>, name: &str) -> io::Result<Runtime> {
     let workers = threads.map_or(cores, |threads| threads.get().min(cores));
     Builder::new_multi_thread()
         .worker_threads(workers)
-        .max_blocking_threads(BLOCKING_THREADS_MAX)
+        .max_blocking_threads(blocking_threads_max())
         .thread_keep_alive(Duration::from_secs(10))
         .thread_stack_size(THREAD_STACK_BYTES)
         .thread_name(name)

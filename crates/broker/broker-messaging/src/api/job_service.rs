@@ -4,6 +4,7 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use prost::Message;
 use semel_broker_ops::health::{BY_PROBE, FORWARDED};
+use semel_node::transport::grpc::ResponseShare;
 use tonic::{Request, Response, Status, body::Body, codegen::http, server::Grpc};
 
 use super::{Handler, MessagingApi, Responding};
@@ -35,14 +36,19 @@ fn serve<Q: Measured + 'static, R: Message + 'static>(
 ) -> Responding {
     let forwarded = request.headers().get(FORWARDED);
     let (is_forwarded, is_probe) = (forwarded.is_some(), forwarded.is_some_and(|by| by == BY_PROBE));
+    let memory = request.extensions().get::<ResponseShare>().cloned();
     // As for a stream, small requests do not wait behind the user's large ones.
     let (request, handler) = Handler::new(api, request, true);
     let call = move |message: Request<Bytes>| {
         let Handler { api, context, deadline, admitted } = handler.clone();
+        let memory = memory.clone();
+        let share_for = move |bytes| {
+            memory.as_ref().map(|memory| memory.apart(bytes).unwrap_or_else(|| memory.0.clone()))
+        };
         async move {
             let (request, _memory) = admitted.decode(message.into_inner()).await?;
             let call = Call::new(api.gate.get()?, context);
-            let mut jobs = Jobs::new(api.gate, api.owners, call);
+            let mut jobs = Jobs::new(api.gate, api.owners, call, Box::new(share_for));
             (jobs.deadline, jobs.is_forwarded, jobs.is_probe) = (deadline, is_forwarded, is_probe);
             let failed = |error| Status::from(Failed { error, is_repeatable: true, is_late: false });
             method(&jobs, request).await.map(Response::new).map_err(failed)

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use prost::Message as _;
 use semel_broker_ops::QuotaKind;
 use semel_messaging::queue::{JobEntry, QueueStatus, attached_to};
 use semel_model::Offset;
@@ -18,7 +17,7 @@ use super::{
 use crate::call::Call;
 
 /// A list ends once it has so many bytes.
-const LIST_BYTES: usize = 2 << 20;
+pub(super) const LIST_BYTES: usize = 2 << 20;
 /// Of one read of errors and copies.
 const READ_BYTES: usize = 32 << 10;
 const UNREADABLE_MAX: usize = 10;
@@ -68,7 +67,7 @@ pub(super) async fn list(
         let record = if filter.with_records { values.record_of(&entry).await } else { None };
         last = entry.number;
         let job = messages::description(entry, &error, record);
-        bytes += job.encoded_len();
+        bytes += messages::listed_bytes(std::slice::from_ref(&job));
         response.jobs.push(job);
     }
     quotas.charge(&call.context, QuotaKind::Fetch, bytes as u64);

@@ -17,7 +17,7 @@ use semel_proto::{
 };
 use twox_hash::XxHash3_64;
 
-use super::owner::SettleResult;
+use super::{owner::SettleResult, room::job_bytes};
 use crate::error::invalid;
 
 /// The receipts of one Settle, or the ids of one Redrive.
@@ -230,6 +230,23 @@ pub(super) fn description(entry: JobEntry, error: &[u8], record: Option<Bytes>) 
         time_ms: entry.at,
         record: Some(v1::ReceivedRecord { timestamp_ms: entry.timestamp, ..record }),
     }
+}
+
+/// About the size of a response with these jobs.
+pub(crate) fn leased_bytes(jobs: &[jobs::Job]) -> usize {
+    jobs.iter().map(|job| job_bytes(job.record.as_ref())).sum()
+}
+
+/// About the size of a list of these jobs.
+pub(crate) fn listed_bytes(jobs: &[jobs::JobDescription]) -> usize {
+    jobs.iter().map(|job| job.last_error.len() + job_bytes(job.record.as_ref())).sum()
+}
+
+/// Gives jobs back that no worker has seen.
+pub(super) fn releases(queue: &str, leased: Vec<jobs::Job>) -> jobs::SettleRequest {
+    let releases =
+        leased.into_iter().map(|job| jobs::Release { receipt: job.receipt, delay_ms: 0 }).collect();
+    jobs::SettleRequest { queue: queue.to_owned(), releases, ..Default::default() }
 }
 
 pub(super) fn settle_result((receipt, (outcome, error)): (&str, SettleResult)) -> jobs::SettleResult {

@@ -17,6 +17,7 @@ mod owner;
 mod positions;
 mod reader;
 mod recovery;
+mod room;
 mod start;
 mod work;
 
@@ -39,11 +40,13 @@ use semel_proto::{
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, metadata::MetadataValue};
 
-use self::{messages::shortened, owner::Owner};
+use self::{messages::shortened, owner::Owner, room::Room};
 pub(crate) use self::{
+    messages::{leased_bytes, listed_bytes},
     metrics::QueueMetrics,
     owner::{Owners, own_queues},
     positions::Positions,
+    room::ShareFor,
 };
 use crate::{
     call::{Call, response, retry_if},
@@ -76,11 +79,12 @@ enum Purpose {
     Describe,
 }
 
-/// The calls of JobService, for one caller.
+/// The calls of JobService, for one caller. It holds the memory of its last response.
 pub struct Jobs {
     gate: Arc<Gate<Node>>,
     owners: Arc<Owners>,
     call: Call,
+    room: Room,
     pub(crate) deadline: Option<Instant>,
     pub(crate) is_forwarded: bool,
     pub(crate) is_probe: bool,
@@ -88,8 +92,16 @@ pub struct Jobs {
 
 #[allow(missing_docs)]
 impl Jobs {
-    pub(crate) const fn new(gate: Arc<Gate<Node>>, owners: Arc<Owners>, call: Call) -> Self {
-        Self { gate, owners, call, deadline: None, is_forwarded: false, is_probe: false }
+    pub(crate) fn new(gate: Arc<Gate<Node>>, owners: Arc<Owners>, call: Call, memory: ShareFor) -> Self {
+        Self {
+            gate,
+            owners,
+            call,
+            room: Room::new(memory),
+            deadline: None,
+            is_forwarded: false,
+            is_probe: false,
+        }
     }
 
     pub fn receive(&self, request: jobs::ReceiveRequest) -> Answer<'_, jobs::ReceiveResponse> {
@@ -98,17 +110,23 @@ impl Jobs {
             let (request, state) = (&request, self.readable(&request.queue).await?);
             let wait = Duration::from_millis(request.wait_ms.unwrap_or(WAIT_MS).unsigned_abs().into());
             let until = (Instant::now() + wait).min(self.deadline_at(wait + TIMEOUT) - WAIT_MARGIN);
-            let check = || self.check_readable(&self.call.node.image(), &request.queue).map(drop);
-            let local = |owner: Arc<Owner>| {
-                async move { work::receive(&self.call, &owner, request, until, check).await }.boxed()
-            };
-            let remote = |mut owner: Client| {
-                let wait_ms = until.saturating_duration_since(Instant::now()).as_millis().try_into().ok();
-                let request = self.forward(jobs::ReceiveRequest { wait_ms, ..request.clone() });
-                async move { owner.receive(request).await }.boxed()
+            let room_until = self.deadline_at(wait.max(room::WAIT));
+            let received = async {
+                loop {
+                    let has_room = self.room.is_reserved();
+                    let response =
+                        self.lease(request, state, if has_room { Instant::now() } else { until }).await?;
+                    let bytes = leased_bytes(&response.jobs);
+                    if !self.room.fit(bytes) {
+                        // An expired lease would count as a failure.
+                        self.settle(messages::releases(&request.queue, response.jobs)).await?;
+                        self.room.reserve(bytes, room_until).await?;
+                    } else if !response.jobs.is_empty() || !has_room {
+                        return Ok(response);
+                    }
+                }
             };
             let closed = self.gate.closed();
-            let received = self.at_owner(state, Purpose::Receive, wait + TIMEOUT, &local, &remote);
             closed.run_until_cancelled(received).await.unwrap_or_else(|| Err(stopping().to_grpc()))
         })
     }
@@ -134,7 +152,20 @@ impl Jobs {
             let remote = |mut owner: Client| {
                 async move { owner.list_jobs(self.forward(request.clone())).await }.boxed()
             };
-            self.at_owner(state, Purpose::Manage, TIMEOUT, &local, &remote).await
+            let room_until = self.deadline_at(room::WAIT);
+            if filter.with_records {
+                // It grows while its records are read.
+                self.room.reserve(inspect::LIST_BYTES, room_until).await?;
+            }
+            loop {
+                let response = self.at_owner(state, Purpose::Manage, TIMEOUT, &local, &remote).await?;
+                let bytes = listed_bytes(&response.jobs);
+                if self.room.fit(bytes) {
+                    return Ok(response);
+                }
+                drop(response);
+                self.room.reserve(bytes, room_until).await?;
+            }
         })
     }
 
@@ -255,6 +286,26 @@ impl Jobs {
             node.ops.quotas.throttle(context, QuotaKind::RequestTime).await;
             work.await
         })
+    }
+
+    /// One Receive at the queue's owner, which waits for jobs `until` then.
+    async fn lease(
+        &self,
+        request: &jobs::ReceiveRequest,
+        state: TopicPartition,
+        until: Instant,
+    ) -> Result<jobs::ReceiveResponse, Error> {
+        let wait = || until.saturating_duration_since(Instant::now());
+        let check = || self.check_readable(&self.call.node.image(), &request.queue).map(drop);
+        let local = |owner: Arc<Owner>| {
+            async move { work::receive(&self.call, &owner, request, until, check).await }.boxed()
+        };
+        let remote = |mut owner: Client| {
+            let wait_ms = wait().as_millis().try_into().ok();
+            let request = self.forward(jobs::ReceiveRequest { wait_ms, ..request.clone() });
+            async move { owner.receive(request).await }.boxed()
+        };
+        self.at_owner(state, Purpose::Receive, wait() + TIMEOUT, &local, &remote).await
     }
 
     /// Returns the policy, and whether the queue is new.

@@ -41,7 +41,9 @@ impl Room {
         let mut permit = self.permit.lock();
         // The second response is rarely just as large as the first.
         let reserved = permit.take().filter(|reserved| bytes <= 2 * reserved.amount());
-        let Some(share) = (bytes > FREE_BYTES).then(|| (self.share_for)(bytes)).flatten() else { return true };
+        let Some(share) = (bytes > FREE_BYTES).then(|| (self.share_for)(bytes)).flatten() else {
+            return true;
+        };
         *permit = reserved.or_else(|| share.try_acquire(bytes));
         permit.as_mut().map(|permit| permit.resize(bytes)).is_some()
     }
@@ -57,10 +59,11 @@ impl Room {
 }
 
 /// About the size of a job with this record, in memory or encoded.
-pub(crate) fn job_bytes(record: Option<&v1::ReceivedRecord>) -> usize {
+pub(super) fn job_bytes(record: Option<&v1::ReceivedRecord>) -> usize {
     let length = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, bytes::Bytes::len);
     let content = record.map_or(0, |record| {
-        let headers = record.headers.iter().map(|header| HEADER_BYTES + header.key.len() + length(&header.value));
+        let headers =
+            record.headers.iter().map(|header| HEADER_BYTES + header.key.len() + length(&header.value));
         length(&record.key) + length(&record.value) + headers.sum::<usize>()
     });
     JOB_BYTES + content

@@ -5,12 +5,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use semel_broker_ops::CLIENT_THREADS;
 use semel_node::transport::http::Client;
-use semel_runtime::budget::{Permit, Share};
+use semel_runtime::budget::Share;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     DirectCall,
+    jobs::Jobs,
     rest::{login::Login, parameters::Parameters, problem::Problem},
 };
 
@@ -74,22 +75,13 @@ impl ApiRequest {
 
     /// A page with a large record is counted apart, so that a client that reads it slowly delays only such pages.
     pub(crate) fn page_memory(&self, bytes: usize) -> &Share {
-        if bytes > super::cursor::PAGE_BYTES { &self.large_page_memory } else { &self.response_memory }
+        if is_large(bytes) { &self.large_page_memory } else { &self.response_memory }
     }
 
-    /// The memory in which about so many bytes of records are written as JSON. A few need none.
-    pub(crate) async fn page_room(
-        &self,
-        bytes: usize,
-        time_limit: Duration,
-    ) -> Result<Option<Permit>, Problem> {
-        if bytes <= INLINE_BYTES_MAX {
-            return Ok(None);
-        }
-        timeout(time_limit, self.page_memory(bytes).acquire(bytes))
-            .await
-            .map(Some)
-            .map_err(|_| Problem::out_of_memory())
+    /// The calls of JobService, whose responses count as pages.
+    pub(crate) fn jobs(&self) -> Jobs {
+        let shares = [self.response_memory.clone(), self.large_page_memory.clone()];
+        self.call.jobs(Box::new(move |bytes| Some(shares[usize::from(is_large(bytes))].clone())))
     }
 
     /// [`charged`](Self::charged), for records whose memory was waited for.
@@ -102,4 +94,8 @@ impl ApiRequest {
     pub(crate) fn charged(&self, bytes: Vec<u8>) -> Bytes {
         self.client.charged(bytes, &self.response_memory)
     }
+}
+
+const fn is_large(page_bytes: usize) -> bool {
+    page_bytes > super::cursor::PAGE_BYTES
 }

@@ -14,6 +14,7 @@ use semel_proto::{
 };
 use semel_runtime::budget::{Permit, Share};
 
+use crate::jobs::{leased_bytes, listed_bytes};
 use crate::rest::{
     batch,
     headers::{is_conditional, refuse_encodings},
@@ -41,8 +42,7 @@ pub(crate) async fn serve(
     if is_conditional(headers) || headers.contains_key("Idempotency-Key") {
         return Err(Problem::invalid("conditional headers and Idempotency-Key do not apply to queues"));
     }
-    let (jobs, queue, encoding) =
-        (request.call.jobs(), request.name.clone(), Encoding::of(&request.parameters)?);
+    let (jobs, queue, encoding) = (request.jobs(), request.name.clone(), Encoding::of(&request.parameters)?);
     request.await_response_memory(MEMORY_TIMEOUT).await?;
     let json = match operation {
         QueueOperation::List => {
@@ -67,8 +67,7 @@ pub(crate) async fn serve(
             let list = requests::list_jobs(queue, &request.parameters)?;
             let encoding = list.with_records.then_some(encoding);
             let listed = jobs.list_jobs(list).await?;
-            let bytes = responses::listed_bytes(&listed);
-            let _room = request.page_room(bytes, MEMORY_TIMEOUT).await?;
+            let bytes = listed_bytes(&listed.jobs);
             let json = request.compute(bytes, move || responses::listed(listed, encoding)).await?;
             return Ok(json_response(request.charged_page(json?)));
         }
@@ -80,24 +79,8 @@ pub(crate) async fn serve(
                 received = jobs.receive(receive) => received?.jobs,
                 () = request.stop.cancelled() => Vec::new(),
             };
-            let bytes = responses::leased_bytes(&leased);
-            let room = request.page_room(bytes, MEMORY_TIMEOUT).await;
-            if room.is_err() {
-                // An expired lease would count as a failure.
-                let release = |job: &jobs_v1::Job| jobs_v1::Release {
-                    receipt: job.receipt.clone(),
-                    ..Default::default()
-                };
-                let releases = leased.iter().map(release).collect();
-                jobs.settle(jobs_v1::SettleRequest {
-                    queue: request.name.clone(),
-                    releases,
-                    ..Default::default()
-                })
-                .await?;
-            }
-            let _room = room?;
-            let json = request.compute(bytes, move || responses::leased(leased, encoding)).await?;
+            let json =
+                request.compute(leased_bytes(&leased), move || responses::leased(leased, encoding)).await?;
             return Ok(json_response(request.charged_page(json?)));
         }
         QueueOperation::Settle => {

@@ -9,12 +9,9 @@ use serde_json::{Value, json};
 
 use crate::rest::{
     problem::Problem,
-    record_json::{Encoded, Encoding, content_bytes},
+    record_json::{Encoded, Encoding},
     response::json_line,
 };
-
-/// About the JSON of a job, without its record's content.
-const JOB_BYTES: usize = 256;
 
 type Json = serde_json::Result<Vec<u8>>;
 
@@ -109,11 +106,6 @@ pub(super) fn leased(jobs: Vec<jobs_v1::Job>, encoding: Encoding) -> Json {
     json_line(&JobsJson { jobs: jobs.collect(), next_page: None })
 }
 
-/// About the length of [`leased`].
-pub(super) fn leased_bytes(jobs: &[jobs_v1::Job]) -> usize {
-    jobs.iter().map(|job| job_bytes(job.record.as_ref())).sum()
-}
-
 /// Without an encoding, the records' content is left out.
 pub(super) fn listed(response: jobs_v1::ListJobsResponse, encoding: Option<Encoding>) -> Json {
     let jobs = response.jobs.iter().map(|job| ListedJson {
@@ -132,11 +124,6 @@ pub(super) fn listed(response: jobs_v1::ListJobsResponse, encoding: Option<Encod
         record: record(job.record.as_ref(), encoding),
     });
     json_line(&JobsJson { jobs: jobs.collect(), next_page: Some(response.next_page) })
-}
-
-/// About the length of [`listed`].
-pub(super) fn listed_bytes(response: &jobs_v1::ListJobsResponse) -> usize {
-    response.jobs.iter().map(|job| job.last_error.len() + job_bytes(job.record.as_ref())).sum()
 }
 
 pub(super) fn settled(results: Vec<jobs_v1::SettleResult>) -> Json {
@@ -166,13 +153,6 @@ fn record(record: Option<&v1::ReceivedRecord>, encoding: Option<Encoding>) -> Op
         timestamp_ms: record.timestamp_ms,
         content,
     })
-}
-
-fn job_bytes(record: Option<&v1::ReceivedRecord>) -> usize {
-    JOB_BYTES
-        + record.map_or(0, |record| {
-            content_bytes(record.key.as_deref(), record.value.as_deref(), &record.headers)
-        })
 }
 
 fn policy(policy: jobs_v1::Policy) -> Value {
