@@ -203,22 +203,20 @@ def check_unread_jobs(readers: Readers) -> None:
 
 def check_many_workers(readers: Readers) -> None:
     """Workers that wait for memory hold no job meanwhile, by HTTP or gRPC, and no job loses an attempt for it."""
-    name, count = f"{readers.name}-many", 48
+    name, count = f"{readers.name}-many", 16
     readers.cluster.semel("topic", "create", readers.topic)
-    batch = encode(*ACCEPTED["size"])
+    batch = encode([Record(None, b"x" * 8 * MIB, 0)], is_compressed=True)
     assert {produce(readers.cluster, readers.topic, 0, batch) for _ in range(count)} == {0}
     readers.open(f"/v1/queues/{name}", {"policy": {"topics": [readers.topic], "lease_ms": 1000 * TIMEOUT_S}}, "PUT").close()
     with ExitStack() as workers:
         for _ in range(count):
             worker = workers.enter_context(closing(http.client.HTTPConnection(readers.broker.listeners["rest"], timeout=TIMEOUT_S)))
-            worker.connect()
-            worker.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
             worker.request("POST", f"/v1/queues/{name}/receive", json.dumps({"wait_ms": 60_000}))
-        if readers.broker.metric('semel_budget_limit{budget="rest_response_bytes"}') < 16 * MIB:
-            def holds_nothing() -> bool:
-                waiting = readers.broker.metric('semel_budget_waiting{budget="rest_response_bytes"}')
-                return waiting >= 8 and json.loads(readers.cluster.semel("queue", "describe", name, "--output=json"))["status"]["ready"] >= 8
-            until("workers that wait without a job", holds_nothing)
+
+        def holds_nothing() -> bool:
+            waiting = readers.broker.metric('semel_budget_waiting{budget="rest_large_page_bytes"}')
+            return waiting >= 8 and readers.cluster.query("queue", "describe", name, "--output=json")["status"]["ready"] >= 8
+        until("workers that wait without a job", holds_nothing)
     readers.open(f"/v1/queues/{name}", method="DELETE").close()
     readers.open(f"/v1/queues/{name}-grpc", {"policy": {"topics": [readers.topic], "lease_ms": 1000 * TIMEOUT_S}}, "PUT").close()
     request = RECEIVE.encode({"queue": f"{name}-grpc", "wait_ms": 60_000})
