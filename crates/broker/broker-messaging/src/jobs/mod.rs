@@ -21,7 +21,13 @@ mod room;
 mod start;
 mod work;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream};
 use semel_broker_grpc::{Gate, stopping};
@@ -111,17 +117,30 @@ impl Jobs {
             let wait = Duration::from_millis(request.wait_ms.unwrap_or(WAIT_MS).unsigned_abs().into());
             let until = (Instant::now() + wait).min(self.deadline_at(wait + TIMEOUT) - WAIT_MARGIN);
             let room_until = self.deadline_at(wait.max(room::WAIT));
+            let refused = self
+                .owners
+                .refused_bytes
+                .get_or_make((principal(&self.call.context), state.topic), AtomicUsize::default);
             let received = async {
+                let mut wanted = refused.load(Relaxed);
                 loop {
-                    let has_room = self.room.is_reserved();
+                    let has_room = wanted > 0;
+                    if has_room {
+                        self.room.reserve(wanted, room_until).await?;
+                    }
                     let response =
                         self.lease(request, state, if has_room { Instant::now() } else { until }).await?;
-                    let bytes = leased_bytes(&response.jobs);
-                    if !self.room.fit(bytes) {
+                    wanted = leased_bytes(&response.jobs);
+                    if !self.room.fit(wanted) {
+                        refused.store(wanted, Relaxed);
                         // An expired lease would count as a failure.
                         self.settle(messages::releases(&request.queue, response.jobs)).await?;
-                        self.room.reserve(bytes, room_until).await?;
-                    } else if !response.jobs.is_empty() || !has_room {
+                        continue;
+                    }
+                    if has_room && !self.room.is_wanted() {
+                        refused.store(0, Relaxed);
+                    }
+                    if !response.jobs.is_empty() || !has_room {
                         return Ok(response);
                     }
                 }

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicU64, AtomicUsize, Ordering},
     },
 };
 
@@ -20,7 +20,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{commit::Outputs, driver, metrics::QueueMetrics, reader::Reader};
-use crate::{call::Call, node::Node};
+use crate::{call::Call, node::Node, weak_map::WeakMap};
 
 /// The rows and records of all queues.
 const MEMORY_BYTES: usize = 1 << 30;
@@ -34,6 +34,9 @@ pub(crate) struct Owners {
     by_topic: Mutex<BTreeMap<TopicId, Arc<Owner>>>,
     memory: Budget,
     pub(super) calls: Budget,
+    /// For the Receive calls of one user at one queue: the size of a response that has found no room, or 0. Others then wait for room
+    /// before they ask for jobs, which they would only give back.
+    pub(super) refused_bytes: WeakMap<(Principal, TopicId), AtomicUsize>,
 }
 
 /// One queue at its owner.
@@ -77,6 +80,7 @@ impl Owners {
             by_topic: Mutex::default(),
             memory: Budget::of_memory(memory::QUEUE_MEMORY, MEMORY_BYTES),
             calls: Budget::new("queue_calls", CALLS_MAX),
+            refused_bytes: WeakMap::default(),
         }
     }
 

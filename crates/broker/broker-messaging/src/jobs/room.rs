@@ -32,8 +32,9 @@ impl Room {
         Self { share_for, permit: Mutex::new(None) }
     }
 
-    pub(super) fn is_reserved(&self) -> bool {
-        self.permit.lock().is_some()
+    /// Whether it holds room that others wait for.
+    pub(super) fn is_wanted(&self) -> bool {
+        self.permit.lock().as_ref().is_some_and(|permit| permit.share().has_waiters())
     }
 
     /// Takes the room for a response that exists, unless it would have to wait.
@@ -51,7 +52,7 @@ impl Room {
     /// Waits for the room of a response that is yet to be made. Errors: THROTTLING_QUOTA_EXCEEDED.
     pub(super) async fn reserve(&self, bytes: usize, deadline: Instant) -> Result<(), Error> {
         let Some(share) = (self.share_for)(bytes) else { return Ok(()) };
-        let why = "the user's unread responses have used up its share of the broker's memory";
+        let why = "the user's responses in progress have used up its share of the broker's memory";
         let permit = timeout_at(deadline, share.acquire(bytes)).await;
         *self.permit.lock() = Some(permit.map_err(|_| Error::new(ErrorCode::ThrottlingQuotaExceeded, why))?);
         Ok(())
@@ -87,7 +88,7 @@ mod tests {
         drop(first);
         second.reserve(60_000, Instant::now()).await.unwrap();
         let _waiting = budget.of(Principal::Node).acquire(100_000);
-        assert!(second.fit(70_000) && budget.used() == 70_000);
-        assert!(!second.fit(150_000) && !second.is_reserved());
+        assert!(second.fit(70_000) && second.is_wanted() && budget.used() == 70_000);
+        assert!(!second.fit(150_000) && !second.is_wanted());
     }
 }
