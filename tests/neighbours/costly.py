@@ -3,11 +3,13 @@
 The broker is told that its container has --memory MiB, and its resident anonymous memory must stay below that.
 """
 import argparse
+import socket
 import statistics
+import struct
 import tempfile
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -24,6 +26,7 @@ from .readers import (
     ACCEPTED,
     MIB,
     REFUSED,
+    TIMEOUT_S,
     Readers,
     encode,
     produce,
@@ -51,7 +54,7 @@ class Bystander:
                 self.cluster.kill()
                 raise AssertionError(f"the broker took more than {self.cap // MIB} MiB")
 
-    def during(self, what: str, work: list[Callable[[], None]]) -> None:
+    def during(self, what: str, work: Sequence[Callable[[], object]]) -> None:
         begin = time.monotonic()
         with ThreadPoolExecutor(len(work) + 2) as pool:
             watched, written = pool.submit(self.watch), pool.submit(self.write)
@@ -69,6 +72,25 @@ def check_limits(broker: Node, cap: int) -> None:
     assert 0 < broker.metric("semel_producer_state_max_entries") * 288 < cap / 10
     for budget, entry_bytes in ("kafka_connections", 16 << 10), ("grpc_connections", 20 << 10), ("fetch_session_partitions", 256):
         assert 0 < broker.metric(f'semel_budget_limit{{budget="{budget}"}}') * entry_bytes < cap / 10, budget
+
+
+def check_large_requests(cluster: Cluster, cap: int) -> None:
+    """Requests with as many entries as are allowed, or with long names, take turns. Larger ones are refused."""
+    def sender(count: int, name_bytes: int) -> Callable[[], bool]:
+        names = b"".join(name_bytes.to_bytes(2) + b"%0*d" % (name_bytes, number) for number in range(count))
+        request = struct.pack(">hhihi", 3, 4, 0, 0, count) + names + b"\0"
+
+        def is_answered() -> bool:
+            host, port = cluster.brokers[0].kafka.rsplit(":", 1)
+            with socket.create_connection((host, int(port)), TIMEOUT_S) as connection, connection.makefile("rb") as response:
+                connection.sendall(len(request).to_bytes(4) + request)
+                return bool(response.read(int.from_bytes(response.read(4))))
+        return is_answered
+    entries_max = min(cap // 16 // 512, 500_000)
+    allowed = [sender(entries_max, 8), sender(entries_max // 4, 240)]
+    Bystander(cluster, cap).during("large requests", allowed * 8)
+    assert all(is_answered() for is_answered in allowed)
+    assert not any(is_answered() for is_answered in (sender(entries_max + 1, 8), sender(entries_max // 2, 240)))
 
 
 def check_address_limit(folder: Path, programs: Path) -> None:
@@ -107,6 +129,7 @@ def run(folder: Path, programs: Path, partitions: int, cap: int) -> None:
             return send
 
         Bystander(cluster, cap).during("written", [fill(topic) for topic in ACCEPTED])
+        check_large_requests(cluster, cap)
         stalled.check_many_subscribers(Readers(cluster, console, "backlog", 1, 0))
         stalled.check_unread_records(Readers(cluster, console, "expansion", partitions, 0))
         cluster.semel("topic", "create", "pages")

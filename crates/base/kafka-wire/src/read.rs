@@ -138,8 +138,8 @@ impl Reader {
         Self { entries: 0, entries_max, longest_name: 0, ..self }
     }
 
-    /// The elements of the arrays that were read. A name is often copied for each entry below it, so each 16 bytes that it has beyond 256
-    /// count them once more.
+    /// The elements of the arrays that were read, and one for each 64 bytes of a string. A name is often copied for each entry below
+    /// it, so each 16 bytes that it has beyond 256 count them once more.
     #[must_use]
     pub const fn entries(&self) -> usize {
         self.entries
@@ -197,6 +197,10 @@ impl Reader {
         }
         let at = self.at;
         self.longest_name = self.longest_name.max(length);
+        self.entries += length / 64;
+        if self.entries > self.entries_max {
+            return Err(DecodeError::TooMuchMemory { at, length });
+        }
         let text = KString::from_utf8(self.slice(length)?).map_err(|_| DecodeError::NotUtf8 { at })?;
         Ok(Some(text))
     }

@@ -245,6 +245,7 @@ impl<B: Backend> Connection<B> {
             moved |= self.dispatch(end)?;
             self.poll_slots(cx);
             moved |= self.collect()?;
+            self.share.return_pass(self.slots.is_empty() && self.parked.is_none());
             moved |= self.send(cx, &mut sent)?;
             self.hold_responses()?;
             if !moved {
@@ -342,7 +343,7 @@ impl<B: Backend> Connection<B> {
             };
             moved = true;
             self.active(now);
-            self.share.return_pass();
+            self.share.finish_frame();
             self.settle_buffer();
             if let Err(closed) = self.begin(frame, now) {
                 self.close(closed)?;

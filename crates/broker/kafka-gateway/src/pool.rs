@@ -9,7 +9,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use semel_runtime::budget::{Acquire, Budget, Permit, Principal, REQUEST_ENTRIES_MAX, memory};
+use semel_runtime::budget::{Acquire, Budget, Permit, Principal, memory, request_entries_max};
 
 use crate::{inbound::Progress, large_buffers::LargeBuffers};
 
@@ -17,7 +17,8 @@ use crate::{inbound::Progress, large_buffers::LargeBuffers};
 const FREE_RESPONSE_BYTES: usize = 64 << 10;
 
 /// A frame that has arrived is always counted, so a share can be passed by what one read brings; what it holds back is reading more.
-/// When half-received frames fill it, one connection at a time may pass it, or none would ever be finished.
+/// When half-received frames fill it, one connection at a time may pass it, or none would ever be finished. It keeps the pass
+/// until its request is answered, or whole frames would pile up.
 ///
 /// Large frames take only half of a share, and beyond that wait for the pass. So their slow senders hold up no other requests.
 #[derive(Debug)]
@@ -37,7 +38,7 @@ impl Pool {
             requests: Budget::new("kafka_request_bytes", limit),
             passes: Budget::new("kafka_overdrafts", 1),
             overdrawn: AtomicUsize::new(0),
-            entries: Budget::new("kafka_request_entries", 2 * REQUEST_ENTRIES_MAX),
+            entries: Budget::new("kafka_request_entries", 2 * request_entries_max()),
             responses: Budget::of_memory(memory::KAFKA_RESPONSES, 256 << 20),
             buffers: Arc::new(LargeBuffers::new(memory::KAFKA_BUFFERS.bytes(limit.min(256 << 20)))),
         }
@@ -60,6 +61,8 @@ pub(crate) struct Share {
     requests: Permit,
     responses: Permit,
     pass: Option<Pass>,
+    /// The pass of a frame that is whole.
+    spent_pass: Option<Pass>,
     /// For bytes, and for the pass.
     wait: Option<(Option<Acquire>, Option<Acquire>)>,
 }
@@ -82,7 +85,7 @@ impl Share {
     pub(crate) fn new(pool: Arc<Pool>, principal: &Principal) -> Self {
         let [requests, responses] =
             [&pool.requests, &pool.responses].map(|budget| budget.of(principal.clone()).charge(0));
-        Self { pool, requests, responses, pass: None, wait: None }
+        Self { pool, requests, responses, pass: None, spent_pass: None, wait: None }
     }
 
     pub(crate) fn principal(&self) -> &Principal {
@@ -151,11 +154,19 @@ impl Share {
         self.wait = None;
     }
 
-    /// A frame is whole: others may pass now.
-    pub(crate) fn return_pass(&mut self) {
-        if let Some(pass) = self.pass.take() {
+    /// A frame is whole, and counts like any other.
+    pub(crate) fn finish_frame(&mut self) {
+        if let Some(mut pass) = self.pass.take() {
             self.take(pass.bytes);
+            self.pool.overdrawn.fetch_sub(std::mem::take(&mut pass.bytes), Relaxed);
+            self.spent_pass = Some(pass);
         }
+    }
+
+    /// Lets others pass, if the share is within its limit again or this connection `is_answered` in full.
+    pub(crate) fn return_pass(&mut self, is_answered: bool) {
+        let share = self.requests.share();
+        self.spent_pass.take_if(|_| is_answered || share.held() <= share.limit());
     }
 
     /// Room to work on a request with many entries.
@@ -227,7 +238,10 @@ mod tests {
         assert!(a.ask(50, Progress::Within, &mut cx) && b.ask(50, Progress::Within, &mut cx));
         assert!(a.ask(40, Progress::Within, &mut cx), "one may pass the bound");
         assert!(!b.ask(40, Progress::Within, &mut cx), "but not two");
-        a.return_pass();
+        a.finish_frame();
+        a.return_pass(false);
+        assert!(!b.ask(40, Progress::Within, &mut cx), "nor the next while the first is in memory");
+        a.return_pass(true);
         assert!(b.ask(40, Progress::Within, &mut cx));
         drop((a, b));
         assert_eq!(pool.used(), 0);
@@ -242,7 +256,8 @@ mod tests {
         assert!(!c.ask(10, Progress::WithinLarge, &mut cx) && pool.is_wanted());
         assert!(small.ask(50, Progress::Between, &mut cx));
         assert_eq!(pool.used(), 200);
-        b.return_pass();
+        b.finish_frame();
+        b.return_pass(true);
         assert!(!small.ask(0, Progress::Between, &mut cx), "a whole frame counts");
         assert!(c.ask(10, Progress::WithinLarge, &mut cx));
         drop((a, b, c, small));

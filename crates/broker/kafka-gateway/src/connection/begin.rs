@@ -10,7 +10,7 @@ use bytes::Bytes;
 use semel_kafka_wire::{
     ApiKey, Reader, Request, RequestHeader, decode_frame, encode_unsupported_api_versions,
 };
-use semel_runtime::budget::{Permit, REQUEST_ENTRIES_MAX};
+use semel_runtime::budget::{Permit, request_entries_max};
 use tokio::time::Instant;
 use tracing::Span;
 
@@ -23,8 +23,6 @@ use crate::{
 
 /// A request with more entries waits for its principal's share of them, and keeps no network thread.
 const LARGE_ENTRIES: usize = 8192;
-/// The least that it takes while it is begun, so that few are at a time.
-const BEGINNING_ENTRIES: usize = REQUEST_ENTRIES_MAX / 2;
 /// What an entry of a smaller one counts, decoded and with its result.
 const ENTRY_BYTES: usize = 256;
 
@@ -73,7 +71,7 @@ impl<B: Backend> Connection<B> {
         let metrics = self.shared.metrics.api(key);
         metrics.requests.inc();
         metrics.request_bytes.inc_by(frame_bytes as u64);
-        let incoming = Incoming { header, body: body.with_entries_max(REQUEST_ENTRIES_MAX), frame_bytes };
+        let incoming = Incoming { header, body: body.with_entries_max(request_entries_max()), frame_bytes };
         match self.wait_for_debt(key) {
             Some(wait) => self.park(incoming, wait),
             None => self.call(incoming, None, now)?,
@@ -121,7 +119,8 @@ impl<B: Backend> Connection<B> {
                 let request = Request::decode(key, version, &mut reader)
                     .map_err(|cause| Closed::Malformed { what: key.name(), cause })?;
                 if room.is_none() && reader.entries() > LARGE_ENTRIES {
-                    let room = self.share.entries(reader.entries().max(BEGINNING_ENTRIES));
+                    // It takes more while it is begun, so that few are at a time.
+                    let room = self.share.entries(reader.entries().max(request_entries_max() / 2));
                     self.park(incoming, Box::pin(async { Some(room.await) }));
                     return Ok(());
                 }

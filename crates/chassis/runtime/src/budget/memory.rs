@@ -117,3 +117,11 @@ allotments!(PER_NODE {
 pub fn buffer_bytes() -> usize {
     (*BYTES / 16).min(256 << 20)
 }
+
+/// The most entries that the lists of one request may have, by either protocol: with their results, a sixteenth of the memory.
+#[must_use]
+pub fn request_entries_max() -> usize {
+    const ENTRY_BYTES: usize = 512;
+    // A broker's requests name each of its replicas.
+    (*BYTES / 16 / ENTRY_BYTES).clamp(65_536, 500_000)
+}

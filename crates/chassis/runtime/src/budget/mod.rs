@@ -31,13 +31,10 @@ pub use self::{
     block_on::block_on,
     connections::{Connections, Seat},
     lanes::Lanes,
-    memory::buffer_bytes,
+    memory::{buffer_bytes, request_entries_max},
     rest::rest,
 };
 use self::{ledger::Ledger, metrics::Usage};
-
-/// The most entries that the lists of one request may have, by either protocol.
-pub const REQUEST_ENTRIES_MAX: usize = 500_000;
 
 /// The holder of a share.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

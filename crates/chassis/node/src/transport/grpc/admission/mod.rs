@@ -21,7 +21,7 @@ use http_body::Frame;
 use parking_lot::Mutex;
 use semel_model::ANONYMOUS;
 use semel_proto::v1::{Error, ErrorCode};
-use semel_runtime::budget::{Acquire, Budget, Permit, Principal, REQUEST_ENTRIES_MAX, Share, memory};
+use semel_runtime::budget::{Acquire, Budget, Permit, Principal, Share, memory, request_entries_max};
 use tonic::{
     Status,
     body::Body,
@@ -47,7 +47,7 @@ use crate::identity::caller::Caller;
 static REQUEST_BYTES: LazyLock<Budget> =
     LazyLock::new(|| Budget::of_memory(memory::GRPC_REQUESTS, 128 << 20));
 static REQUEST_ENTRIES: LazyLock<Budget> =
-    LazyLock::new(|| Budget::new("grpc_request_entries", 2 * REQUEST_ENTRIES_MAX));
+    LazyLock::new(|| Budget::new("grpc_request_entries", 2 * request_entries_max()));
 /// A stream keeps the buffers of its largest request and response, also while it is idle.
 static STREAM_BYTES: LazyLock<Budget> = LazyLock::new(|| Budget::of_memory(memory::GRPC_STREAMS, usize::MAX));
 
@@ -247,9 +247,10 @@ impl Check for Limits {
         let entries = counter
             .feed(bytes)
             .ok_or_else(|| invalid("the request is not a valid protobuf message".to_owned()))?;
-        if entries > REQUEST_ENTRIES_MAX {
+        let entries_max = request_entries_max();
+        if entries > entries_max {
             return Err(invalid(format!(
-                "a request may have at most {REQUEST_ENTRIES_MAX} entries, and fewer with long names"
+                "a request may have at most {entries_max} entries, and fewer with long names"
             )));
         }
         let acquire = || {
