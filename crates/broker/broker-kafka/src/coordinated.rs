@@ -1,7 +1,13 @@
 //! What requests for groups and transactions have in common: finding the broker that answers a key, splitting a
 //! request about several keys by shard, and telling topics that exist from others.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{
+        LazyLock,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+};
 
 use semel_broker_ops::{Cluster, Coordinators, Failure};
 use semel_kafka_wire::{ApiRequest, ErrorCode, KString};
@@ -11,8 +17,12 @@ use semel_metadata::{
     shard_of,
 };
 use semel_model::{PartitionIndex, TopicId};
+use semel_runtime::budget::{Budget, buffer_bytes};
 
 use crate::call::Call;
+
+/// The requests that describe several keys, and so may gather much.
+static DESCRIPTIONS: LazyLock<Budget> = LazyLock::new(|| Budget::new("coordinator_descriptions", 2));
 
 /// The broker that clients are told to ask about a key: any could answer, so the keys are spread over all that are connected, and
 /// a broker that comes or goes moves only its own share (rendezvous hashing).
@@ -105,16 +115,49 @@ pub(crate) async fn each_shard<R: ApiRequest, K: Clone>(
             return parts;
         }
     };
+    let gathers = items.len() > 1 && need == Some(Operation::Describe);
+    let _turn = if gathers { Some(DESCRIPTIONS.of(&call.context).acquire(1).await) } else { None };
+    let gathered = &Gathered::new(if gathers { buffer_bytes() / 2 } else { usize::MAX });
     let calls = by_shard(items, partitions, &key_of).into_values().map(|items| {
         let request = request_of(items.clone());
         let key = items.first().map(|item| key_of(item).to_owned()).unwrap_or_default();
         async move {
-            let answer = coordinators.call(&key, version, &request, &call.context).await;
+            let answer = coordinators
+                .call_within(&key, version, &request, &call.context, |bytes| gathered.add(bytes))
+                .await;
             Part { items, answer }
         }
     });
     parts.extend(futures::future::join_all(calls).await);
     parts
+}
+
+/// The size of the shards' answers to one request.
+struct Gathered {
+    bytes: AtomicUsize,
+    bytes_max: usize,
+}
+
+impl Gathered {
+    const fn new(bytes_max: usize) -> Self {
+        Self { bytes: AtomicUsize::new(0), bytes_max }
+    }
+
+    /// Errors: one on which clients ask again for the keys that are left, if that can help.
+    fn add(&self, more: usize) -> Result<(), Failure> {
+        let sum = |bytes: usize| bytes.checked_add(more).filter(|sum| *sum <= self.bytes_max);
+        self.bytes.try_update(Relaxed, Relaxed, sum).map(drop).map_err(|_| {
+            let code = if more <= self.bytes_max {
+                ErrorCode::CoordinatorLoadInProgress
+            } else {
+                ErrorCode::MessageTooLarge
+            };
+            Failure::new(
+                code,
+                format!("the response would exceed {} bytes: ask about fewer keys", self.bytes_max),
+            )
+        })
+    }
 }
 
 /// Asks about several groups or transactional ids, each at its shard, and gives what is said of each in the order asked. A shard that
@@ -218,6 +261,16 @@ mod tests {
         let answers = vec![(asked[2].clone(), 3), (asked[0].clone(), 1)];
         let merged = in_order(&asked, answers, |answer| &answer.0, |key| (key, -1));
         assert_eq!(merged.iter().map(|answer| answer.1).collect::<Vec<_>>(), [1, -1, 3]);
+    }
+
+    #[test]
+    fn answers_beyond_the_limit_are_left_for_another_request() {
+        let gathered = Gathered::new(100);
+        let codes = [60, 60, 101, 40].map(|bytes| gathered.add(bytes).err().map(|failure| failure.code));
+        assert_eq!(
+            codes,
+            [None, Some(ErrorCode::CoordinatorLoadInProgress), Some(ErrorCode::MessageTooLarge), None]
+        );
     }
 
     #[test]

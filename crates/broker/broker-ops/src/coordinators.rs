@@ -121,6 +121,20 @@ impl Coordinators {
         self.call_as_leader(&[], key, version, request, context).await
     }
 
+    /// As [`call`](Self::call). The response is decoded only if `admit` accepts its size.
+    pub async fn call_within<R: ApiRequest>(
+        &self,
+        key: &str,
+        version: i16,
+        request: &R,
+        context: &RequestContext,
+        admit: impl FnOnce(usize) -> Result<(), Failure>,
+    ) -> Result<R::Response, Failure> {
+        let body = self.send(&[], key, version, request, context).await?;
+        admit(body.len())?;
+        answer::<R>(body, version)
+    }
+
     /// As [`call`](Self::call), on behalf of the partitions `led`.
     pub(crate) async fn call_as_leader<R: ApiRequest>(
         &self,
@@ -130,6 +144,17 @@ impl Coordinators {
         request: &R,
         context: &RequestContext,
     ) -> Result<R::Response, Failure> {
+        answer::<R>(self.send(led, key, version, request, context).await?, version)
+    }
+
+    async fn send<R: ApiRequest>(
+        &self,
+        led: &[TopicPartition],
+        key: &str,
+        version: i16,
+        request: &R,
+        context: &RequestContext,
+    ) -> Result<Bytes, Failure> {
         let rules = rules_of(R::KEY, version)?;
         let partitions = self.partitions_for(rules.kind, context).await?;
         let Some(index) = shard_of(key, partitions) else {
@@ -144,8 +169,7 @@ impl Coordinators {
         }));
         let place = context.connection().filter(|_| rules.pipelined);
         let place = place.map(|(connection, number)| self.order.enter(connection, number, key));
-        let body = self.deliver(Shard { kind: rules.kind, index }, rules, &carried, place.as_ref()).await?;
-        answer::<R>(body, version)
+        self.deliver(Shard { kind: rules.kind, index }, rules, &carried, place.as_ref()).await
     }
 
     /// Ends when the generation that a heartbeat names does; earlier if its answers must not be held for `hold`, or if its
