@@ -2,17 +2,21 @@
 import http.client
 import json
 import queue
+import select
 import socket
+import struct
 from collections import deque
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 
 import grpc
 
+from tests.rig.cluster import Cluster
 from tests.rig.process import Process
 from tests.rig.wait import until
 from tests.rig.wire import raw
 from tests.rig.wire.batches import Record
+from tests.rig.wire.errors import code
 
 from .apis import Api
 from .clients import decode
@@ -224,3 +228,26 @@ def check_many_workers(readers: Readers) -> None:
     jobs = [job for call in calls for job in decode(RECEIVE, call.result()).jobs]
     assert sorted((job.record.position.offset, job.attempt) for job in jobs) == [(offset, 1) for offset in range(count)]
     readers.open(f"/v1/queues/{name}-grpc", method="DELETE").close()
+
+
+def check_waiting_joins(cluster: Cluster) -> None:
+    """Large joins that wait for their group hold up no other request, and those that find no room are told to come again."""
+    def join(metadata: bytes) -> bytes:
+        body = struct.pack(">hhihh4siihh1sih1si", 11, 1, 0, 0, 4, b"slow", 60_000, 60_000, 0, 1, b"x", 1, 1, b"p", len(metadata)) + metadata
+        return len(body).to_bytes(4) + body
+    broker = cluster.brokers[0]
+    host, port = broker.kafka.rsplit(":", 1)
+    with ExitStack() as members:
+        def send(request: bytes) -> socket.socket:
+            member = members.enter_context(socket.create_connection((host, int(port)), TIMEOUT_S))
+            member.sendall(request)
+            return member
+        # It does not join again, so the others wait.
+        assert send(join(b"")).recv(10, socket.MSG_WAITALL)[8:] == bytes(2)
+        count = int(broker.metric('semel_budget_limit{budget="kafka_request_bytes"}')) // 500_000 + 8
+        waiting = [send(join(bytes(500_000))) for _ in range(count)]
+        raw.produce(cluster, "quiet", ["a"])
+        until("a refusal", lambda: select.select(waiting, [], [], 0)[0])
+        answered = select.select(waiting, [], [], 0)[0]
+        assert {int.from_bytes(one.recv(10, socket.MSG_WAITALL)[8:]) for one in answered} == {code("COORDINATOR_NOT_AVAILABLE")}
+        assert len(answered) < count

@@ -68,6 +68,8 @@ struct Slot<R> {
     bytes: usize,
     /// The room of a request with many entries.
     entries: Option<Permit>,
+    /// The room of a JoinGroup or SyncGroup, in place of `bytes`.
+    _rebalance: Option<Permit>,
     /// Known once the answer has had to wait for those before it.
     response_bytes: Option<usize>,
     received: Instant,

@@ -28,6 +28,7 @@ pub(crate) struct Pool {
     /// What those with a pass have taken. It holds nobody back until their frames are whole.
     overdrawn: AtomicUsize,
     entries: Budget,
+    rebalances: Budget,
     responses: Budget,
     pub(crate) buffers: Arc<LargeBuffers>,
 }
@@ -39,6 +40,7 @@ impl Pool {
             passes: Budget::new("kafka_overdrafts", 1),
             overdrawn: AtomicUsize::new(0),
             entries: Budget::new("kafka_request_entries", 2 * request_entries_max()),
+            rebalances: Budget::of_memory(memory::KAFKA_REBALANCES, 256 << 20),
             responses: Budget::of_memory(memory::KAFKA_RESPONSES, 256 << 20),
             buffers: Arc::new(LargeBuffers::new(memory::KAFKA_BUFFERS.bytes(limit.min(256 << 20)))),
         }
@@ -172,6 +174,12 @@ impl Share {
     /// Room to work on a request with many entries.
     pub(crate) fn entries(&self, entries: usize) -> Acquire {
         self.pool.entries.of(self.principal().clone()).acquire(entries)
+    }
+
+    /// Room for a request that waits for other members of its group, whose requests it must not keep from being read.
+    pub(crate) fn rebalance(&self, bytes: usize) -> Option<Permit> {
+        let share = self.pool.rebalances.of(self.principal().clone());
+        if bytes == 0 { Some(share.charge(0)) } else { share.try_acquire(bytes) }
     }
 
     /// Whether its principal's unread responses take a quarter of its share, which leaves room for busy users beside it.

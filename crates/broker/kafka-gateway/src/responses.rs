@@ -1,6 +1,6 @@
 //! What the gateway must know of responses: how to refuse an API, and where to tell of throttling.
 
-use semel_kafka_wire::{ApiKey, ErrorCode, Response, messages};
+use semel_kafka_wire::{ApiKey, ErrorCode, KString, Request, Response, messages};
 
 /// A response of one error for an API that isn't served, if its response can carry one in this version; `None` if it
 /// can't, and then the connection is closed, as Kafka does.
@@ -53,6 +53,22 @@ pub(crate) fn unsupported(key: ApiKey, version: i16) -> Option<Response> {
         AddRaftVoter(_) => AddRaftVoterResponse,
         RemoveRaftVoter(_) => RemoveRaftVoterResponse,
     })
+}
+
+/// For a JoinGroup or SyncGroup that finds no room. Clients join again after a pause.
+pub(crate) fn rebalance_refused(request: &Request, version: i16) -> Response {
+    let error_code = ErrorCode::CoordinatorNotAvailable;
+    match request {
+        Request::JoinGroup(request) => Response::JoinGroup(messages::JoinGroupResponse {
+            error_code,
+            // Before version 7 it can't be null.
+            protocol_name: (version < 7).then(KString::default),
+            // A copy, which does not keep the request in memory.
+            member_id: request.member_id.as_str().into(),
+            ..Default::default()
+        }),
+        _ => Response::SyncGroup(messages::SyncGroupResponse { error_code, ..Default::default() }),
+    }
 }
 
 /// Tells a client that is over its quota how long it is to rest.

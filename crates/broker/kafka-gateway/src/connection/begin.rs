@@ -25,6 +25,8 @@ use crate::{
 const LARGE_ENTRIES: usize = 8192;
 /// What an entry of a smaller one counts, decoded and with its result.
 const ENTRY_BYTES: usize = 256;
+/// A connection's only request may wait for a rebalance without room, up to this size.
+const FREE_REBALANCE_BYTES: usize = 4 << 10;
 
 /// Gives the room for entries, if it was for that.
 pub(super) type Wait = Pin<Box<dyn Future<Output = Option<Permit>> + Send>>;
@@ -52,6 +54,7 @@ impl<B: Backend> Connection<B> {
                 received: now,
                 span,
                 entries: None,
+                _rebalance: None,
                 response_bytes: None,
             });
             return Ok(());
@@ -114,6 +117,7 @@ impl<B: Backend> Connection<B> {
             correlation_id,
             connection = self.info.id,
         );
+        let mut rebalance = None;
         let state =
             if self.shared.serves(key, version) {
                 let request = Request::decode(key, version, &mut reader)
@@ -128,8 +132,16 @@ impl<B: Backend> Connection<B> {
                     // Now, since a client need not wait for the response.
                     self.shared.backend.charge(&self.client, Traffic::Produced, frame_bytes as u64);
                 }
+                let waits_for_group = matches!(key, ApiKey::JoinGroup | ApiKey::SyncGroup);
+                if waits_for_group {
+                    let bytes = frame_bytes + reader.entries() * ENTRY_BYTES;
+                    let is_free = bytes <= FREE_REBALANCE_BYTES && self.slots.is_empty();
+                    rebalance = self.share.rebalance(if is_free { 0 } else { bytes });
+                }
                 let _entered = span.enter();
-                if let Request::ApiVersions(request) = request {
+                if waits_for_group && rebalance.is_none() {
+                    State::Ready(Answer::new(responses::rebalance_refused(&request, version)))
+                } else if let Request::ApiVersions(request) = request {
                     let node = self.shared.backend.node();
                     let (response, software) =
                         api_versions::answer(&request, version, &self.shared.apis, &node);
@@ -169,7 +181,8 @@ impl<B: Backend> Connection<B> {
             };
         self.busy += began.elapsed();
         room.iter_mut().for_each(|room| room.resize(reader.entries()));
-        let bytes = frame_bytes + if room.is_none() { reader.entries() * ENTRY_BYTES } else { 0 };
+        let entry_bytes = if room.is_none() { reader.entries() * ENTRY_BYTES } else { 0 };
+        let bytes = if rebalance.is_some() { 0 } else { frame_bytes + entry_bytes };
         self.push(Slot {
             state,
             key,
@@ -179,6 +192,7 @@ impl<B: Backend> Connection<B> {
             received: now,
             span,
             entries: room,
+            _rebalance: rebalance,
             response_bytes: None,
         });
         Ok(())

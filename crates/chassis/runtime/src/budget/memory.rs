@@ -70,7 +70,7 @@ allotments!(PER_USER {
     PRODUCER_STATE: "producer_state_entries" = 15;
     QUEUE_MEMORY: "queue_memory_bytes" = 15;
     GRPC_STREAMS: "grpc_stream_bytes" = 8;
-    KAFKA_REQUESTS: "kafka_request_bytes" = 6;
+    KAFKA_REQUESTS: "kafka_request_bytes" = 4;
     GRPC_RESPONSES: "grpc_response_bytes" = 6;
     REST_STREAMS: "rest_stream_bytes" = 4;
     FETCH_PARTITIONS: "grpc_fetch_partitions" = 3;
@@ -80,6 +80,7 @@ allotments!(PER_USER {
     GRPC_LARGE_RESPONSES: "grpc_large_response_bytes" = 2;
     REST_READS: "rest_read_bytes" = 2;
     READ_AHEAD: "read_ahead_bytes" = 2;
+    KAFKA_REBALANCES: "kafka_rebalance_bytes" = 2;
     KAFKA_RESPONSES: "kafka_response_bytes" = 2;
     GRPC_REQUESTS: "grpc_request_bytes" = 2;
     GRPC_PRODUCE: "grpc_produce_bytes" = 2;
