@@ -17,7 +17,7 @@ use semel_metadata::{
     shard_of,
 };
 use semel_model::{PartitionIndex, TopicId};
-use semel_runtime::budget::{Budget, buffer_bytes};
+use semel_runtime::budget::Budget;
 
 use crate::call::Call;
 
@@ -117,7 +117,7 @@ pub(crate) async fn each_shard<R: ApiRequest, K: Clone>(
     };
     let gathers = items.len() > 1 && need == Some(Operation::Describe);
     let _turn = if gathers { Some(DESCRIPTIONS.of(&call.context).acquire(1).await) } else { None };
-    let gathered = &Gathered::new(if gathers { buffer_bytes() / 2 } else { usize::MAX });
+    let gathered = &Gathered::new(Coordinators::description_bytes_max());
     let calls = by_shard(items, partitions, &key_of).into_values().map(|items| {
         let request = request_of(items.clone());
         let key = items.first().map(|item| key_of(item).to_owned()).unwrap_or_default();

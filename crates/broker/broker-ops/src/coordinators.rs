@@ -85,6 +85,12 @@ impl Coordinators {
         }
     }
 
+    /// The most that is gathered for one request that lists or describes.
+    #[must_use]
+    pub fn description_bytes_max() -> usize {
+        semel_runtime::budget::buffer_bytes() / 2
+    }
+
     /// Whether Kafka clients may have such groups: the cluster must allow it, and for the two that rebalance this broker's file too.
     pub fn speaks(&self, protocol: GroupProtocol) -> bool {
         let (feature, name) = match protocol {
@@ -236,6 +242,12 @@ impl Coordinators {
                 Err(failure) => Err(failure),
             };
             match answers {
+                Ok(bodies)
+                    if bodies.iter().map(Bytes::len).sum::<usize>() > Self::description_bytes_max() =>
+                {
+                    let why = format!("the list exceeds {} bytes", Self::description_bytes_max());
+                    return Err(Failure::new(ErrorCode::MessageTooLarge, why));
+                }
                 Ok(bodies) => return bodies.into_iter().map(|body| answer::<R>(body, version)).collect(),
                 Err(failure) if started.elapsed() >= PATIENCE => return Err(failure),
                 Err(_) => {
