@@ -251,3 +251,20 @@ def check_waiting_joins(cluster: Cluster) -> None:
         answered = select.select(waiting, [], [], 0)[0]
         assert {int.from_bytes(one.recv(10, socket.MSG_WAITALL)[8:]) for one in answered} == {code("COORDINATOR_NOT_AVAILABLE")}
         assert len(answered) < count
+
+
+def check_endless_fetches(cluster: Cluster) -> None:
+    """Fetches that would wait for weeks do not use up the memory for requests."""
+    cluster.semel("topic", "create", "idle")
+    partitions = 4000
+    body = struct.pack(">hhihiiiibih4si", 1, 4, 0, 0, -1, 2_000_000_000, 1, MIB, 0, 1, 4, b"idle", partitions)
+    body += struct.pack(">iqi", 0, 0, MIB) * partitions
+    broker = cluster.brokers[0]
+    host, port = broker.kafka.rsplit(":", 1)
+    with ExitStack() as stack:
+        count = int(broker.metric('semel_budget_limit{budget="kafka_request_bytes"}')) // (256 * partitions) + 8
+        consumers = [stack.enter_context(socket.create_connection((host, int(port)), TIMEOUT_S)) for _ in range(count)]
+        for consumer in consumers:
+            consumer.sendall(len(body).to_bytes(4) + body)
+        until("most fetches to be answered", lambda: len(select.select(consumers, [], [], 0)[0]) > count / 2)
+        raw.produce(cluster, "quiet", ["a"])

@@ -176,6 +176,12 @@ impl Share {
         self.pool.entries.of(self.principal().clone()).acquire(entries)
     }
 
+    /// Whether its principal's requests take a quarter of its share. Those that may wait for long must leave the rest to the others.
+    pub(crate) fn is_crowded(&self) -> bool {
+        let share = self.requests.share();
+        share.held() > share.limit() / 4
+    }
+
     /// Room for a request that waits for other members of its group, whose requests it must not keep from being read.
     pub(crate) fn rebalance(&self, bytes: usize) -> Option<Permit> {
         let share = self.pool.rebalances.of(self.principal().clone());

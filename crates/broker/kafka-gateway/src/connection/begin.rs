@@ -28,6 +28,9 @@ const ENTRY_BYTES: usize = 256;
 /// A connection's only request may wait for a rebalance without room, up to this size.
 const FREE_REBALANCE_BYTES: usize = 4 << 10;
 
+/// How long a fetch waits for records while its memory may be wanted. It is what most clients ask for.
+const SHORT_WAIT_MS: i32 = 500;
+
 /// Gives the room for entries, if it was for that.
 pub(super) type Wait = Pin<Box<dyn Future<Output = Option<Permit>> + Send>>;
 
@@ -120,7 +123,7 @@ impl<B: Backend> Connection<B> {
         let mut rebalance = None;
         let state =
             if self.shared.serves(key, version) {
-                let request = Request::decode(key, version, &mut reader)
+                let mut request = Request::decode(key, version, &mut reader)
                     .map_err(|cause| Closed::Malformed { what: key.name(), cause })?;
                 if room.is_none() && reader.entries() > LARGE_ENTRIES {
                     // It takes more while it is begun, so that few are at a time.
@@ -131,6 +134,16 @@ impl<B: Backend> Connection<B> {
                 if key == ApiKey::Produce {
                     // Now, since a client need not wait for the response.
                     self.shared.backend.charge(&self.client, Traffic::Produced, frame_bytes as u64);
+                }
+                let wait_ms = match &mut request {
+                    Request::Fetch(fetch) => Some(&mut fetch.max_wait_ms),
+                    Request::ShareFetch(fetch) => Some(&mut fetch.max_wait_ms),
+                    _ => None,
+                };
+                if let Some(wait_ms) = wait_ms.filter(|wait_ms| **wait_ms > SHORT_WAIT_MS)
+                    && (room.is_some() || self.share.is_crowded())
+                {
+                    *wait_ms = SHORT_WAIT_MS;
                 }
                 let waits_for_group = matches!(key, ApiKey::JoinGroup | ApiKey::SyncGroup);
                 if waits_for_group {
