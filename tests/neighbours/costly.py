@@ -143,6 +143,7 @@ def run(folder: Path, programs: Path, partitions: int, cap: int) -> None:
         stalled.check_unread_jobs(Readers(cluster, console, "expansion", partitions, 0))
         stalled.check_many_workers(Readers(cluster, console, "jobs", 1, 0))
         stalled.check_waiting_joins(cluster)
+        stalled.check_writes_behind_a_fetch(cluster)
         stalled.check_endless_fetches(cluster)
         check_limits(broker, cap)
         for number, what in enumerate(["read", "read after a restart"]):

@@ -7,7 +7,7 @@ import socket
 import struct
 from collections import deque
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 
 import grpc
 
@@ -268,3 +268,19 @@ def check_endless_fetches(cluster: Cluster) -> None:
             consumer.sendall(len(body).to_bytes(4) + body)
         until("most fetches to be answered", lambda: len(select.select(consumers, [], [], 0)[0]) > count / 2)
         raw.produce(cluster, "quiet", ["a"])
+
+
+def check_writes_behind_a_fetch(cluster: Cluster) -> None:
+    """Requests that are queued behind an endless fetch on their connection give way to those of other connections."""
+    cluster.semel("topic", "create", "silent")
+    fetch = struct.pack(">hhihiiiibih6siiqi", 1, 4, 0, 0, -1, 2_000_000_000, 1, MIB, 0, 1, 6, b"silent", 1, 0, 0, MIB)
+    batch = encode(*ACCEPTED["size"])
+    write = struct.pack(">hhihhhiih5siii", 0, 3, 0, 0, -1, 1, 30_000, 1, 5, b"pages", 1, 0, len(batch)) + batch
+    broker = cluster.brokers[0]
+    host, port = broker.kafka.rsplit(":", 1)
+    count = int(broker.metric('semel_budget_limit{budget="kafka_request_bytes"}')) // MIB + 8
+    with socket.create_connection((host, int(port)), 60) as connection, suppress(ConnectionError):
+        for request in [fetch] + [write] * count:
+            connection.sendall(len(request).to_bytes(4) + request)
+        assert not connection.recv(1)
+    raw.produce(cluster, "quiet", ["a"])

@@ -247,7 +247,7 @@ impl<B: Backend> Connection<B> {
             moved |= self.dispatch(end)?;
             self.poll_slots(cx);
             moved |= self.collect()?;
-            self.share.return_pass(self.slots.is_empty() && self.parked.is_none());
+            self.share.return_pass(self.slot_bytes == 0 && self.parked.is_none());
             moved |= self.send(cx, &mut sent)?;
             self.hold_responses()?;
             if !moved {

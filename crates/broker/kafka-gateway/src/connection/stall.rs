@@ -1,7 +1,9 @@
-//! A client that stops in the middle of a request keeps its buffer only while no other connection waits for memory.
+//! A client that stops in the middle of a request keeps its buffer only while no other connection waits for memory. So does one
+//! whose requests are queued behind a long wait of its own.
 
 use std::{future::Future as _, pin::Pin, task::Context};
 
+use semel_kafka_wire::ApiKey;
 use tokio::time::{Instant, Sleep};
 
 use super::{Closed, Connection};
@@ -32,13 +34,14 @@ impl Stall {
 
 impl<B: Backend> Connection<B> {
     pub(super) fn check_stall(&mut self, cx: &mut Context<'_>) -> Result<(), Closed> {
-        if self.buffer_charge == 0 {
+        let blocked_since = self.blocked_since();
+        if self.buffer_charge == 0 && blocked_since.is_none() {
             return Ok(());
         }
         let is_held_back =
             self.share.is_waiting() || self.muted.is_some() || (!self.has_room() && self.outbound.is_empty());
         let (period, stall) = (self.shared.config.stall_max / CHECKS, &mut self.stall);
-        if is_held_back {
+        if is_held_back || self.buffer_charge == 0 {
             stall.progressed();
         }
         let check = stall.check.get_or_insert_with(|| Box::pin(tokio::time::sleep(period)));
@@ -46,9 +49,24 @@ impl<B: Backend> Connection<B> {
             if (stall.slow >= CHECKS || stall.silent >= SILENT_CHECKS) && self.shared.pool.is_wanted() {
                 return Err(Closed::Stalled);
             }
+            if blocked_since.is_some_and(|since| since.elapsed() >= self.shared.config.stall_max)
+                && self.shared.pool.is_wanted()
+                && self.share.is_crowded()
+            {
+                return Err(Closed::Refused("its requests hold memory behind one that waits".to_owned()));
+            }
             (stall.slow, stall.silent) = (stall.slow.saturating_add(1), stall.silent.saturating_add(1));
             check.as_mut().reset(Instant::now() + period);
         }
         Ok(())
+    }
+
+    /// Since when requests hold memory behind one that waits for other clients, for as long as its sender likes.
+    fn blocked_since(&self) -> Option<Instant> {
+        let first = self.slots.front()?;
+        let waits =
+            matches!(first.key, ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::JoinGroup | ApiKey::SyncGroup);
+        let holds_more = self.slot_bytes + self.buffer_charge > first.bytes || self.parked.is_some();
+        (waits && holds_more).then_some(first.received)
     }
 }
