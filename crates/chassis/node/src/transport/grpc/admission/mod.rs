@@ -145,10 +145,12 @@ where
         };
         let held = Arc::<Mutex<Held>>::default();
         let is_messaging = MESSAGING.iter().any(|service| path.starts_with(service));
+        // Whoever reads records may be a node too, but one that always takes its responses.
+        let is_counted = is_tenant || is_messaging || path.starts_with(FETCH);
         let check = Limits {
             counter: (!is_messaging).then(Counter::default),
             takes_bytes: !method.streams_requests && !is_messaging && !path.starts_with(PRODUCE),
-            buffer: (is_tenant && method.streams_requests)
+            buffer: ((is_counted || path.starts_with(PRODUCE)) && method.streams_requests)
                 .then(|| STREAM_BYTES.of(principal.clone()).charge(0)),
             has_begun: false,
             method,
@@ -157,8 +159,6 @@ where
         };
         // A buffer grows by doubling. Subscribe has that of its call to the leader, and a queued response.
         let copies = if is_messaging { 3 } else { 2 };
-        // Whoever reads records may be a node too, but one that always takes its responses.
-        let is_counted = is_tenant || is_messaging || path.starts_with(FETCH);
         // Acknowledgements are small, and must not be cut off.
         let buffer = (method.streams_responses && !path.starts_with(PRODUCE)).then(|| StreamBuffers {
             permit: Arc::new(STREAM_BYTES.of(principal.clone()).charge(0).into()),
