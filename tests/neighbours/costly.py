@@ -130,6 +130,8 @@ def run(folder: Path, programs: Path, partitions: int, cap: int) -> None:
 
         Bystander(cluster, cap).during("written", [fill(topic) for topic in ACCEPTED])
         check_large_requests(cluster, cap)
+        cluster.semel("topic", "create", "streamed")
+        stalled.check_idle_streams(Readers(cluster, console, "streamed", 1, 0))
         stalled.check_many_subscribers(Readers(cluster, console, "backlog", 1, 0))
         stalled.check_unread_records(Readers(cluster, console, "expansion", partitions, 0))
         cluster.semel("topic", "create", "pages")
@@ -144,6 +146,7 @@ def run(folder: Path, programs: Path, partitions: int, cap: int) -> None:
         stalled.check_many_workers(Readers(cluster, console, "jobs", 1, 0))
         stalled.check_waiting_joins(cluster)
         stalled.check_writes_behind_a_fetch(cluster)
+        stalled.check_throttled_writes(cluster)
         stalled.check_endless_fetches(cluster)
         check_limits(broker, cap)
         for number, what in enumerate(["read", "read after a restart"]):

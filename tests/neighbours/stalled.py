@@ -35,7 +35,7 @@ from .readers import (
 # A connection of its own, whose window does not grow: it could come to hold all that was to stay unread.
 STALLED_OPTIONS = [*OPTIONS, ("grpc.use_local_subchannel_pool", 1), ("grpc.http2.bdp_probe", 0)]
 FETCH_MANY, PRODUCE = Api("LogService/FetchMany"), Api("LogService/Produce")
-RECEIVE = Api("JobService/Receive")
+PRODUCE_STREAM, RECEIVE = Api("LogService/ProduceStream"), Api("JobService/Receive")
 
 
 def check_unread_records(readers: Readers) -> None:
@@ -284,3 +284,32 @@ def check_writes_behind_a_fetch(cluster: Cluster) -> None:
             connection.sendall(len(request).to_bytes(4) + request)
         assert not connection.recv(1)
     raw.produce(cluster, "quiet", ["a"])
+
+
+def check_throttled_writes(cluster: Cluster) -> None:
+    """Requests that wait for one client's quota give way to those of other clients."""
+    cluster.semel("quota", "set", "--client=slow", "--produce=1KB")
+    batch = encode(*ACCEPTED["size"])
+    write = struct.pack(">hhih4shhiih5siii", 0, 3, 0, 4, b"slow", -1, 1, 30_000, 1, 5, b"pages", 1, 0, len(batch)) + batch
+    broker = cluster.brokers[0]
+    host, port = broker.kafka.rsplit(":", 1)
+    count = int(broker.metric('semel_budget_limit{budget="kafka_request_bytes"}')) // MIB + 8
+    with ExitStack() as producers:
+        for _ in range(count):
+            producers.enter_context(socket.create_connection((host, int(port)), 60)).sendall(len(write).to_bytes(4) + write)
+        until("the memory to be used up", lambda: broker.metric('semel_budget_waiting{budget="kafka_(?:request_bytes|overdrafts)"}'))
+        raw.call(broker.kafka, "Metadata", 4, {"Topics": []}, 60)
+    cluster.semel("quota", "unset", "--client=slow", "--produce")
+
+
+def check_idle_streams(readers: Readers) -> None:
+    """Streams count with the buffers of their largest requests, also without logins."""
+    requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
+    requests.put(PRODUCE_STREAM.encode({"request": {"topic": readers.topic, "records": {"records": [{"value": "x" * 900_000}]}}}))
+    call = readers.channel.stream_stream(PRODUCE_STREAM.path)(iter(requests.get, None), TIMEOUT_S)
+    try:
+        next(call)
+        assert readers.broker.metric('semel_budget_used{budget="grpc_stream_bytes".*}') >= 900_000
+    finally:
+        requests.put(None)
+        call.cancel()

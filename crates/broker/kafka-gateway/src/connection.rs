@@ -345,6 +345,7 @@ impl<B: Backend> Connection<B> {
             };
             moved = true;
             self.active(now);
+            self.stall.requested_at = Some(now);
             self.share.finish_frame();
             self.settle_buffer();
             if let Err(closed) = self.begin(frame, now) {

@@ -39,6 +39,8 @@ pub(super) struct Incoming {
     header: RequestHeader,
     body: Reader,
     frame_bytes: usize,
+    /// Whether it waits for its client's quota.
+    pub(super) is_throttled: bool,
 }
 
 impl<B: Backend> Connection<B> {
@@ -77,9 +79,14 @@ impl<B: Backend> Connection<B> {
         let metrics = self.shared.metrics.api(key);
         metrics.requests.inc();
         metrics.request_bytes.inc_by(frame_bytes as u64);
-        let incoming = Incoming { header, body: body.with_entries_max(request_entries_max()), frame_bytes };
+        let incoming = Incoming {
+            header,
+            body: body.with_entries_max(request_entries_max()),
+            frame_bytes,
+            is_throttled: false,
+        };
         match self.wait_for_debt(key) {
-            Some(wait) => self.park(incoming, wait),
+            Some(wait) => self.park(Incoming { is_throttled: true, ..incoming }, wait),
             None => self.call(incoming, None, now)?,
         }
         Ok(())
@@ -121,77 +128,78 @@ impl<B: Backend> Connection<B> {
             connection = self.info.id,
         );
         let mut rebalance = None;
-        let state =
-            if self.shared.serves(key, version) {
-                let mut request = Request::decode(key, version, &mut reader)
-                    .map_err(|cause| Closed::Malformed { what: key.name(), cause })?;
-                if room.is_none() && reader.entries() > LARGE_ENTRIES {
-                    // It takes more while it is begun, so that few are at a time.
-                    let room = self.share.entries(reader.entries().max(request_entries_max() / 2));
-                    self.park(incoming, Box::pin(async { Some(room.await) }));
-                    return Ok(());
-                }
-                if key == ApiKey::Produce {
-                    // Now, since a client need not wait for the response.
-                    self.shared.backend.charge(&self.client, Traffic::Produced, frame_bytes as u64);
-                }
-                let wait_ms = match &mut request {
-                    Request::Fetch(fetch) => Some(&mut fetch.max_wait_ms),
-                    Request::ShareFetch(fetch) => Some(&mut fetch.max_wait_ms),
-                    _ => None,
-                };
-                if let Some(wait_ms) = wait_ms.filter(|wait_ms| **wait_ms > SHORT_WAIT_MS)
-                    && (room.is_some() || self.share.is_crowded())
-                {
-                    *wait_ms = SHORT_WAIT_MS;
-                }
-                let waits_for_group = matches!(key, ApiKey::JoinGroup | ApiKey::SyncGroup);
-                if waits_for_group {
-                    let bytes = frame_bytes + reader.entries() * ENTRY_BYTES;
-                    let is_free = bytes <= FREE_REBALANCE_BYTES && self.slots.is_empty();
-                    rebalance = self.share.rebalance(if is_free { 0 } else { bytes });
-                }
-                let _entered = span.enter();
-                if waits_for_group && rebalance.is_none() {
-                    State::Ready(Answer::new(responses::rebalance_refused(&request, version)))
-                } else if let Request::ApiVersions(request) = request {
-                    let node = self.shared.backend.node();
-                    let (response, software) =
-                        api_versions::answer(&request, version, &self.shared.apis, &node);
-                    if let Some(software) = software {
-                        self.software = Some(Arc::new(software));
-                    }
-                    State::Ready(Answer::new(response))
-                } else if let Request::SaslHandshake(request) = request {
-                    self.gate.handshake(&request.mechanism, version);
-                    State::AtGate
-                } else if let Request::SaslAuthenticate(request) = request {
-                    self.gate.authenticate(&request.auth_bytes);
-                    State::AtGate
-                } else {
-                    let context = RequestContext {
-                        connection: self.info.clone(),
-                        software: self.software.clone(),
-                        client: self.client.clone(),
-                        client_id: incoming.header.client_id,
-                        key,
-                        version,
-                        correlation_id,
-                        number: self.requests,
-                        received: now,
-                    };
-                    self.shared.backend.call(&context, request).into()
-                }
-            } else if key == ApiKey::ApiVersions {
-                let frame = encode_unsupported_api_versions(correlation_id)
-                    .map_err(|cause| Closed::Encode { key, version, cause })?;
-                State::Frame(frame)
-            } else {
-                match responses::unsupported(key, version) {
-                    Some(response) => State::Ready(Answer::new(response)),
-                    None => return Err(Closed::NotServed { key, version }),
-                }
+        let state = if self.shared.serves(key, version) {
+            let mut request = Request::decode(key, version, &mut reader)
+                .map_err(|cause| Closed::Malformed { what: key.name(), cause })?;
+            if room.is_none() && reader.entries() > LARGE_ENTRIES {
+                // It takes more while it is begun, so that few are at a time.
+                let room = self.share.entries(reader.entries().max(request_entries_max() / 2));
+                self.park(Incoming { is_throttled: false, ..incoming }, Box::pin(async { Some(room.await) }));
+                return Ok(());
+            }
+            if key == ApiKey::Produce {
+                // Now, since a client need not wait for the response.
+                self.shared.backend.charge(&self.client, Traffic::Produced, frame_bytes as u64);
+            }
+            let wait_ms = match &mut request {
+                Request::Fetch(fetch) => Some(&mut fetch.max_wait_ms),
+                Request::ShareFetch(fetch) => Some(&mut fetch.max_wait_ms),
+                _ => None,
             };
+            if let Some(wait_ms) = wait_ms.filter(|wait_ms| **wait_ms > SHORT_WAIT_MS)
+                && (room.is_some() || self.share.is_crowded())
+            {
+                *wait_ms = SHORT_WAIT_MS;
+            }
+            let waits_for_group = matches!(key, ApiKey::JoinGroup | ApiKey::SyncGroup);
+            if waits_for_group {
+                let bytes = frame_bytes + reader.entries() * ENTRY_BYTES;
+                let is_free = bytes <= FREE_REBALANCE_BYTES && self.slots.is_empty();
+                rebalance = self.share.rebalance(if is_free { 0 } else { bytes });
+            }
+            let _entered = span.enter();
+            if waits_for_group && rebalance.is_none() {
+                State::Ready(Answer::new(responses::rebalance_refused(&request, version)))
+            } else if let Request::ApiVersions(request) = request {
+                let node = self.shared.backend.node();
+                let (response, software) = api_versions::answer(&request, version, &self.shared.apis, &node);
+                if let Some(software) = software {
+                    self.software = Some(Arc::new(software));
+                }
+                State::Ready(Answer::new(response))
+            } else if let Request::SaslHandshake(request) = request {
+                self.gate.handshake(&request.mechanism, version);
+                State::AtGate
+            } else if let Request::SaslAuthenticate(request) = request {
+                self.gate.authenticate(&request.auth_bytes);
+                State::AtGate
+            } else {
+                let context = RequestContext {
+                    connection: self.info.clone(),
+                    software: self.software.clone(),
+                    client: self.client.clone(),
+                    client_id: incoming.header.client_id,
+                    key,
+                    version,
+                    correlation_id,
+                    number: self.requests,
+                    received: now,
+                };
+                self.shared.backend.call(&context, request).into()
+            }
+        } else if key == ApiKey::ApiVersions {
+            let frame = encode_unsupported_api_versions(correlation_id).map_err(|cause| Closed::Encode {
+                key,
+                version,
+                cause,
+            })?;
+            State::Frame(frame)
+        } else {
+            match responses::unsupported(key, version) {
+                Some(response) => State::Ready(Answer::new(response)),
+                None => return Err(Closed::NotServed { key, version }),
+            }
+        };
         self.busy += began.elapsed();
         room.iter_mut().for_each(|room| room.resize(reader.entries()));
         let entry_bytes = if room.is_none() { reader.entries() * ENTRY_BYTES } else { 0 };

@@ -1,5 +1,5 @@
 //! A client that stops in the middle of a request keeps its buffer only while no other connection waits for memory. So does one
-//! whose requests are queued behind a long wait of its own.
+//! whose requests are queued behind a long wait of its own, or behind its quota.
 
 use std::{future::Future as _, pin::Pin, task::Context};
 
@@ -20,6 +20,8 @@ pub(super) struct Stall {
     /// The checks since it last made progress, and since its last byte.
     slow: u32,
     silent: u32,
+    /// When its last request arrived.
+    pub(super) requested_at: Option<Instant>,
 }
 
 impl Stall {
@@ -53,7 +55,7 @@ impl<B: Backend> Connection<B> {
                 && self.shared.pool.is_wanted()
                 && self.share.is_crowded()
             {
-                return Err(Closed::Refused("its requests hold memory behind one that waits".to_owned()));
+                return Err(Closed::Refused("its waiting requests hold memory that others need".to_owned()));
             }
             (stall.slow, stall.silent) = (stall.slow.saturating_add(1), stall.silent.saturating_add(1));
             check.as_mut().reset(Instant::now() + period);
@@ -61,9 +63,14 @@ impl<B: Backend> Connection<B> {
         Ok(())
     }
 
-    /// Since when requests hold memory behind one that waits for other clients, for as long as its sender likes.
+    /// Since when requests hold memory behind one that waits for other clients, for as long as its sender likes, or for a quota.
     fn blocked_since(&self) -> Option<Instant> {
-        let first = self.slots.front()?;
+        let Some(first) = self.slots.front() else {
+            let is_throttled = self.muted.is_some() && self.buffer_charge > 0
+                || self.parked.as_ref().is_some_and(|(incoming, _)| incoming.is_throttled);
+            // All that was begun is answered, so the client repeats nothing that took effect.
+            return (is_throttled && self.outbound.is_empty()).then_some(self.stall.requested_at).flatten();
+        };
         let waits =
             matches!(first.key, ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::JoinGroup | ApiKey::SyncGroup);
         let holds_more = self.slot_bytes + self.buffer_charge > first.bytes || self.parked.is_some();
